@@ -1,4 +1,4 @@
-/** Carries out a plan on a running cluster. A broker's code is loaded only if the plan has something for it. */
+/** Applies a plan to a running cluster. A broker's code is loaded only if the plan needs it. */
 import { DEFAULT_VHOST } from '../exchange/routing/names.js';
 import { whenLeadersKnown } from '../brokers/shared/view-waits.js';
 import type { Node } from '../cluster/node/node.js';
@@ -13,13 +13,13 @@ const AT_ONCE = 64;
 /** The order of applying changes: each kind may refer to earlier ones. */
 const ACCESS_ORDER = ['set-vhost', 'set-user', 'set-permission', 'set-policy'];
 
-/** Runs `action` for all items, and reports each failure with the item's place. */
+/** Runs `action` for all items, and reports each failure with the item's source location. */
 export type ApplyEach = <Item extends { readonly where: string }>(
   items: readonly Item[],
   action: (item: Item) => Promise<unknown>,
 ) => Promise<void>;
 
-/** What a listener of that name needs in its options for the plan. */
+/** The options that the named listener needs for the plan. */
 export function listenerOptionsFor(
   plan: Plan,
   listener: string,
@@ -32,12 +32,12 @@ export function listenerOptionsFor(
   };
 }
 
-/** The user to put in URLs. */
+/** The login to put in client URLs: the plan's first user. */
 export function loginOf({ users: [first] }: Plan): Login | undefined {
   return first && { user: first.name, password: first.password };
 }
 
-/** The first user of RabbitMQ's definitions who has a password in plain text and a permission, on the default virtual host if any has. */
+/** The first user in RabbitMQ's definitions with a plain-text password and a permission, preferably on vhost `/`. */
 export function definedLoginOf({ access }: Plan): Login | undefined {
   const passwords = new Map<string, string>();
   for (const { change } of access)
@@ -52,7 +52,7 @@ export function definedLoginOf({ access }: Plan): Login | undefined {
 
 /**
  * @param listeners the names of the cluster's listeners
- * @throws VarveError INVALID_CONFIG if the plan has something that none of them serves
+ * @throws VarveError INVALID_CONFIG if the plan needs a protocol that none of the listeners serves
  */
 export function checkListeners(plan: Plan, listeners: readonly string[]): void {
   if (listeners.includes('amqp')) return;

@@ -1,4 +1,4 @@
-/** Checks declarations without a cluster. Every key is known or refused, and every error names its place. */
+/** Validates declarations without a cluster. Unknown keys are refused, and every error gives its source location. */
 import { dirname, isAbsolute, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DEFAULT_VHOST, qualify } from '../exchange/routing/names.js';
@@ -79,7 +79,7 @@ function userOf(name: string, password: Given): PlannedUser {
   return { where: password.where, name, password: password.text() };
 }
 
-/** A declared password replaces that of the export, which a developer may not know. */
+/** A declared password replaces the one in the exported definitions, which a developer may not know. */
 function withPassword(change: AccessChange, users: readonly PlannedUser[]): AccessChange {
   if (change.type !== 'set-user') return change;
   const { passwordHash, ...rest } = change;
@@ -103,7 +103,7 @@ function topicOf(given: Given): PlannedTopic {
 function topicOptionsOf(given: Given): TopicOptions {
   const { name, ...fields } = given.fields(['name', ...TOPIC_SETTING_NAMES]);
   const settings = Object.entries(fields).map(([key, field]) => {
-    // `cleanup: [compact, delete]` is a list.
+    // `cleanup` may be given as a list: `[compact, delete]`.
     const text = key === 'cleanup' && Array.isArray(field!.value) ? field!.value.join() : field!.text();
     return [key, field!.parse(() => topicSetting(key, text))];
   });
@@ -146,7 +146,7 @@ function bindingOf(given: Given): PlannedBinding {
   const { exchange, queue, toExchange, vhost, routingKey } = fields;
   if ((queue === undefined) === (toExchange === undefined))
     throw given.invalid('a binding needs either the key "queue" or the key "toExchange"');
-  // In YAML, "routingKey: #" is a comment.
+  // YAML reads the # in "routingKey: #" as a comment, which leaves the key without a value.
   if (given.entries().some(([key, { value }]) => key === 'routingKey' && value === null))
     throw given.invalid('routingKey has no value; put a key that begins with # in quotes');
   return {

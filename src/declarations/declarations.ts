@@ -86,7 +86,7 @@ interface Located {
   readonly where: string;
 }
 
-/** What only Varve's own exports say of an entry (definition-extensions.ts). */
+/** The fields of an entry that only Varve's own exports have (definition-extensions.ts). */
 export interface Extensions {
   /** An AMQP field table in base64, which replaces `arguments`. */
   readonly encodedArguments?: string;
@@ -130,11 +130,11 @@ export interface Plan {
   readonly queues: PlannedQueue[];
   readonly bindings: PlannedBinding[];
   readonly subscriptions: PlannedSubscription[];
-  /** Users in the listeners' options, who have every right. */
+  /** The users to put in the listeners' options. They have every right. */
   readonly users: PlannedUser[];
-  /** What the cluster is to store of RabbitMQ's definitions: virtual hosts, users, permissions and policies. */
+  /** The parts of RabbitMQ's definitions that the cluster stores: virtual hosts, users, permissions and policies. */
   readonly access: (Located & { readonly change: AccessChange })[];
-  /** What RabbitMQ's definitions contain that is not taken over, each with its place and the reason. Show it to the user. */
+  /** The entries of RabbitMQ's definitions that are not imported, with location and reason, to show to the user. */
   readonly skipped: string[];
 }
 

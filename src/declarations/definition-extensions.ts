@@ -37,7 +37,7 @@ function survivesJson(kind: EntryKind, table: Table): boolean {
     const args = argumentsOf(new Given(jsonOf(table)));
     if (kind !== 'binding' && unknownArguments(kind, args).length > 0) return false;
     const imported = tableOf(args);
-    // Timestamps and byte arrays compare equal to integers and strings, so they are ruled out by their type.
+    // Timestamps and byte arrays do not survive JSON, yet compare equal to integers and strings, so check the type too.
     return [...table].every(
       ([name, field]) => !'Tx'.includes(field.letter) && field.identity === imported.get(name)?.identity,
     );
@@ -74,7 +74,7 @@ export function exportSettings(queue: Queue): { varve_settings: QueueSettings } 
 export function readSettings(given: Given): QueueSettings {
   const { metadata, deadLetter } = given.fields();
   const router = deadLetter?.fields()['router'];
-  // The routers of AMQP rely on metadata that only its declarations write.
+  // Refuse metadata and AMQP's dead-letter routers, which rely on metadata that only AMQP declarations write.
   const reserved = metadata ?? (router?.text().startsWith('amqp') ? router : undefined);
   if (reserved !== undefined) throw reserved.invalid('only a broker sets this');
   return argumentsOf(given) as QueueSettings;

@@ -1,4 +1,4 @@
-/** An unchecked value from a program or a file, which knows its place, so that every error can name it. */
+/** An unvalidated value from a program or a file, with its source location for error messages. */
 import type { Pair, Node as YamlNode } from 'yaml';
 import { VarveError } from '../errors.js';
 import { quoted } from '../input/terminal-text.js';
@@ -42,7 +42,7 @@ export class Given {
     return new VarveError('INVALID_CONFIG', `${this.where}: ${message}`);
   }
 
-  /** Runs a parser of `text()`, and puts the place before its error. */
+  /** Runs a parser on `text()`, and prefixes any error with the value's location. */
   parse<T>(parser: (text: string) => T): T {
     const text = this.text();
     return named(this.where, () => parser(text));
@@ -92,7 +92,7 @@ export class Given {
     });
   }
 
-  /** The entries that have a value. @param known any other key is refused; undefined: all are allowed */
+  /** The entries that have a value. @param known the allowed keys; undefined allows any key */
   fields<Key extends string = string>(known?: readonly Key[]): Partial<Record<Key, Given>> {
     const entries = this.entries();
     for (const [key, field] of entries) {

@@ -1,4 +1,4 @@
-/** The virtual hosts, users, permissions and policies of RabbitMQ's definitions, as changes of what the cluster stores. */
+/** Converts the virtual hosts, users, permissions and policies of RabbitMQ's definitions into access changes. */
 import { keyIn } from '../access/access-state.js';
 import { type AccessChange, checkStoredChanges } from '../access/access-changes.js';
 import type { PasswordHash, Policy } from '../access/access-model.js';
@@ -54,7 +54,7 @@ export class AccessReader {
       this.#skip(entry, `user ${quoted(name)}: ${refusal}`);
       return;
     }
-    // An entry that says nothing of the password leaves it as it is.
+    // An entry without any password field leaves the existing password unchanged.
     const plain = (password ?? hashed) && { password: password?.text() || null };
     const secret = passwordHash === undefined ? plain : { passwordHash };
     this.#plan.access.push({ where: entry.where, change: { ...user, ...secret } });
@@ -88,7 +88,7 @@ export class AccessReader {
       );
   }
 
-  /** A key that is not supported is left out, and the others still apply. */
+  /** Reads a policy. Unsupported keys are left out, and the others still apply. */
   policy(entry: Given): void {
     const { name, vhost, pattern, 'apply-to': applyTo, priority, definition } = entry.fields();
     const scope = {

@@ -24,7 +24,7 @@ import { Given, isBlank } from './given.js';
 import { AccessReader } from './rabbitmq-access.js';
 
 const ENTITY_KEYS = ['name', 'vhost', 'type', 'durable', 'auto_delete', 'arguments', 'varve_arguments'];
-/** The keys of each section's entries. Undefined: its entries are checked or left out as a whole. */
+/** The allowed keys of each section's entries; undefined if the entries are checked or skipped as a whole. */
 const ENTRY_KEYS: Readonly<Record<string, readonly string[] | undefined>> = {
   vhosts: ['name', 'description', 'tags', 'default_queue_type', 'metadata', 'limits'],
   exchanges: [...ENTITY_KEYS, 'internal'],
@@ -195,7 +195,7 @@ class DefinitionsReader {
       routingKey: key === undefined ? '' : shortText(key),
       ...definedArguments(entry, 'binding'),
     } as const;
-    // Every queue is bound to the default exchange by its name.
+    // Skip the implicit binding that every queue has to the default exchange.
     if (binding.source === '' && kind === 'queue' && binding.routingKey === binding.destination) return;
     const isMissing = (of: 'queue' | 'exchange', name: string): boolean =>
       this.#leftOut[of].has(qualify(binding.vhost, name)) ||

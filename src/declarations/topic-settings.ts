@@ -51,7 +51,7 @@ export function effectiveSettings(settings: TopicSettings): Record<string, strin
   return { ...DEFAULT_LOG_OPTIONS, ...DEFAULT_PARTITION_SETTINGS, ...unset, ...settings };
 }
 
-/** Commas separate the settings of a spec, so both policies together are written "compact+delete" there. */
+/** Parses a cleanup policy. Commas separate settings in a topic spec, so both policies are written "compact+delete". */
 function parseCleanup(text: string): string {
   const cleanup = cleanupFrom(text.toLowerCase().replaceAll(/\s/g, ''));
   if (cleanup === undefined) throw invalidValue('cleanup policy', text, 'delete, compact or compact+delete');

@@ -62,7 +62,7 @@ export async function listenRocketmq(node: Node, options: RocketmqOptions = {}):
     finish: (broker) => broker?.then((each) => Promise.all([each.close(), grpc!.close()])).catch(() => {}),
   });
   const ready = opened.then(() => {});
-  // The failure is reported as an event too.
+  // Avoid an unhandled rejection. The failure is also reported as an event.
   ready.catch(() => {});
   const running = settings.vip ? await withVipPort(node, listener, protocol, listenerOptions) : listener;
   const close = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-/** The status that every response has, and which one an error becomes. */
+/** The status codes of gRPC responses, and the mapping from errors to them. */
 import { type ErrorCode, VarveError } from '../../../main.js';
 import { RemotingError, Status } from '../protocol/codes.js';
 
@@ -76,7 +76,7 @@ const OF_ERROR: Partial<Record<ErrorCode, number>> = {
   OVERLOADED: Code.TooManyRequests,
 };
 
-/** @throws the error itself if it is the broker's fault */
+/** Maps an error to a status. @throws the error itself if it is an internal error of the broker */
 export function statusOf(error: unknown): CallStatus {
   if (error instanceof CallError) return { code: error.code, message: error.message };
   if (error instanceof RemotingError)
@@ -85,7 +85,7 @@ export function statusOf(error: unknown): CallStatus {
   return { code: OF_ERROR[error.code] ?? Code.InternalError, message: `${error.code}: ${error.message}` };
 }
 
-/** Runs a check that both protocols share, and gives a bad request a more exact code. */
+/** Runs a check that both protocols share, and replaces its BadRequest error with the more specific `code`. */
 export function withCode<T>(code: number, check: () => T): T {
   try {
     return check();

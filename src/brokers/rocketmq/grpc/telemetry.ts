@@ -1,4 +1,4 @@
-/** The stream on which a client says what it is, gets its settings, and is asked about half messages. */
+/** The telemetry stream, on which a client describes itself, gets its settings, and receives transaction checks. */
 import type { Delivery } from '../../../queue/main.js';
 import type { CheckedProducer } from '../server/check-backs.js';
 import { MAX_GROUPS } from '../server/client.js';
@@ -71,7 +71,7 @@ export class Peer implements CheckedProducer {
 }
 
 export const telemetry: Method<'Command', 'Command'> = async (session, { settings }, context) => {
-  // The client's other commands answer questions that Varve never asks.
+  // Only settings are expected: the client's other commands are replies to requests that Varve never sends.
   if (settings === undefined) throw new CallError(Code.BadRequest, 'expected the settings of the client');
   const { clientType, publishing, subscription = {} } = settings;
   const known = session.peers.get(context.clientId);
@@ -108,7 +108,7 @@ async function consumerSettings(
 
 export const heartbeat: Method<'Empty', 'Response'> = async ({ peers, service, transport }, _, { clientId }) => {
   service.dropIfCutOff(transport);
-  // Registering again replaces a consumer of half messages that was lost.
+  // Register the producer again, which restarts the node's consumer of half messages if that was lost.
   const peer = peers.get(clientId);
   for (const group of peer?.producerGroups ?? []) service.broker.checkBacks.register(peer!, group);
   return {};

@@ -24,7 +24,7 @@ const VERSION = 413;
 const JSON_START = `{"language":"JAVA","version":${VERSION},"code":`;
 const BINARY_FIXED_BYTES = 21;
 const ITEM_BYTES = 64;
-/** Bytes that begin an item: in JSON, in the binary encoding's lengths, and in properties, which JSON escapes. */
+/** Bytes counted to estimate parsed items: JSON delimiters, binary lengths, and (escaped) property separators. */
 const BEGINS_ITEM = Uint8Array.from({ length: 256 }, (_, byte) => +',[{\0\x02\\'.includes(String.fromCharCode(byte)));
 
 /** Client languages, indexed by their number in the binary encoding. Older admin tools know no others. */
@@ -111,7 +111,7 @@ export class Command {
   }
 }
 
-/** About the memory that a header or a JSON body takes once it is parsed: its text, and an object for each item. */
+/** The approximate memory of a parsed header or JSON body: its text, and an object for each item. */
 export function parsedBytes(bytes: Buffer): number {
   let items = 0;
   for (let i = 0; i < bytes.length; i++) items += BEGINS_ITEM[bytes[i]!]!;
@@ -156,7 +156,7 @@ function decodeBinary(header: HeaderReader, body: Buffer): Command {
   return new Command(code, opaque, flag, true, fields, body, language, version);
 }
 
-/** Encodes a frame up to its body. A string result stands for its bytes in Latin-1. */
+/** Encodes a frame up to its body. A string result holds the bytes as Latin-1. */
 export function encodeHead(content: Content, opaque: number, flag: number, isBinary: boolean): Buffer | string {
   const bodyBytes = (content.body?.length ?? 0) + (content.more?.reduce((sum, { length }) => sum + length, 0) ?? 0);
   if (!isBinary) {

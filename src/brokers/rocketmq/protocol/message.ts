@@ -54,7 +54,7 @@ export interface StoredMessage {
   readonly storedAt: number;
 }
 
-/** Where delivered messages are from. */
+/** The topic and queue from which messages are delivered. */
 export interface Origin {
   readonly topic: string;
   readonly queueId: number;

@@ -31,7 +31,7 @@ export class Broker {
   readonly address: Address;
   readonly topics: Topics;
   readonly groups: Groups;
-  /** The committed offsets of gRPC consumers, set by their service. This store accepts a commit while they run. */
+  /** The committed offsets of gRPC consumer groups, set by the gRPC service. It accepts commits while consumers run. */
   grpcGroups!: GroupStore;
   readonly held: HeldMessages;
   readonly checkBacks: CheckBacks;

@@ -1,6 +1,6 @@
 /**
- * Asks producers about undecided half messages. A node consumes a producer group's half messages while one of its producers is
- * connected to it, so checks are counted only when somebody can answer them.
+ * Sends transaction checks to producers for undecided half messages. A node consumes a producer group's half messages
+ * only while one of its producers is connected to it, so checks are counted only when a producer can answer.
  */
 import type { Delivery, QueueConsumer } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';

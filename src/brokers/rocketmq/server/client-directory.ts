@@ -52,7 +52,7 @@ export class ClientDirectory {
     this.close = this.#channel.serve((call) => this.#answer(call));
   }
 
-  /** Lists each consumer once, with the lowest node that it is connected to. */
+  /** Lists each consumer once, with the lowest id of the nodes that it is connected to. */
   async consumers(group: string): Promise<ConnectedConsumer[]> {
     const all = await this.#gather<ConnectedConsumer>({ type: 'consumers', group });
     return distinct(all, ({ connection }) => connection.clientId);
@@ -85,7 +85,7 @@ export class ClientDirectory {
     await this.#channel.request(node, { type: 'reset', group, clientId: connection.clientId, fields, body });
   }
 
-  /** A node that does not answer in time is left out: its clients are connected to the others too. */
+  /** Collects the answers of all nodes. A slow node is left out, since its clients are connected to the others too. */
   async #gather<T>(call: Call): Promise<T[]> {
     const { nodes } = this.#node.cluster.view;
     const ask = (id: number): Promise<T[] | undefined> =>

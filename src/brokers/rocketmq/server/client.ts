@@ -41,7 +41,7 @@ export class Client {
   readonly wakers = new Set<() => void>();
   /** The client's language and version, as of its last heartbeat. */
   release: Release = { language: 'OTHER', version: 0 };
-  /** Callbacks that await the client's responses, by opaque. */
+  /** Callbacks that await the client's responses, by request id (`opaque`). */
   readonly #askers = new Map<number, (response: Content) => void>();
   /** The groups whose membership change the client has not been told of yet. */
   readonly #changed = new Set<string>();
@@ -100,7 +100,7 @@ export class Client {
     return true;
   }
 
-  /** Tells the client that a group has changed: once, however often it changes while the client does not read. */
+  /** Notifies the client that a group has changed. Changes are coalesced while the client is not reading. */
   rebalance(group: string): void {
     const isWaiting = this.#changed.size > 0;
     this.#changed.add(group);

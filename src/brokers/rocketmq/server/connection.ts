@@ -121,7 +121,7 @@ export class RocketmqConnection implements FrameHandler {
       () => (transport.closed ? undefined : this.#answer(request, frame, budget, true)),
       (error: unknown) => this.#refuse(request, error),
     );
-    // Later requests start after this one has.
+    // Resume reading only after this request has started, so that requests start in order.
     void Promise.allSettled([login]).then(() => transport.resume());
     return answered;
   }
@@ -163,7 +163,7 @@ export class RocketmqConnection implements FrameHandler {
     if ((flag & Flag.OneWay) === 0) this.#client.write(response, opaque, Flag.Response, isBinary);
   }
 
-  /** @throws the error itself if it is the broker's fault */
+  /** Sends an error response. @throws the error itself if it is an internal error of the broker */
   #refuse(request: Command, error: unknown): void {
     if (error instanceof RemotingError) {
       this.#respond(request, { code: error.status, remark: error.message });

@@ -1,4 +1,4 @@
-/** A consumer's choice of messages, by tag or by an SQL-92 expression over their properties. */
+/** Consumers' message filters, by tag or by an SQL-92 expression over message properties. */
 import { VarveError } from '../../../main.js';
 import { parseSelector } from '../../../queue/main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
@@ -26,7 +26,7 @@ const MAX_MATCH_STEPS = 10_000;
 
 export type Choice = Pick<Subscription, 'type' | 'expression'>;
 
-/** The most work that it takes to match properties of this length. A pattern is compared at each of their characters. */
+/** An upper bound on the work steps to match properties of this length. A pattern may be tried at every character. */
 export function matchSteps({ type, expression: { length } }: Choice, propertiesLength: number): number {
   return type === 'SQL92' ? length / 64 + Math.min(MAX_MATCH_STEPS, (length * propertiesLength) / 1024) : 0;
 }

@@ -1,4 +1,7 @@
-/** What mqadmin does with groups: progress (208, 300), connections (203, 204, 307), settings (200, 201, 207, 352), offset reset (222). */
+/**
+ * mqadmin's requests on groups, by request code: progress (208, 300), connections (203, 204, 307), settings (200, 201,
+ * 207, 352) and offset reset (222).
+ */
 import type { GroupOffset } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import { isObject } from '../../../arguments.js';
@@ -71,7 +74,7 @@ export const producerConnections: Handler = async ({ directory }, client, reques
   return jsonBody({ connectionSet });
 };
 
-/** The consumer reports its settings, which may include secrets, so a right on its group is not enough. */
+/** Requires admin on the cluster, since the consumer reports its settings, which may include secrets. */
 export const consumerStatus: Handler = async ({ directory }, client, request) => {
   client.requireAdmin();
   const [consumerGroup, clientId] = [request.text('consumerGroup'), request.text('clientId')];
@@ -84,7 +87,7 @@ export const consumerStatus: Handler = async ({ directory }, client, request) =>
   throw new RemotingError(Status.SystemError, `consumer ${quote(clientId)} is not connected, or has not answered`);
 };
 
-/** Running consumers are told too, since they would overwrite the stored offsets. */
+/** Resets a group's offsets, and notifies its running consumers, which would otherwise overwrite them. */
 export const resetOffsets: Handler = async (broker, client, request) => {
   const { groups, topics, directory } = broker;
   const group = groups.admit(client.group(request.text('group')));
@@ -146,7 +149,7 @@ export const updateGroup: Handler = async (broker, client, request, budget) => {
   if (!isInteger(maxRetries, 2 ** 31 - 1)) throw invalid('retryMaxTimes must be an integer of at least 0');
   const backoffMs = backoffOf(config['groupRetryPolicy']);
   await broker.groups.configure(group, { isOrdered: consumeMessageOrderly === true, maxRetries, backoffMs });
-  // mqadmin finds a group's brokers through this topic's route.
+  // Create the retry topic, since mqadmin finds a group's brokers through its route.
   await broker.ensureTopic(client, RETRY_PREFIX + group, 1);
   return {};
 };

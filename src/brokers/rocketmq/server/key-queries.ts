@@ -1,7 +1,7 @@
 /**
- * Queries by key or message id (12). A client asks every broker of its route and joins the answers, so a node answers only for the
- * queues that it leads. It indexes those that its clients use in the background, with a small share of its time; a query first indexes
- * the rest.
+ * Queries by key or message id (request code 12). A client asks every broker of its route and joins the answers, so a
+ * node answers only for the queues that it leads. The queues that its clients use are indexed in the background, with a
+ * small share of its time; a query first indexes whatever is missing.
  */
 import { type Node, type Timer, turn, VarveError } from '../../../main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';

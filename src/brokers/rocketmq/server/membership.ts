@@ -1,4 +1,4 @@
-/** Consumer groups: heartbeats and members (34, 35, 38, 46), committed offsets (14, 15) and queue locks (41, 42). */
+/** Group requests, by code: heartbeats and members (34, 35, 38, 46), offsets (14, 15) and queue locks (41, 42). */
 import type { Partition } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
@@ -128,7 +128,7 @@ export const queryOffset: Handler = async (broker, client, request) => {
   const { topic, queue } = await queueIn(broker, client, request, 'consume');
   const offset = await broker.groups.offset(group, topic, queue.partition);
   if (offset !== undefined) return { fields: { offset: String(shownOffset(broker, queue, offset)) } };
-  // As in RocketMQ, a new group reads a young queue from its start, whatever the client would choose.
+  // As in RocketMQ, a new group reads a recent queue from its start, whatever the client's own setting.
   const first = request.optional('setZeroIfNotFound') === 'false' ? undefined : await firstSince(client, queue, 0);
   if (
     first !== undefined &&
@@ -140,7 +140,7 @@ export const queryOffset: Handler = async (broker, client, request) => {
   throw new RemotingError(Status.QueryNotFound, `group ${quote(group)} has no offset in this queue`);
 };
 
-/** The commit reaches the machine in this call, and so before an unlock that follows it. */
+/** Commits an offset. The command is submitted within this call, so it precedes a later unlock. */
 export const updateOffset: Handler = async ({ topics, groups }, client, request) => {
   const group = client.group(request.text('consumerGroup'));
   const name = client.topic('consume', request.text('topic'));

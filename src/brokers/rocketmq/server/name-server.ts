@@ -40,12 +40,12 @@ export interface RoutedBroker {
 }
 
 /**
- * The brokers of a route: this node, and then the other live nodes, at the addresses of the client's listener. Before feature level 5, a
- * consumer can be a member through only one.
+ * The brokers of a route: this node, and then the other live nodes, at the addresses of the client's listener. Before
+ * feature level 5, a consumer can join its group through only one node.
  */
 export function routedBrokers({ node, address: first, settings }: Broker, { transport }: Client): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
-  // Clients derive the VIP port from the first listener's.
+  // Clients of an unnamed listener get the first listener's address, since they derive the VIP port from it.
   const isNamed = transport.listener.includes('.');
   const listener = isNamed ? transport.listener : ROCKETMQ_LISTENER;
   const address = isNamed ? nodes.find(({ id }) => id === nodeId)!.advertised[listener]! : first;
@@ -70,14 +70,14 @@ export const route: Handler = async (broker, client, request) => {
   const { node, topics, settings } = broker;
   const { nodes } = node.cluster.view;
   if (2 * nodes.filter(({ isUp }) => isUp).length <= nodes.length) {
-    // Only a lost connection makes a client try its next name server.
+    // Close the connection, since nothing else makes a client try its next name server.
     client.transport.close(new VarveError('NOT_ENOUGH_NODES', 'this node is cut off from the majority'));
   }
   const name = request.text('topic');
   if (name === CLUSTER_NAME || (name === TEMPLATE_TOPIC && settings.autoCreateTopics))
     return routeOf(broker, client, TEMPLATE_QUEUES, Permission.ReadWrite | Permission.Inherit);
   if (name === REPLY_TOPIC) return routeOf(broker, client, 1, Permission.ReadWrite);
-  // The Go client's tracer does not fall back on the template.
+  // Create the trace topic here: the Go client's tracer does not fall back on the template topic's route.
   if (name === TRACE_TOPIC && settings.autoCreateTopics && (await topics.find(name)) === undefined)
     await broker.ensureTopic(client, client.topic('admin', name), 1);
   const topic = await topics.require(client.topic(undefined, name));
@@ -89,7 +89,7 @@ function routeOf(broker: Broker, client: Client, queues: number, perm: number): 
   const queueDatas = brokers.map(({ name }, i) => ({
     brokerName: name,
     perm: i === 0 ? perm : Permission.Write,
-    // For a new topic, clients take the template's number of readable queues as that of writable ones too.
+    // For a new topic, clients also use the template topic's `readQueueNums` as the number of writable queues.
     readQueueNums: queues,
     topicSysFlag: 0,
     writeQueueNums: queues,
@@ -130,7 +130,7 @@ export const createTopic: Handler = async (broker, client, request) => {
       `the attribute ${quote(unsupported)} is not supported: use "varve topic alter"`,
     );
   const { cluster } = broker.node;
-  // mqadmin repeats the request on every node.
+  // Catch up first: mqadmin repeats the request on every node, so another may have just created the topic.
   await cluster.sync();
   const topic = await broker.ensureTopic(client, name, queues);
   if (topic.partitions.length !== queues) await cluster.addPartitions(topic.name, queues);

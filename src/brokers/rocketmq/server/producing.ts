@@ -1,4 +1,4 @@
-/** Sends (10, 310, 320), replies (324, 325), a consumer's send-back (36) and the end of a transaction (37). */
+/** Requests, by code: sends (10, 310, 320), replies (324, 325), send-backs (36) and ending a transaction (37). */
 import { inflateSync } from 'node:zlib';
 import type { TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -78,7 +78,7 @@ interface Sending {
   readonly budget: RequestBudget;
 }
 
-/** No function on the way of an ordinary message is async, which would add promises to every send. */
+/** The path of an ordinary message uses no async function, which would add promises to every send. */
 export const send: Handler = (broker, client, request, budget) => {
   const { topics } = broker;
   const names = namesOf(request);
@@ -104,7 +104,7 @@ export const send: Handler = (broker, client, request, budget) => {
     throw illegal('a batch cannot be delayed, retried or transactional');
 
   if (isRetry) {
-    // An orderly consumer, which holds locks, has done its retries itself.
+    // A send to a retry topic. An orderly consumer, which holds queue locks, has already done its retries itself.
     const group = groupOf(name)!;
     const isSpent = message.reconsumeTimes > request.int(names.maxReconsumeTimes, DEFAULT_MAX_RETRIES);
     checkProperties(message.properties, 0);
@@ -179,7 +179,7 @@ async function hold(
   const checkAfterMs = Number.isInteger(seconds) && seconds >= 0 ? Math.min(1000 * seconds, MAX_DELAY_MS) : undefined;
   const half = await broker.held.prepare(group, held, checkAfterMs);
   broker.counts.half++;
-  // Clients return the physical offset and the queue offset when they end the transaction.
+  // The two offsets identify the half message, since clients send them back when they end the transaction.
   return receipt(message, queue, messageId(client.storeHost, 0, half.ticket), half.queue.id);
 }
 
@@ -283,7 +283,7 @@ export async function retry(
   return receipt(message, queue, messageId(client.storeHost, number, offset), offset);
 }
 
-/** The Go client traces a send only with `TRACE_ON`. */
+/** The response to a send. The Go client traces a send only if it has `TRACE_ON`. */
 function receipt({ properties }: Message, queue: MessageQueue, msgId: string, offset: number): Content {
   const queueId = `${queue.partition.index}`;
   const queueOffset = `${offset}`;
@@ -301,7 +301,7 @@ function autoCreate(broker: Broker, client: Client, name: string, queues: number
   return broker.ensureTopic(client, client.topic('admin', name), Math.max(1, Math.min(queues, TEMPLATE_QUEUES)));
 }
 
-/** Stops reading from a producer until the disk, or the way to the leader, has caught up. */
+/** Stops reading from a producer until the disk, or the connection to the leader, has caught up. */
 export function slowDown(
   { transport }: Client,
   target: { readonly throttled: boolean; whenWritable(): Promise<void> },
@@ -406,8 +406,8 @@ export function takeDelay(properties: Properties, { node, settings }: Broker): n
   for (const name of RELATIVE_DELAYS) properties.delete(name);
   if (level > 0) return delayOf(level, settings.delayLevelsMs);
   const { now, testClock, isTimeAgreed } = node.environment;
-  // A delivery date is converted to a delay, which would inherit this node's clock error. Nodes compare their clocks from feature level 5
-  // on.
+  // A delivery date is converted to a delay, which would be wrong if this node's clock is. Nodes compare their clocks
+  // from feature level 5 on.
   if (at !== undefined && (seconds ?? ms) === undefined && isTimeAgreed?.() === false && isUpgraded(node))
     throw new RemotingError(Status.ServiceNotAvailable, 'this node has not yet compared its clock with a majority');
   // A client's clock does not follow a test's `advanceTime`.

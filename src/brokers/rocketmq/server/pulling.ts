@@ -1,4 +1,4 @@
-/** Pulls (11, 361), offsets by position and time (29 to 32), and messages by physical offset (33). */
+/** Pulls (request codes 11, 361), offsets by position and time (29 to 32), and messages by physical offset (33). */
 import { type PartitionRead, sleep, type TopicView, withoutRaftBatches } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
@@ -24,7 +24,7 @@ import { isOffset, MAX_CHARGED_BYTES, pageAt } from './reading.js';
 
 const PullFlag = { Commit: 1, Suspend: 2, Subscription: 4, ClassFilter: 8 };
 const MAX_WAIT_MS = 60_000;
-/** How long a pull that does not wait for messages waits for its quota. */
+/** How long a throttled pull waits for its quota, if it is not a long poll. */
 const MIN_THROTTLED_MS = 1000;
 /** The size limit of a response, which has at least one message even if that exceeds it. */
 const MAX_PULL_BYTES = 256 * 1024;
@@ -140,7 +140,7 @@ async function select(
     for (const [name, value] of properties) length += name.length + value.length + 2;
     const turn = budget.pace(1 + records[used]!.headers.length / 2 + matchSteps(choice, length));
     if (turn !== undefined) {
-      // A page that was read ahead has not been charged. A large message is shared with other pulls.
+      // Charge for the page now, since a read-ahead page was not charged. A large message is shared with other pulls.
       if (body.length < LARGE_BODY_BYTES)
         budget.charge(Math.max(0, Math.min(pageBytes, MAX_CHARGED_BYTES) - budget.chargedBytes), 'filtering');
       await turn;
@@ -170,8 +170,8 @@ export function bound(at: 'start' | 'end'): Handler {
 }
 
 /**
- * With sparse offsets, every election moves the end, which would add to the lag of a stopped group. So an offset among Raft's
- * control batches at the end is moved back, if this node has a replica.
+ * A committed offset as reported to clients. With sparse offsets, every election moves the log end, which would add to
+ * a stopped group's lag. So an offset among trailing Raft control batches is lowered, if this node has a replica.
  */
 export function shownOffset({ node }: Broker, { partition: { topic, index } }: MessageQueue, offset: number): number {
   const local = node.partition(topic, index);
@@ -222,7 +222,7 @@ export function firstSince(client: Client, queue: MessageQueue, time: number): R
   });
 }
 
-/** A push consumer's pull carries no filter: its heartbeat does. */
+/** The filter for a pull. A push consumer sends its filter in its heartbeat instead of in the pull. */
 function choiceIn(client: Client, group: string, request: Command, flags: number): Choice {
   if (flags & PullFlag.ClassFilter)
     throw new RemotingError(Status.NotSupported, 'class filters are not supported: use SQL92');
@@ -230,7 +230,7 @@ function choiceIn(client: Client, group: string, request: Command, flags: number
   if (flags & PullFlag.Subscription) return { type, expression: request.optional('subscription') ?? '' };
   const subscription = client.memberships.get(group)?.subscriptions.get(request.text('topic'));
   if (subscription !== undefined && subscription.version >= request.long('subVersion', 0)) return subscription;
-  // Clients check tags themselves, so they need not wait for their next heartbeat after they have moved to this node.
+  // Clients filter by tag themselves, so one that has just moved to this node gets all messages until its heartbeat.
   if (type === 'TAG') return { type, expression: '*' };
   const status = subscription === undefined ? Status.SubscriptionNotExist : Status.SubscriptionNotLatest;
   throw new RemotingError(

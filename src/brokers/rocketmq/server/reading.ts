@@ -15,7 +15,7 @@ export function isOffset(value: number): boolean {
 
 /**
  * Reads a page, and charges twice its size to cover a response or a copy.
- * @param arrived what a long poll has read at this offset
+ * @param arrived the records that a long poll has already read at this offset
  * @returns undefined if the offset is out of range
  */
 export async function pageAt(

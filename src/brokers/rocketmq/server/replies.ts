@@ -1,6 +1,7 @@
 /**
- * Request-reply (324, 325). A request is an ordinary message. Its reply is not stored: it is pushed to the connection that sent the
- * request, on any node. Registering the request, rather than the client id, keeps others from claiming that id to read its replies.
+ * Request-reply (request codes 324, 325). A request is an ordinary message. Its reply is not stored: it is pushed to
+ * the connection that sent the request, on any node. Registering the request, rather than the client id, keeps others
+ * from claiming that id to read its replies.
  */
 import type { Channel, Node } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';

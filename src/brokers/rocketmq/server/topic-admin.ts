@@ -1,4 +1,7 @@
-/** What mqadmin asks about a broker and its topics (21, 28, 202, 351). Every node answers for all queues, as the broker "varve". */
+/**
+ * mqadmin's queries about a broker and its topics (request codes 21, 28, 202, 351). Every node answers for all queues,
+ * as the broker "varve".
+ */
 import { readBatchHeader, type TopicView } from '../../../main.js';
 import { type Content, jsonBody } from '../protocol/command.js';
 import type { MessageQueue } from '../storage/message-queue.js';
@@ -28,7 +31,7 @@ export function offsetTable(entries: readonly QueueEntry<unknown>[]): Required<P
   return { body: Buffer.from(`{"offsetTable":{${members.join(',')}}}`) };
 }
 
-/** Asks something of each queue of a topic, a few at a time. */
+/** Runs a function for each queue of a topic, a few at a time. */
 export function mapQueues<T>(
   { topics }: Broker,
   client: Client,

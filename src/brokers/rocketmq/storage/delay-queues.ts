@@ -1,6 +1,6 @@
 /**
- * The queues in which a topic's delayed messages wait. A queue belongs to one topic id, and is deleted after that topic. A new topic
- * of the same name never shares it, so a late deletion cannot take its messages.
+ * The queues in which a topic's delayed messages wait. A queue belongs to one topic id, and is deleted once that topic
+ * is. A new topic of the same name never shares it, so a late deletion cannot take its messages.
  */
 import { type Node, Pacer, type Timer } from '../../../main.js';
 import { type Queue, type QueueEngine, timerQueue } from '../../../queue/main.js';
@@ -30,7 +30,7 @@ export function delayQueue(
   return declare(plain).then((queue) => (fits(queue) ? queue : declare(qualified)));
 }
 
-/** Keeps deleting the queues of deleted topics. @returns a function that ends this */
+/** Periodically deletes the delay queues of deleted topics. @returns a function that stops this */
 export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
   const { cluster, environment } = node;
   const isOrphan = (queue: Queue): boolean => {

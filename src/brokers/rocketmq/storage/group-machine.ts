@@ -8,8 +8,9 @@ import { QUEUE_NUMBERS } from '../protocol/message.js';
 /** How long a queue lock lasts, as in RocketMQ. A client renews its locks every 20 s, and stops using one after 30 s without a renewal. */
 export const LOCK_MS = 60_000;
 /**
- * A client times its lock by its own clock, so a jump of the cluster's time must not end it. While locks are held, a timer ticks this
- * often. If a tick is late, the time has jumped or the cluster was down, and the locks are extended by as much.
+ * A client times its lock by its own clock, so a jump of the cluster's time must not expire the lock. While locks are
+ * held, a timer ticks this often. If a tick is late, the time has jumped or the cluster was down, and the locks are
+ * extended by as much.
  */
 const TICK_MS = 10_000;
 
@@ -38,7 +39,7 @@ export type GroupCommand =
       readonly group: string;
       readonly client: string;
       readonly connection: number;
-      /** The client keeps its connections to other nodes, and is a member until the last one ends. It needs feature level 5. */
+      /** Keeps the client's connections to other nodes; it is a member until the last ends. Needs feature level 5. */
       readonly keepsOthers?: boolean;
     }
   | { readonly type: 'leave'; readonly group: string; readonly client: string; readonly connection: number | null }
@@ -261,7 +262,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
     else this.#groups.delete(name);
   }
 
-  /** Numbers queues from 1 up, and then reuses the numbers of deleted topics. */
+  /** Assigns a queue its number: counting up from 1, and then reusing the numbers of deleted topics. */
   #number(queue: QueueRef): number {
     const known = this.#numbers.get(keyOf(queue));
     if (known !== undefined) return known;
@@ -275,7 +276,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
     return this.#lastNumber;
   }
 
-  /** With a duplicate number, a message that is sent back would be looked up in another queue. */
+  /** Checks that queue numbers are unique, or a sent-back message would be looked up in the wrong queue. */
   #checkNumbers(): void {
     invariant(this.#queues.size === this.#numbers.size, 'each queue has one number, and each number one queue');
     invariant(

@@ -1,6 +1,6 @@
 /**
- * A node's side of the group machine. Its commands take effect in call order, and its questions see its earlier commands: clients
- * commit without waiting for an answer, and then unlock, leave or ask.
+ * A node's client of the group state machine. Commands take effect in call order, and queries see earlier commands,
+ * because clients commit without waiting for a response and then unlock, leave or query.
  */
 import {
   BROKER_SAFETY_LEVEL,
@@ -24,7 +24,7 @@ import type { MessageQueue } from './message-queue.js';
 
 export const GROUP_MACHINE = 'rocketmq-groups';
 const GROUP_TOPIC = '__rocketmq_groups';
-/** Every pull carries an offset to commit. Those offsets are written this often, or before any other call. */
+/** Every pull carries an offset to commit. These are batched, and written this often or before any other call. */
 const COMMIT_MS = 200;
 const PRUNE_MS = 60_000;
 /** The limit on groups, since all their names must fit one answer of the state machine. */
@@ -59,7 +59,7 @@ export class Groups implements GroupStore {
     this.#cleanups = [() => node.environment.cancel(pruner), unserve, node.addGroupStore(this)];
   }
 
-  /** Creates the machine's topic if this is the first node. */
+  /** Opens the group state machine, creating its topic if no node has yet. */
   static async open(node: Node, onMembersChanged: (group: string) => void): Promise<Groups> {
     await ensureInternalTopic(node.cluster, GROUP_TOPIC, { machine: GROUP_MACHINE });
     return new Groups(node, onMembersChanged);
@@ -73,7 +73,10 @@ export class Groups implements GroupStore {
     return this.#session.close();
   }
 
-  /** Checks the limit on groups; call it before a command that may create one. Only a node with a replica can tell. @throws RemotingError */
+  /**
+   * Enforces the group limit, if this node has a replica. Call it before a command that may create a group.
+   * @throws RemotingError
+   */
   admit(group: string): string {
     const machine = this.#handle.local?.machine;
     if (machine === undefined || machine.has(group)) return group;
@@ -191,7 +194,7 @@ export class Groups implements GroupStore {
     for (const group of local.machine.names()) yield [group, this.#named(local.machine.offsets(group))];
   }
 
-  /** After a restore, a partition can have an offset under a former topic id too. The later one counts. */
+  /** After a restore, a partition can have offsets under both a former and the current topic id. The later one wins. */
   #named(offsets: readonly Committed[]): GroupOffset[] {
     const current = offsets.filter(([queue]) => this.#topicOf(queue) !== undefined);
     return [

@@ -1,6 +1,7 @@
 /**
- * Messages that wait in the queue engine before they enter their partition, exactly once: delayed ones and retries in one queue for
- * each topic, since a partition without a leader holds up the queues that send to it, and half messages in one for each producer group.
+ * Messages that wait in the queue engine before they enter their partition, exactly once. Delayed messages and retries
+ * have one queue per topic, since a partition without a leader blocks the queues that send to it. Half messages have
+ * one queue per producer group.
  */
 import { type Node, type Partition, type TopicView, VarveError } from '../../../main.js';
 import {
@@ -48,7 +49,7 @@ export class HeldMessages {
     engine.route(ROUTER, (letter) => this.#route(letter));
   }
 
-  /** Why no message can be stored. The memory alarm, by contrast, stops only delayed and half messages. */
+  /** The reason why the disks accept no message, if any. The memory alarm stops only delayed and half messages. */
   get diskAlarm(): string | undefined {
     const { blocked } = this.engine;
     return blocked === this.#node.memory.alarm ? undefined : blocked;
@@ -68,7 +69,7 @@ export class HeldMessages {
     const settings = {
       ...halfMessageQueue(ROUTER),
       backoffMs: [transactionCheckIntervalMs],
-      // The last delivery sends no check: it ends the wait for an answer to the one before.
+      // The extra delivery sends no check: it only ends the wait for an answer to the last check.
       maxDeliveries: transactionCheckMax + 1,
     };
     const queue = this.halfQueue(group) ?? (await this.engine.declare(HALF_PREFIX + group, settings)).queue;

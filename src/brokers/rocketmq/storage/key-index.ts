@@ -51,7 +51,7 @@ export class KeyIndex {
     return this.#blocks.length;
   }
 
-  /** Follows retention, and starts again if an unclean recovery has shortened the log. */
+  /** Drops the blocks that retention has removed, and clears the index if an unclean recovery has shortened the log. */
   fit(start: number, end: number): void {
     if (end < this.#end) [this.#blocks, this.#end] = [[], 0];
     if (this.#blocks[0] !== undefined && this.#blocks[0].end <= start)

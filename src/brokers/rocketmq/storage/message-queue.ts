@@ -14,8 +14,8 @@ import { LARGE_BODY_BYTES, type Message, type StoredMessage } from '../protocol/
 import { fromRecord, overheadBytes, toRecord } from './records.js';
 
 /**
- * Clients retry at once and only twice, so the broker waits through an election. It stays below their timeout of 3 s: a send that they
- * have given up must not be appended after their next one.
+ * Clients retry at once and only twice, so the broker itself retries through an election. Its timeout is below the
+ * clients' 3 s, so that an abandoned send is not appended after their next one.
  */
 const RETRY_POLICY = { timeoutMs: 2500, maxPauseMs: 20 } as const;
 /** The topic property that makes replication asynchronous. */
@@ -37,7 +37,7 @@ export interface Page {
   readonly end: number;
 }
 
-/** A pull takes 32 messages of a batch that may hold thousands. The rest is kept for a moment, so that it is decoded once. */
+/** Briefly caches the rest of a page, so that a batch of thousands is decoded once for many pulls of 32. */
 export class ReadAhead {
   /** The pages that were read ahead, oldest first. */
   readonly #pages = new Map<string, { readonly page: Page; readonly bytes: number; readonly at: number }>();
@@ -132,7 +132,7 @@ export class MessageQueue {
     };
     this.#appender ??= new IdempotentAppender(this.partition, this.#node, RETRY_POLICY.timeoutMs);
     const baseOffset = this.#appender.appendBatch(builder, acks, onSeal).then((offset) => {
-      // After a failure, the connection to the leader may still hold the bytes.
+      // Reuse the builder only after success: after a failure, the connection to the leader may still hold its bytes.
       if (bytes <= BATCH_BYTES && this.#spareBuilders.length < SPARE_BUILDERS) this.#spareBuilders.push(builder);
       return offset;
     });
@@ -146,7 +146,7 @@ export class MessageQueue {
     return kept !== undefined && offset >= this.partition.start ? this.share(offset, kept) : undefined;
   }
 
-  /** A page that begins with a large message stays while it is in demand, so that all its consumers share one copy. */
+  /** Caches a page that begins with a large message, so that all its consumers share one copy. */
   share(offset: number, page: Page): Page {
     if ((page.records[0]?.value?.length ?? 0) >= LARGE_BODY_BYTES) this.#readAhead.put(`${this.#key} ${offset}`, page);
     return page;

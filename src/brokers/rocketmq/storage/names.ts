@@ -1,4 +1,4 @@
-/** RocketMQ's names, and the Varve topics that they stand for. RocketMQ allows "%" and "|", but no dot, so dots begin escapes. */
+/** Maps RocketMQ's names to Varve topic names. RocketMQ allows "%" and "|" but no dot, so a dot begins an escape. */
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 
 export const RETRY_PREFIX = '%RETRY%';

@@ -110,7 +110,7 @@ export class Topics {
         Status.NoPermission,
         `${quote(name)} is reserved for an internal topic: choose another name`,
       );
-    // The cluster's default may be compaction, which would drop messages that share a key.
+    // Set `cleanup` explicitly: the cluster's default may be compaction, which drops messages that share a key.
     const options = {
       partitions,
       targetReplicas: REPLICAS,
