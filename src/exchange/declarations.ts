@@ -1,4 +1,4 @@
-/** The exchange and queue classes: declare, delete, bind, unbind and purge. Checks come in RabbitMQ's order. */
+/** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
 import { BROKER_SAFETY_LEVEL } from '../main.js';
 import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
@@ -120,7 +120,7 @@ function checkUpgraded({ router }: VirtualHost, what: string): void {
   throw new AmqpError('PRECONDITION_FAILED', `${what} needs feature level ${BROKER_SAFETY_LEVEL}: upgrade all nodes`);
 }
 
-/** Deleting what does not exist succeeds, as in RabbitMQ. */
+/** Deletes an exchange. As in RabbitMQ, deleting a missing one succeeds. */
 export async function deleteExchange(
   host: VirtualHost,
   request: { readonly exchange: string; readonly ifUnused: boolean },
@@ -219,7 +219,7 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
   return { queue: name, messageCount, consumerCount: declared.stats.consumers };
 }
 
-/** The stream that dead letters are sent to may be declared later, so the declarer's right is stored. */
+/** Records whether the declarer may write to the dead-letter stream's topic, which may be declared later. */
 function withTopicRight(host: VirtualHost, settings: QueueSettings, args: Table): QueueSettings {
   const target = args.get('x-dead-letter-routing-key')?.text;
   if (target === undefined || args.get('x-dead-letter-exchange')?.text !== '') return settings;
@@ -227,7 +227,7 @@ function withTopicRight(host: VirtualHost, settings: QueueSettings, args: Table)
   return mayProduce ? withMark(settings, 'mayDeadLetterToTopic') : settings;
 }
 
-/** A queue that cannot be a quorum queue is a classic one, whatever the default of its virtual host. */
+/** Applies the virtual host's default queue type. A queue that cannot be a quorum queue is always classic. */
 function withDefaultType(host: VirtualHost, request: QueueRequest): Table {
   const { queue, durable, exclusive, autoDelete, arguments: args } = request;
   const mayBeQuorum = durable && !exclusive && !autoDelete && queue !== '' && !args.has('x-queue-type');
@@ -235,7 +235,7 @@ function withDefaultType(host: VirtualHost, request: QueueRequest): Table {
   return new Map(args).set('x-queue-type', Field.text('quorum'));
 }
 
-/** Lets a client test for direct reply-to, and a server test whether the requester is still there. */
+/** By declaring a reply queue, a client tests for direct reply-to, and a responder whether the requester exists. */
 function declareReplyQueue(host: VirtualHost, name: string): DeclaredQueue {
   if (name !== REPLY_TO && host.engine.topology.queue(qualify(host.name, name)) === undefined) {
     throw notFound('queue', host.name, name);

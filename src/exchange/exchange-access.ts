@@ -14,7 +14,7 @@ import type { Router } from './routing/router.js';
 /** Keeps other brokers' annotations apart from those that routing reads. */
 const ANNOTATION_PREFIX = 'x-';
 
-/** The arguments of listed bindings that have tables or arrays, which `AmqpFields` leaves out. */
+/** The full argument tables of listed bindings, including the nested tables and arrays that `AmqpFields` omits. */
 const wholeArguments = new WeakMap<AmqpFields, Table>();
 
 /** Named values. A buffer is stored as a string, and read back as text. Names of more than 255 bytes are left out. */
@@ -26,11 +26,11 @@ export interface AmqpMessage {
   readonly routingKey: string;
   /** The payload. */
   readonly body: Buffer;
-  /** The correlation id, which ties a reply to its request. */
+  /** Whether the message is persistent (delivery mode 2). */
   readonly isPersistent: boolean;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
-  /** Ties a reply to its request. */
+  /** The correlation id, which ties a reply to its request. */
   readonly correlationId?: Buffer | undefined;
   /** The `expiration`, up to ten years. */
   readonly ttlMs?: number | undefined;
@@ -55,7 +55,10 @@ export interface QueueBinding {
 /** Accounts for work, in steps of about a microsecond. Returns a promise if the caller must wait before doing more. */
 export type PaceSteps = (steps: number) => Promise<void> | undefined;
 
-/** See `openExchanges`. Calls have the node's rights. Route only while `engine.topology.isCurrent`. */
+/**
+ * Routes messages and manages bindings, with the node's own rights; see `openExchanges`. Route only while
+ * `engine.topology.isCurrent`.
+ */
 export class ExchangeAccess {
   /** The engine that has the queues. Their names come from `qualifyName`. */
   readonly engine: QueueEngine;
@@ -157,7 +160,7 @@ export class ExchangeAccess {
     }));
   }
 
-  /** The binding that an entry of `engine.topology` stands for, if it is one. */
+  /** The binding that an entry of `engine.topology` stores; undefined for any other entry. */
   bindingIn(entry: TopologyEntry): QueueBinding | undefined {
     const stored = storedBindingIn(entry);
     if (stored === undefined) return undefined;
@@ -165,7 +168,7 @@ export class ExchangeAccess {
     return { vhost, exchange: source, routingKey, arguments: argumentsOf(stored.arguments) };
   }
 
-  /** Whether the queue stands for a topic, so that `engine.consume` cannot read it. */
+  /** Whether the queue is a stream, whose messages are in a topic, so that `engine.consume` cannot read them. */
   isStream(queue: Queue): boolean {
     return isStream(queue);
   }

@@ -1,8 +1,9 @@
 /**
- * Whether the connection that owns an exclusive queue is still open, on whichever node.
+ * Finds out whether the connection that owns an exclusive queue is still open, on any node.
  *
- * A client whose node has failed reconnects at once and declares its queues again, seconds before the cluster gives up on that node
- * and deletes them. Celery's worker exits if it is refused then. So such a declaration waits for the deletion.
+ * A client whose node has failed reconnects at once and declares its queues again, seconds before the cluster gives up
+ * on that node and deletes them. Celery's worker exits if it is refused then. So such a declaration waits for the
+ * deletion.
  */
 import type { Channel, Environment, Node } from '../main.js';
 import type { Queue, Topology } from '../queue/main.js';

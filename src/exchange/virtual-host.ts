@@ -11,12 +11,12 @@ import { Streams } from './streams/streams.js';
 import { topicNameOf } from './streams/topics.js';
 import type { Owners } from './owners.js';
 
-/** Clients enable features by this number, so it is that of the RabbitMQ whose behaviour the broker follows. */
+/** The RabbitMQ version whose behaviour the broker follows. Clients enable features by this number. */
 export const COMPATIBLE_VERSION = '4.2.0';
 
 type Kind = 'queue' | 'exchange';
 
-/** RabbitMQ's permissions, and the operations of Varve's ACLs. */
+/** Maps RabbitMQ's permissions to the operations of Varve's ACLs. */
 const OPERATIONS = { configure: 'admin', write: 'produce', read: 'consume' } as const;
 
 /** On whose behalf a virtual host is used: a connection, or the node itself. */
@@ -71,7 +71,10 @@ export class VirtualHost {
     throw new AmqpError('ACCESS_REFUSED', `${what} to ${where} refused for user '${this.user}'`);
   }
 
-  /** A right on a queue gives none on a topic that others have created. @throws AmqpError ACCESS_REFUSED */
+  /**
+   * Checks the rights on streams' pre-existing topics, which a right on the queue does not imply.
+   * @throws AmqpError ACCESS_REFUSED
+   */
   authorizeTopics(permission: 'read' | 'write', queues: readonly Queue[]): void {
     for (const queue of queues) if (isAdopted(queue)) this.authorize(permission, 'topic', topicNameOf(queue));
   }

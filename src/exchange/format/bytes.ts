@@ -1,4 +1,4 @@
-/** AMQP's strings, on the shared reader and writer. */
+/** Adds AMQP's string types to the shared byte reader and writer. */
 import { ByteReader, ByteWriter } from '../../brokers/shared/bytes.js';
 import { AmqpError } from './errors.js';
 
@@ -15,7 +15,7 @@ export class Reader extends ByteReader {
 }
 
 export class Writer extends ByteWriter {
-  /** Cuts the text to 255 bytes, between characters. */
+  /** Writes a short string, truncated to 255 bytes at a character boundary. */
   shortString(text: string, encoding: 'utf8' | 'latin1' = 'utf8'): this {
     const room = Math.min(SHORT_STRING_BYTES_MAX, text.length * 3);
     const at = this.reserve(1 + room);
@@ -36,7 +36,7 @@ export class Writer extends ByteWriter {
   }
 }
 
-/** The form that a text has as the routing key of a message. */
+/** Converts text to routing key form: its UTF-8 bytes as a Latin-1 string. */
 export function keyOf(text: string): string {
   return Buffer.byteLength(text) === text.length ? text : Buffer.from(text).toString('latin1');
 }

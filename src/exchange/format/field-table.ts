@@ -15,7 +15,7 @@ export type Table = ReadonlyMap<string, Field>;
 export const NO_FIELDS: Table = new Map();
 export const NESTING_MAX = 64;
 
-/** Each letter's name in RabbitMQ's reply texts, and the size of its value; -1 if the value starts with its size. */
+/** For each type letter: the type's name in RabbitMQ's reply texts, and its size; -1 if it is length-prefixed. */
 const TYPES: Readonly<Record<string, readonly [name: string, bytes: number]>> = {
   t: ['bool', 1],
   b: ['byte', 1],
@@ -92,7 +92,7 @@ export class Field {
     return this.letter === 'S' ? this.bytes.toString('utf8', 5) : undefined;
   }
 
-  /** Whether it is a string that a method could carry as a name. */
+  /** Whether the value is a string that an AMQP method could carry as a name. */
   get isName(): boolean {
     return this.letter === 'S' && this.bytes.length - 5 <= SHORT_STRING_BYTES_MAX && isUtf8(this.bytes.subarray(5));
   }
@@ -166,7 +166,7 @@ function readField(reader: Reader): Field {
   return new Field(reader.buffer.subarray(start, reader.offset));
 }
 
-/** Validates nested values too. The first of two fields with one name counts. The fields are views of the reader's bytes. */
+/** Reads and validates a table recursively. Of duplicate names the first wins. Fields are views of the input. */
 export function readTable(reader: Reader): Table {
   const size = reader.uint32();
   if (size === 0) return NO_FIELDS;
@@ -189,7 +189,7 @@ export function encodeTable(table: Table): Buffer {
   return writeTable(new Writer(), table).take();
 }
 
-/** Reads a copy, so that the table can outlive the bytes. */
+/** Decodes a table from a copy of the bytes, so that it can outlive them. */
 export function decodeTable(bytes: Uint8Array): Table {
   return readTable(new Reader(Buffer.from(bytes)));
 }

@@ -11,7 +11,7 @@ const REASONS: Readonly<Record<DeadLetterReason, string>> = {
   'delivery-limit': 'delivery_limit',
 };
 
-/** The properties of a message after this death. As in RabbitMQ 4, an `x-death` that the publisher sent is replaced. */
+/** Adds a dead-lettering record to the properties. As in RabbitMQ 4, a publisher's own `x-death` is replaced. */
 export function recordDeath(envelope: Envelope, queue: string, cause: DeadLetterReason, now: number): Properties {
   const { headers, expiration, ...rest } = decodeProperties(envelope.properties);
   const hasDied = envelope.annotations.has('died');
@@ -45,7 +45,7 @@ export function recordDeath(envelope: Envelope, queue: string, cause: DeadLetter
   return { ...rest, headers: changed(headers, changes) };
 }
 
-/** The queues that the message has died in since a client last rejected it. Sending it there again would loop for ever. */
+/** The queues that have dead-lettered the message since a client last rejected it. Sending it back there would loop. */
 export function queuesInCycle({ headers }: Properties): string[] {
   const deaths = deathsIn(headers);
   const rejection = deaths.findIndex((death) => death.get('reason')!.text === REASONS.rejected);

@@ -6,7 +6,7 @@ import type { Exchange } from './exchanges.js';
 import { DEFAULT_VHOST, unqualify } from './names.js';
 import type { Router } from './router.js';
 
-/** Includes the predeclared exchanges of each virtual host that has an exchange or a queue. */
+/** Describes all exchanges, including the predeclared ones of each virtual host that has an exchange or a queue. */
 export function describeExchanges({ exchanges, engine }: Router): ExchangeDescription[] {
   const vhosts = new Set([DEFAULT_VHOST]);
   for (const { name } of engine.topology.queues()) if (name.startsWith('@')) vhosts.add(vhostOfQueue(name));
@@ -33,7 +33,7 @@ export function describeBindings({ exchanges }: Router): BindingDescription[] {
   });
 }
 
-/** The queues of other brokers, such as `@jms:…`, count as those of the default virtual host. */
+/** A queue's virtual host. The queues of other brokers, such as `@jms:…`, belong to the default one. */
 export function vhostOfQueue(name: string): string {
   const encoded = /^@([^/:]*)(?:\/|:delayed$)/.exec(name)?.[1];
   try {
@@ -44,7 +44,7 @@ export function vhostOfQueue(name: string): string {
 }
 
 export function plainTable(table: Table): Record<string, unknown> {
-  // The encoding of responses between nodes refuses the key `__proto__`.
+  // Drop the key `__proto__`, which the encoding of responses between nodes refuses.
   const fields = [...table].filter(([name]) => name !== '__proto__');
   return Object.fromEntries(fields.map(([name, field]) => [textOf(name), plainField(field)]));
 }

@@ -13,7 +13,7 @@ import { encodeProperties, type Properties } from '../format/properties.js';
 import { unqualify } from './names.js';
 
 const PROTOCOL = 'amqp';
-/** RabbitMQ's limit: ten years. */
+/** The longest TTL: ten years, as in RabbitMQ. */
 export const TTL_MS_MAX = 315_360_000_000;
 
 /** One shared writer suffices, since headers are small. */
@@ -52,7 +52,7 @@ export function toMessage(envelope: Envelope, properties: Properties, delayMs?: 
   };
 }
 
-/** Omits the fields that only the engine and other protocols read. */
+/** Like `toMessage`, but omits the fields that only the engine and other protocols read. */
 export function toBareMessage(envelope: Envelope): Message {
   return { body: envelope.body, protocol: PROTOCOL, header: headerOf(envelope) };
 }
@@ -94,7 +94,7 @@ export function delayOf(headers: Table | undefined): number {
   return Math.trunc(delay.integer ?? delay.float ?? Number(delay.text));
 }
 
-/** The strings of an array, in the form of routing keys. */
+/** The strings of an array field, in routing key form. */
 export function keysIn(field: Field | undefined): string[] {
   return (field?.items ?? []).filter(({ letter }) => letter === 'S').map(({ bytes }) => bytes.toString('latin1', 5));
 }

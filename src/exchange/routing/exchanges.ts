@@ -25,7 +25,7 @@ const ROUTE_CACHE_SIZE = 20_000;
 const BYTES = { exchange: 1000, binding: 280 };
 /** The most predeclared exchanges without bindings to keep in memory, since virtual hosts come and go. */
 const UNBOUND_MAX = 1024;
-/** The bindings that one step of an exchange's deletion removes. */
+/** The number of bindings removed in each step of an exchange's deletion. */
 const DELETION_BINDINGS = 1000;
 const PREDECLARED: ReadonlyMap<string, MatcherType> = new Map([
   ['', 'direct'],
@@ -62,7 +62,7 @@ interface Binding extends Pattern {
   readonly destination: Exchange | Queue;
 }
 
-/** The values of the entries, with encoded tables. They are stored, so they must stay readable. */
+/** The values of the topology entries, with encoded tables. They are stored, so they must stay readable. */
 type StoredExchange = Omit<ExchangeDefinition, 'arguments'> & { readonly arguments: Uint8Array };
 interface StoredBinding {
   readonly vhost: string;
@@ -97,7 +97,7 @@ export class Exchanges {
    */
   readonly #unbound = new Set<Exchange>();
   readonly #bindingCounts = new WeakMap<Exchange, number>();
-  /** The highest `position` of a binding that this node has seen or given. */
+  /** The highest binding `position` that this node has seen or assigned. */
   #lastPosition = 0;
 
   constructor(topology: Topology, access: ClusterAccess) {
@@ -239,7 +239,7 @@ export class Exchanges {
     this.#routeSize = 0;
   }
 
-  /** Visits each exchange once, so cycles end, and names each queue once. */
+  /** Finds a message's queues. Each exchange is visited once, so cycles end, and each queue is returned once. */
   *#search(
     from: readonly Exchange[],
     routingKeys: readonly string[],
@@ -258,7 +258,7 @@ export class Exchanges {
       if (exchange.name === '') {
         for (const key of keys) {
           const queue = this.#topology.queue(qualify(exchange.vhost, textOf(key)));
-          // As an alternate exchange, the default exchange must not reach an adopted topic, whose ACL nobody has checked.
+          // As an alternate exchange, skip streams on pre-existing topics, whose ACLs were not checked.
           if (queue !== undefined && (exchange === from[0] || !isAdopted(queue))) queues.add(queue);
           yield 1;
         }
@@ -268,7 +268,7 @@ export class Exchanges {
         const type = matcherTypeOf(exchange);
         const found = new Set<Binding>();
         usesProperties ||= exchange.matcher.usesProperties === true;
-        // `CC` and `BCC` count only where keys are matched.
+        // `CC` and `BCC` keys apply only to exchange types that match on the routing key.
         for (const key of type === 'direct' || type === 'topic' ? keys : [keys[0]!])
           yield* exchange.matcher.match(key, properties, found);
         for (const { destination } of found) {
@@ -281,7 +281,7 @@ export class Exchanges {
       }
     }
     const route = { queues: [...queues], delayedBy };
-    // The topology may have changed while the search waited.
+    // Cache the route only if the topology has not changed while the search waited.
     if (isPlain && !usesProperties && routes === this.#routes) this.#remember(from[0]!, keys[0]!, route);
     return route;
   }

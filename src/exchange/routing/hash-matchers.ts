@@ -39,12 +39,12 @@ export function checkWeight(key: string): void {
   throw new AmqpError('PRECONDITION_FAILED', `The binding key must be ${detail}`);
 }
 
-/** An invalid key can be stored if the exchange had another type when the binding was checked. It has no weight. */
+/** A binding key's weight. An invalid key, stored while the exchange had another type, has no weight. */
 function weightOf(key: string): number {
   return /^\+?\d+$/.test(key) && Number(key) <= WEIGHT_MAX ? Number(key) : 0;
 }
 
-/** Keeps a table of its bindings, which is built again for the first message after a change. */
+/** A matcher that keeps a lookup table of its bindings, and rebuilds it for the first message after a change. */
 abstract class Tabulated<B extends Pattern, Row> {
   readonly #bindings = new Set<B>();
   #rows: readonly Row[] | undefined;
@@ -78,7 +78,7 @@ interface Buckets<B> {
   readonly end: number;
 }
 
-/** Each destination has as many buckets as the weight of its first binding. A new one takes keys from all others, and nothing else moves. */
+/** Each destination has as many buckets as its first binding's weight. Keys move only to a newly added one. */
 export class ConsistentHash<B extends Pattern> extends Tabulated<B, Buckets<B>> implements Matcher<B> {
   readonly usesProperties: boolean;
   readonly #hashed: Hashed;
@@ -111,7 +111,7 @@ export class ConsistentHash<B extends Pattern> extends Tabulated<B, Buckets<B>> 
   }
 }
 
-/** Each binding has an equal share, whatever its key. Any change moves most keys. */
+/** Gives each binding an equal share of routing keys, whatever its own key. Any change of bindings remaps most keys. */
 export class ModulusHash<B extends Pattern> extends Tabulated<B, B> implements Matcher<B> {
   protected tabulate(bindings: B[]): B[] {
     return bindings;
@@ -123,7 +123,7 @@ export class ModulusHash<B extends Pattern> extends Tabulated<B, B> implements M
   }
 }
 
-/** Bindings that were made at once on two nodes may have the same position. */
+/** Orders bindings by age. Bindings that were made concurrently on two nodes may have the same position. */
 function byAge(a: Pattern, b: Pattern): number {
   const compare = (x: string, y: string): number => Number(x > y) - Number(x < y);
   const kinds = Number('id' in a.destination) - Number('id' in b.destination);

@@ -29,7 +29,7 @@ function lookup2(bytes: string): number {
   state.fill(GOLDEN_RATIO)[2] = initial;
   const whole = bytes.length - (bytes.length % 12);
   for (let i = 0; i < bytes.length; i++) {
-    // In the last block, the lowest byte of c is left to the length.
+    // In the last block, the lowest byte of register c is reserved for the length.
     const place = (i % 12) + (i >= whole + 8 ? 1 : 0);
     state[place >> 2]! += bytes.charCodeAt(i) << (8 * (place & 3));
     if (i % 12 === 11) mix();
@@ -39,7 +39,7 @@ function lookup2(bytes: string): number {
   return state[2]!;
 }
 
-/** The hash that `x-modulus-hash` takes the modulus of: that of an Erlang list that holds the routing key. */
+/** The hash for `x-modulus-hash`: `phash2` of an Erlang list that holds the routing key. */
 export function listHash(routingKey: string): number {
   const hash = lookup2(routingKey);
   state.fill(Math.imul(GOLDEN_RATIO, 2))[2] = hash;

@@ -5,7 +5,7 @@ import type { Properties } from '../format/properties.js';
 import { ConsistentHash, ModulusHash } from './hash-matchers.js';
 import { type Search, STRIDE_STEPS } from './pacing.js';
 
-/** Longer patterns share only this many words in the trie, where a word takes a hundred times its length in memory. */
+/** Only this many words of a pattern go into the trie, where a word takes a hundred times its length in memory. */
 const TRIE_WORDS = 8;
 const HEADERS_MODE = /^(all|any)(-with-x)?$/;
 
@@ -210,7 +210,7 @@ function pathOf({ key }: Pattern): string[] {
   return all.length > TRIE_WORDS ? [...all.slice(0, TRIE_WORDS), '#'] : all;
 }
 
-/** After a mismatch, only the last `#` takes a further word: whatever an earlier one could take, it can too. */
+/** Matches a topic pattern. It backtracks only to the last `#`, which can absorb whatever an earlier one could. */
 function matchesWords(pattern: readonly string[], key: readonly string[]): boolean {
   let [at, lastHash, resumeAt] = [0, -1, 0];
   for (let word = 0; word < key.length; ) {

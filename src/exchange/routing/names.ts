@@ -5,7 +5,7 @@ export const DEFAULT_VHOST = '/';
 /** Direct reply-to: the pseudo-queue, and the prefix of each consumer's own queue. */
 export const REPLY_TO = 'amq.rabbitmq.reply-to';
 
-/** The queue that holds the delayed messages of a virtual host. No client can name it. */
+/** The name of the queue that holds a virtual host's delayed messages. Clients cannot refer to it. */
 export function delayQueueName(vhost: string): string {
   return `@${encodeURIComponent(vhost)}:delayed`;
 }

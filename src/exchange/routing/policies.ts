@@ -58,8 +58,8 @@ export function argumentsInForce(queue: Queue, access: ClusterAccess): Table {
 }
 
 /**
- * The adjustment's `metadata` has the arguments in force, so a dead letter is routed by the policy under which it died, on any
- * node.
+ * The settings that a policy gives a queue. Their `metadata` holds the arguments in force, so that any node routes a
+ * dead letter by the policy that applied when it was dead-lettered.
  */
 export function adjustmentOf(queue: Queue, access: ClusterAccess): QueueAdjustment | undefined {
   if (isStream(queue) || policyOf(queue, access) === undefined) return undefined;

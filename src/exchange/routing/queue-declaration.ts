@@ -50,9 +50,9 @@ interface Rule {
   readonly accepts: (field: Field) => boolean;
   /** The only queue type that has this argument. */
   readonly only?: 'classic' | 'quorum' | 'stream';
-  /** The argument applies to streams too. */
+  /** Whether the argument applies to streams too. */
   readonly ofAll?: boolean;
-  /** A repeated declaration may give another value. */
+  /** Whether a repeated declaration may give another value. */
   readonly mayDiffer?: boolean;
 }
 
@@ -145,7 +145,7 @@ export function uncheckedSettingsOf(declaration: QueueDeclaration, node: number)
   const isQuorum = queueTypeOf(args) === 'quorum';
   const deliveryLimit = isQuorum ? (number('x-delivery-limit') ?? QUORUM_DELIVERY_LIMIT) : -1;
   const metadata: Metadata = { amqp: { durable, arguments: encodeTable(args), node } };
-  // Whatever reaches the queue of a stream moves on to its topic.
+  // Messages in a stream's queue expire at once, and are dead-lettered into its topic.
   if (queueTypeOf(args) === 'stream') return { ttlMs: 0, deadLetter: { router: STREAM_ROUTER }, metadata };
   return {
     ttlMs: number('x-message-ttl'),
@@ -189,7 +189,7 @@ function appliesTo({ only, ofAll = false }: Rule, type: string): boolean {
 
 const declarations = new WeakMap<Queue, QueueDeclaration>();
 
-/** A queue that was not declared over AMQP counts as durable, without arguments. */
+/** A queue's AMQP declaration. A queue that was not declared over AMQP counts as durable, without arguments. */
 export function declarationOf(queue: Queue): QueueDeclaration {
   let declaration = declarations.get(queue);
   if (declaration === undefined) {

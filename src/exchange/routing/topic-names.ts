@@ -11,8 +11,9 @@ export function topicNameOf(stream: Queue): string {
 }
 
 /**
- * The stream's own name in the virtual host `/`, and `amq.VHOST.NAME` in others. No client can declare a name that begins with `amq.`,
- * so streams never share a topic. A name that no topic can have gets a hash, and so does a private one.
+ * A stream's topic is named after the stream in the virtual host `/`, and `amq.VHOST.NAME` in others. No client can
+ * declare a name that begins with `amq.`, so streams never share a topic. Private topics and invalid topic names get a
+ * hashed name.
  */
 export function topicNameFor(qualified: string, isPrivate = false): string {
   const { vhost, name } = unqualify(qualified);

@@ -1,6 +1,6 @@
 /**
- * A consumer of a stream. Its position is not stored: the client learns offsets from its deliveries, and names one when it reconnects.
- * Settling a delivery, in any way, only makes room for the next.
+ * A consumer of a stream. Its position is not stored: the client learns offsets from its deliveries, and names one when
+ * it reconnects. Any ack, nack or reject only frees prefetch for the next delivery.
  */
 import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, type Pacer, retry, turn, VarveError } from '../../main.js';
@@ -23,7 +23,7 @@ const UNSETTLED = { timesFree: 8, min: 16 };
 
 /** A delivery's message is valid only during `onDelivery`. */
 export interface StreamConsumeOptions extends ConsumeOptions {
-  /** The stream cannot be read any further. The consumer still has to be cancelled. */
+  /** Called when the stream cannot be read any further. The consumer still has to be cancelled. */
   readonly onError: (error: unknown) => void;
 }
 
@@ -58,7 +58,7 @@ export class StreamConsumer implements QueueConsumer {
     this.#options = options;
     this.#readers = readers;
     this.#prefetch = options.prefetch ?? 0;
-    // Each partition that waits to retry adds a listener.
+    // Lift the listener limit, since each partition that waits to retry adds an abort listener.
     setMaxListeners(0, this.ended);
   }
 
@@ -128,7 +128,7 @@ export class StreamConsumer implements QueueConsumer {
         offset = await this.#deliverPage(await retry(environment, policy, () => pages.read(offset)));
       } catch (error) {
         if (!(error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE')) throw error;
-        // Retention has overtaken the consumer, or an unclean recovery has cut the log.
+        // Retention has deleted the offset, or an unclean recovery has truncated the log.
         offset = await retry(environment, policy, () => pages.locate(offset));
       }
     }
@@ -175,7 +175,7 @@ export class StreamConsumer implements QueueConsumer {
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Partitions take turns at being woken first. */
+  /** Wakes the waiting partitions, rotating which one goes first. */
   #wake(): void {
     if (this.#waiting.length === 0) return;
     this.#readers.starved.delete(this);

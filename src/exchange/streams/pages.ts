@@ -46,9 +46,9 @@ export class Pages {
   readonly #isUserGenuine: (record: TopicRecord) => boolean;
   readonly #pacer: Pacer;
   readonly #reads = new Map<number, Promise<Page>>();
-  /** Reads of the object store take turns among themselves, so that a slow store delays no other. */
+  /** Remote reads queue separately from local ones, so that a slow object store does not delay local reads. */
   readonly #lastTurn = { local: Promise.resolve(), remote: Promise.resolve() };
-  /** The last stable offset, when this node last heard of it. */
+  /** The latest last stable offset that this node knows of. */
   #end = 0;
 
   /** @param stream the stream's name, as clients know it */
@@ -94,7 +94,7 @@ export class Pages {
     return start === 'first' ? first : Math.max(first, Math.min(start, end));
   }
 
-  /** As in RabbitMQ, `last` is the last batch that was written. */
+  /** Finds the last batch that was written, which is where the position `last` starts, as in RabbitMQ. */
   async #lastBatch(first: number, end: number): Promise<number> {
     for (let at = end, batches = 0; at > first && batches < LAST_BATCHES_MAX; batches++) {
       const read = await this.partition.read(at - 1, { maxBytes: 1, isolation: ISOLATION });

@@ -1,14 +1,14 @@
 /**
  * An AMQP message as a record of a topic, and the reverse. Records are stored, so this mapping must stay readable.
  *
- *     key        the routing key; null if it says nothing: empty, or the stream's own name at the default exchange
+ *     key        the routing key; null if it is empty, or is the stream's own name at the default exchange
  *     value      the body
  *     timestamp  when the broker received the message
  *     headers    the message's, as text; then `amqp.exchange`, and `amqp.NAME` for each property
  *
- * Text loses the type of a header, so those that are not plain strings are also in `amqp.fields`, a field table in base64.
- * Any producer of the topic can write these headers: one that is malformed is delivered as an ordinary header, and so is an
- * `amqp.user-id` that the listener has not signed (user-signatures.ts).
+ * Text loses the type of a header, so those that are not plain strings are also in `amqp.fields`, a field table in
+ * base64. Any producer of the topic can write these headers: one that is malformed is delivered as an ordinary header,
+ * and so is an `amqp.user-id` that the listener has not signed (user-signatures.ts).
  */
 import { isUtf8 } from 'node:buffer';
 import type { Header, Record as TopicRecord } from '../../main.js';
@@ -163,7 +163,7 @@ function fieldOf(bytes: Buffer | null): Field {
   return new Field(new Writer(5 + bytes.length).int8(letter.charCodeAt(0)).longString(bytes).take());
 }
 
-/** Removes the headers that AMQP cannot carry: a consumer would fail at this record for ever. @returns how many */
+/** Removes headers that AMQP cannot carry, on which a consumer would fail forever. @returns how many were removed */
 function trim(headers: Map<string, Field>): number {
   const { size } = headers;
   let room = HEADERS_BYTES_MAX;
@@ -175,7 +175,7 @@ function trim(headers: Map<string, Field>): number {
   return size - headers.size;
 }
 
-/** A decimal number, in big-endian form if it fits. */
+/** Converts decimal text to a big-endian integer of `width` bytes; undefined if it does not fit. */
 function unsigned(text: Buffer, width: number): Buffer | undefined {
   const digits = text.toString('latin1', 0, 21);
   if (!/^\d{1,20}$/.test(digits)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Keeps the retention of the streams' own topics in step with their arguments and policies. A topic records what was last applied, so
- * a setting that its administrator has changed stays until the stream asks for something new.
+ * Keeps the retention of the streams' own topics in step with their arguments and policies. A topic records what was
+ * last applied, so a setting that its administrator has changed stays until the stream's arguments or policy change.
  */
 import type { TopicSettings, TopicView } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
@@ -11,7 +11,10 @@ import type { Router } from '../routing/router.js';
 import { topicOf } from './topics.js';
 
 const APPLIED_PROPERTY = 'amqp.retention';
-/** What the topic got from the cluster's defaults. It returns to that, since later defaults do not apply to existing topics. */
+/**
+ * The topic property with the retention inherited at creation. The topic reverts to it, since later cluster defaults do
+ * not apply to existing topics.
+ */
 const INHERITED_PROPERTY = 'amqp.inherited-retention';
 const MIB = 2 ** 20;
 const CENTURY_MS = 100 * 365 * 86_400_000;
@@ -57,7 +60,7 @@ export async function applyRetention(router: Router, stream: Queue): Promise<voi
   await cluster.alterTopic(topic.name, { ...inheritedBy(topic), ...wanted });
 }
 
-/** Null stands for the built-in default. An administrator can write anything to the property. */
+/** Reads the inherited retention, which an administrator may have overwritten. Null means the built-in default. */
 function inheritedBy({ properties }: TopicView): Record<keyof Retention, number | null> {
   const of = (name: keyof Retention): number | null => {
     const digits = new RegExp(`"${name}":(-?\\d+)`).exec(properties[INHERITED_PROPERTY] ?? '')?.[1];
@@ -66,7 +69,7 @@ function inheritedBy({ properties }: TopicView): Record<keyof Retention, number 
   return { retentionMs: of('retentionMs'), retentionBytes: of('retentionBytes'), segmentBytes: of('segmentBytes') };
 }
 
-/** After a change of the policies, the node that leads the controller applies them; failing that, the next one that does. */
+/** Applies policy changes to streams' retention. The controller's leader does this, or its successor if it fails. */
 export function followPolicies(router: Router, stopped: AbortSignal): void {
   const { cluster, environment } = router.node;
   const { topology } = router.engine;

@@ -77,7 +77,7 @@ export class Streams {
   #published = 0;
 
   /**
-   * Every node creates this at start-up, whether or not a client uses streams there: any node may have to move their messages.
+   * One instance per node, created at start-up even without stream clients: any node may have to move stream messages.
    */
   static of(router: Router): Streams {
     if (!instances.has(router)) instances.set(router, new Streams(router));
@@ -111,7 +111,8 @@ export class Streams {
   }
 
   /**
-   * Creates the stream unless its name exists. Call `complete` afterwards, if the queue is the one that was meant.
+   * Creates the stream unless its name exists. Call `complete` afterwards, if the resulting queue matches the
+   * declaration.
    * @throws AmqpError PRECONDITION_FAILED, ACCESS_REFUSED
    */
   async declare(name: string, settings: QueueSettings, args: Table, rights: TopicRights): Promise<Declaration> {
@@ -161,7 +162,7 @@ export class Streams {
       const state = isAdopted(stream) ? 'has been deleted' : 'was created by somebody else';
       throw refusal(stream.name, `topic '${name}' ${state}; delete the stream and declare it again`);
     }
-    // The topic of an earlier stream stays if only its queue was deleted.
+    // The topic may be left from an earlier stream whose queue alone was deleted, so update its retention.
     await applyRetention(this.#router, stream);
     return this.#count(topic);
   }
@@ -172,14 +173,14 @@ export class Streams {
     return topic === undefined ? 0 : this.#count(topic, timeoutMs);
   }
 
-  /** As `engine.delete`, for any queue. A stream's own topic goes first, so that repeating an interrupted call finishes it. */
+  /** Like `engine.delete`, but also for streams. A stream's own topic goes first, so a retry finishes the job. */
   async delete(queue: Queue, conditions: { ifUnused?: boolean; ifEmpty?: boolean } = {}): Promise<number> {
     const { engine } = this.#router;
     if (!isStream(queue)) return engine.delete(queue, conditions);
     const topic = await this.#currentTopic(queue);
     const counting = topic === undefined ? Promise.resolve(0) : this.#count(topic, conditions.ifEmpty ? undefined : 0);
     const count = conditions.ifEmpty ? await counting : await counting.catch(() => 0);
-    // `stats` also fails if the name has come to mean another stream.
+    // `stats` also fails if the name now belongs to another stream.
     const { consumers } = await engine.stats(queue);
     const where = `queue ${JSON.stringify(queue.name)}`;
     if (conditions.ifUnused && consumers > 0) throw new VarveError('QUEUE_IN_USE', `${where} is in use by a consumer`);
@@ -190,7 +191,10 @@ export class Streams {
     return count;
   }
 
-  /** As `engine.publish`, for any queues. @throws AmqpError PRECONDITION_FAILED if a stream's topic cannot take the message */
+  /**
+   * Like `engine.publish`, for queues and streams.
+   * @throws AmqpError PRECONDITION_FAILED if a stream's topic refuses the message
+   */
   async publish(queues: readonly Queue[], message: Message): Promise<boolean> {
     const others = queues.filter((queue) => !isStream(queue));
     const stored = others.length === 0 ? true : this.#router.engine.publish(others, message);
@@ -198,7 +202,7 @@ export class Streams {
     return (await Promise.all([stored, ...appends]))[0];
   }
 
-  /** Too many bytes are unconfirmed: stop reading from those who publish to streams. */
+  /** Whether too many bytes are unconfirmed, so that reading from stream publishers should stop. */
   get throttled(): boolean {
     return this.#unconfirmedBytes > UNCONFIRMED_BYTES_MAX;
   }

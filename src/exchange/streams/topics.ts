@@ -1,6 +1,7 @@
 /**
- * The topic of a stream. One that a declaration has created is the stream's *own*: it follows the stream's arguments and is deleted
- * with it. One that existed before is *adopted*: AMQP clients never change or delete it, and need its rights to use it.
+ * The topic of a stream. A topic that the stream's declaration created is the stream's *own*: it follows the stream's
+ * arguments and is deleted with it. A topic that existed before is *adopted*: AMQP clients never change or delete it,
+ * and need rights on it.
  */
 import type { ClusterView, TopicView } from '../../main.js';
 import type { Queue } from '../../queue/main.js';

@@ -16,7 +16,7 @@ import { topicOf } from './topics.js';
 const SIGNING_LEVEL = 6;
 const SWEEP_MS = 10_000;
 
-/** The keys of a stream's two entries: its secret, and for each partition the offset from which a signature is needed. */
+/** The keys of a stream's topology entries: its secret, and each partition's first offset that must be signed. */
 const secretKey = ({ id }: Queue): string => `stream-secret ${id}`;
 const startsKey = ({ id }: Queue): string => `stream-signed-from ${id}`;
 
@@ -60,7 +60,7 @@ export async function beginSigning(
     value: node.environment.randomBytes(32).toString('hex'),
     queue: stream.id,
   });
-  // By now, every node signs the records that it writes.
+  // Once the secret is added, every node signs its records, so the end offsets read below are safe start points.
   await node.cluster.sync();
   const topic = isNew ? undefined : topicOf(node.cluster.view, stream);
   const ends = topic?.partitions.map((_, index) =>

@@ -10,9 +10,9 @@ import { topicNameOf, topicOf } from './topics.js';
 
 /** How long an append waits for a leader: as long as a queue does. */
 export const LEADER_WAIT_MS = 30_000;
-/** A stream is visible a moment before its declaration has created the topic. */
+/** How long to wait for a new stream's topic, which is created a moment after the stream becomes visible. */
 const CREATION_MS = 2000;
-/** Upper bounds of the framing of a record with its batch, and of a header. */
+/** Upper bounds on the encoding overhead of a record with its batch, and of a header. */
 const OVERHEAD_BYTES = { record: 96, header: 10 };
 
 export class StreamWriter {
@@ -75,7 +75,7 @@ export class StreamWriter {
       if (!this.#hasCaughtUp) await whenInView(this.#node, CREATION_MS, () => this.#topic !== undefined);
       this.#hasCaughtUp = true;
     };
-    // The promise is replaced only after all its waiters have resumed.
+    // Share one catch-up. Its promise is cleared only after all its waiters have resumed.
     if (this.#catchingUp === undefined) {
       const done = (): void => queueMicrotask(() => (this.#catchingUp = undefined));
       this.#catchingUp = catchUp();

@@ -1,4 +1,4 @@
-/** What the console needs of users, rights and quotas besides RabbitMQ's routes. The node checks every value. */
+/** The console's routes for users, rights and quotas that RabbitMQ's API lacks. The node validates every value. */
 import type { AccessChange } from '../../access/access-changes.js';
 import type { AclRule } from '../../access/access-model.js';
 import { DEFAULT_VHOST } from '../../exchange/routing/names.js';
@@ -70,7 +70,7 @@ export const accessRoutes = {
   },
 } satisfies Partial<Handlers>;
 
-/** The error of `text` would quote the password. */
+/** Passes a password through unchecked, since an error from the `text` parser would quote it. */
 function secret(value: unknown): string {
   return value as string;
 }

@@ -1,4 +1,4 @@
-/** What is wrong with the cluster, and what to do about it. */
+/** Diagnoses the cluster's problems, and suggests what to do about them. */
 import type { Advice, Overview, QueueRow } from './contract.js';
 import type { NodeTable } from './node-table.js';
 
@@ -15,7 +15,7 @@ export interface Findings {
   readonly counts: Overview['counts'];
   /** Queues with ready messages, the deepest first. */
   readonly queues: readonly QueueRow[];
-  /** Why the disks block publishers to queues. */
+  /** The reason why the disks block publishers to queues, if they do. */
   readonly blocked: string | undefined;
 }
 

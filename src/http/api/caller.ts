@@ -1,6 +1,6 @@
 /**
- * The sender of a request, and what the ACLs allow them. Check a right before looking the resource up, so that a refusal tells
- * nothing.
+ * The sender of a request, and their ACL rights. Check a right before looking the resource up, so that a refusal does
+ * not reveal whether it exists.
  */
 import type { Operation, Resource } from '../../access/access-rules.js';
 import type { ClientAccess } from '../../access/broker-security.js';
@@ -11,7 +11,7 @@ export class Caller {
   /** The user, or the names of the certificate; null if anonymous. */
   readonly name: string | null;
   readonly access: ClientAccess;
-  /** RabbitMQ's tags of the user. */
+  /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
 
   constructor(name: string | null, access: ClientAccess, tags: readonly string[] = []) {
@@ -29,7 +29,7 @@ export class Caller {
     return (this.tags.includes('monitoring') && !this.access.isDenied('any')) || this.isAdmin;
   }
 
-  /** Whether the caller sees a queue or exchange as a monitor, which a deny rule overrides. */
+  /** Whether the caller may see a queue or exchange as a monitoring user. A deny rule overrides that. */
   monitors(resource: Resource): boolean {
     return this.isMonitor && !this.access.isDenied('any', resource);
   }

@@ -19,7 +19,7 @@ import { queueMachines } from '../../queue/main.js';
 
 const ENGINE_WAIT_MS = 5000;
 
-/** The processes of `varve dev`. */
+/** Controls the node processes of `varve dev`. */
 export interface NodeProcesses {
   control(action: Fault, node: number): Promise<void>;
   nodes(): Promise<readonly { readonly id: number; readonly state: NonNullable<NodeRow['process']> }[]>;
@@ -40,7 +40,7 @@ export class ClusterData {
   readonly topics: Sampler<TopicTable>;
   readonly logEnds: Sampler<LogEndTable>;
   readonly groups: Sampler<GroupTable>;
-  /** Empty on a node without the queue engine. */
+  /** Samples the queues; empty on a node without the queue engine. */
   readonly queues: Sampler<QueueTable>;
   readonly connections: Sampler<ConnectionTable>;
   readonly consumers: Sampler<ConsumerTable>;

@@ -80,7 +80,7 @@ export const clusterRoutes = {
 } satisfies Partial<Handlers>;
 
 async function overview(data: ClusterData): Promise<Overview> {
-  // The overview is needed most when something does not answer.
+  // Tolerate failures, since the overview is needed most when part of the cluster does not answer.
   const unlessFailed = (error: unknown): undefined => {
     if (!(error instanceof VarveError)) throw error;
   };

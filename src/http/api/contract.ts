@@ -25,18 +25,18 @@ export interface Routes {
    */
   'POST /v1/node/fault': Route<{ node: number; fault: Fault }, None>;
 
-  /** Internal topics come last in every order. */
+  /** Lists topics. Internal topics come last in every sort order. */
   'GET /v1/topics': Route<ListRequest<TopicSort> & { internal?: boolean }, Page<TopicRow>>;
   'GET /v1/topic': Route<{ topic: string }, TopicDetails>;
   /** Creates a topic. Requires admin on the topic. */
   'POST /v1/topic/create': Route<{ topic: string; partitions?: number; replicas?: number }, None>;
-  /** admin on the topic. */
+  /** Changes a topic's settings. Requires admin on the topic. */
   'POST /v1/topic/alter': Route<{ topic: string; settings: SettingChanges }, None>;
-  /** admin on the topic. `partitions` is the new total. */
+  /** Adds partitions; `partitions` is the new total. Requires admin on the topic. */
   'POST /v1/topic/partitions': Route<{ topic: string; partitions: number }, None>;
-  /** admin on the cluster. The settings that new topics get unless they name their own. */
+  /** Gets the default settings of new topics. Requires admin on the cluster. */
   'GET /v1/topic-defaults': Route<None, { settings: Settings }>;
-  /** admin on the cluster. */
+  /** Changes the default settings of new topics. Requires admin on the cluster. */
   'POST /v1/topic-defaults': Route<{ settings: SettingChanges }, None>;
   /** Deletes a topic. Requires admin on the topic. */
   'POST /v1/topic/delete': Route<{ topic: string }, None>;
@@ -83,7 +83,7 @@ export interface Routes {
    * is stored.
    */
   'POST /v1/queue/redrive': Route<RedriveRequest, RedriveResult>;
-  /** As redrive, for one ready message. The original is removed once the edited copy is stored. */
+  /** Like redrive, for one ready message, with edits. The original is removed once the edited copy is stored. */
   'POST /v1/queue/resend': Route<ResendRequest, { to: string }>;
   /** Lists the consumers of the queues that the caller may see. */
   'GET /v1/consumers': Route<ListRequest<ConsumerSort> & { queue?: string; connection?: string }, Page<ConsumerRow>>;
@@ -100,17 +100,20 @@ export interface Routes {
   'GET /v1/connections': Route<ListRequest<ConnectionSort> & { listener?: string; node?: number }, Page<ConnectionRow>>;
   /** Closes a connection; most clients then reconnect. Requires admin on the cluster. */
   'POST /v1/connection/close': Route<{ id: string }, None>;
-  /** Open transactions of Kafka producers. */
+  /** Lists the open transactions of Kafka producers. */
   'GET /v1/transactions': Route<ListRequest<'id' | 'startedAt'>, Page<TransactionRow>>;
 
-  /** admin on the cluster, as for the rest of these. Permissions and policies are changed, and users removed, through RabbitMQ's API. */
+  /**
+   * Describes users, rights and quotas. This and the following routes require admin on the cluster. RabbitMQ's API
+   * changes permissions and policies, and removes users.
+   */
   'GET /v1/access': Route<None, Access>;
   /** Adds or changes a user; omitted fields are unchanged. `rocketmq` also stores `password` in plain text, for signatures. */
   'POST /v1/user/set': Route<{ user: string; password?: string; rocketmq?: boolean; tags?: string[] }, None>;
-  /** The first rule makes the cluster enforce ACLs. */
+  /** Adds an ACL rule. The first rule makes the cluster enforce ACLs. */
   'POST /v1/rule/add': Route<{ rule: Rule }, None>;
   'POST /v1/rule/remove': Route<{ rule: Rule }, None>;
-  /** Sets the limits that it names. Null removes one, and a quota ends with its last limit. */
+  /** Sets a quota's limits. Null removes a limit, and removing the last one deletes the quota. */
   'POST /v1/quota/set': Route<QuotaRow, None>;
 }
 
@@ -144,11 +147,11 @@ export interface ListRequest<Sort extends string> {
   limit?: number;
 }
 
-/** Figures are sampled only when somebody asks, and one sample serves all callers for a second or more. Poll every 2 s. */
+/** Figures are sampled on demand, and one sample serves all callers for a second or more. Poll every 2 s. */
 export interface Sampled {
   /** When the figures were sampled. */
   at: number;
-  /** Nodes that did not answer: what only they know is missing. */
+  /** The nodes that did not answer. Data that only they have is missing. */
   unreachable: number[];
 }
 
@@ -179,7 +182,10 @@ export interface Session {
   isAdmin: boolean;
   /** The cluster's id, and this node's id and version; null unless the caller is authenticated. */
   cluster: { id: string; node: number; version: string } | null;
-  /** `queues`: the node runs the queue engine; without it the lists of queues and exchanges are empty. `faults`: in `varve dev`. */
+  /**
+   * `queues`: whether the node runs the queue engine; if not, the lists of queues and exchanges are empty. `faults`:
+   * whether faults can be injected, as in `varve dev`.
+   */
   features: { queues: boolean; faults: boolean };
 }
 
@@ -190,7 +196,7 @@ export interface Overview extends Sampled {
   health: 'ok' | 'warning' | 'critical';
   /** Problems and what to do about them, the most severe first. */
   advice: Advice[];
-  /** The node that leads the controller; 0: none. */
+  /** The id of the node that leads the controller; 0 if there is none. */
   controller: number;
   nodes: NodeRow[];
   /** `topics` and `partitions` leave out the internal ones. */
@@ -223,7 +229,7 @@ export interface Advice {
 }
 
 export interface NodeRow {
-  /** Counts what `GET /v1/partitions` lists. `status` also counts the logs of the controller and of committed offsets. */
+  /** The node's partitions, as `GET /v1/partitions` lists them. `status` also counts the controller and offset logs. */
   partitions: { held: number; led: number };
   id: number;
   rack: string;
@@ -350,7 +356,7 @@ export interface RecordSelection extends Search {
   /** The partition to read. Default: all partitions. */
   partition?: number;
   from?: 'earliest' | 'latest';
-  /** The offset in each partition; one outside the log means its nearer end. */
+  /** The offset to start at in each partition, clamped to the log's range. */
   offset?: number;
   time?: number;
 }
@@ -362,7 +368,7 @@ export interface RecordSelection extends Search {
  */
 export interface RecordsRequest extends RecordSelection {
   cursor?: string;
-  /** Default 50, at most 500. */
+  /** The most records to return. Default 50, at most 500. */
   limit?: number;
   /** How long a tail waits for a new record at the end of the log. At most 30,000. */
   waitMs?: number;
@@ -538,7 +544,7 @@ export interface MessagesRequest extends Search {
   /** The state of the messages to list. Default 'ready'. */
   state?: MessageState;
   cursor?: string;
-  /** Default 50, at most 500. */
+  /** The most messages to return. Default 50, at most 500. */
   limit?: number;
 }
 
@@ -717,7 +723,7 @@ export interface UserRow {
   name: string;
   tags: readonly string[];
   hasPassword: boolean;
-  /** The user can sign RocketMQ requests. */
+  /** Whether the user can sign RocketMQ requests. */
   rocketmq: boolean;
   source: 'cluster' | 'node';
 }
