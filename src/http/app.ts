@@ -68,7 +68,7 @@ export function createApp(parts: AppParts): Hono<HttpEnv> {
       const details = { listener: 'http', path: c.req.path, stack: error.stack };
       data.node.options.onEvent({ level: 'error', event: 'request-failed', details });
     }
-    // For the console, this header would make the browser ask for a password in a dialog of its own.
+    // Send no WWW-Authenticate header to the console: the browser would show its own password dialog.
     const isConsole = c.req.path.startsWith('/v1/') || c.req.header('x-requested-with') !== undefined;
     if (status === 401 && !isConsole) c.header('www-authenticate', 'Basic realm="Varve"');
     if (status === 429) c.header('retry-after', '60');

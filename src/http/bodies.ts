@@ -1,4 +1,4 @@
-/** Reads the bodies of requests, within a limit for each and one for all together. */
+/** Reads request bodies, within a per-request and a total memory limit. */
 import type { IncomingMessage } from 'node:http';
 import { HttpError } from './api/failures.js';
 

@@ -26,7 +26,7 @@ export const browserHeaders = secureHeaders({
   },
   xFrameOptions: 'DENY',
   referrerPolicy: 'same-origin',
-  // HSTS would apply to every other port of the host too.
+  // Disable HSTS, which would apply to every other port of the host too.
   strictTransportSecurity: false,
 });
 

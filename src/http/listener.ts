@@ -1,4 +1,4 @@
-/** The port of the HTTP listener: TLS, the limits on its connections, and its life with the node. app.ts answers the requests. */
+/** The HTTP listener's server: TLS, connection limits, and shutdown with the node. app.ts answers the requests. */
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
@@ -90,7 +90,7 @@ function serverFor(node: Node, options: ResolvedListenerOptions, closing: AbortS
     requestCert: tls.caFile !== undefined,
     rejectUnauthorized: false,
   });
-  // A resumed session would outlive the CA that its certificate was checked against.
+  // Disable TLS session tickets: a resumed session would outlive the CA that its certificate was checked against.
   const context = { minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_TICKET } as const;
   const unwatch = node.security.watchCertificates(tls, (pem) => server.setSecureContext({ ...pem, ...context }));
   closing.addEventListener('abort', unwatch);

@@ -25,7 +25,7 @@ const LOG_INTERVAL_MS = 1000;
 
 interface Login {
   readonly name: string;
-  /** Compared by identity: any change of the user replaces this object. Undefined with a token. */
+  /** The logged-in user, compared by identity since any change replaces the object. Undefined for a token login. */
   readonly user?: User;
   readonly token?: TokenLogin;
 }
@@ -133,7 +133,7 @@ export class Logins {
     return token !== undefined || isAdmitted(user, addressOf(c)) ? session : undefined;
   }
 
-  /** RFC 6750 §2.1, or else RFC 7617. */
+  /** Checks an Authorization header: a bearer token (RFC 6750 §2.1), or else Basic credentials (RFC 7617). */
   #checkHeader(c: Context<HttpEnv>, authorization: string): Promise<Login> {
     const token = /^bearer +(\S+)$/i.exec(authorization)?.[1];
     if (token === undefined) return this.#checkSecret(addressOf(c), ...basicCredentials(authorization));
@@ -143,7 +143,7 @@ export class Logins {
     });
   }
 
-  /** A password, or a token in its place. */
+  /** Checks a password, or a token that is given in its place. */
   #checkSecret(address: string, name: string, secret: string): Promise<Login> {
     const asPassword = (): Promise<Login> => this.#check(address, name, secret);
     if (!this.#authenticator.isToken(secret)) return asPassword();

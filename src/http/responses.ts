@@ -1,6 +1,7 @@
 /**
- * Bounds the memory of responses. A request takes an estimate from a budget before its handler runs, and from then on counts with
- * what the client has yet to read. Routes that return messages have a budget of their own, so the others never wait for them.
+ * Bounds the memory of responses. A request reserves an estimate before its handler runs, and is afterwards charged for
+ * the bytes that the client has yet to read. Routes that return messages have their own budget, so other routes never
+ * wait for them.
  */
 import type { RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -22,7 +23,7 @@ const STALL_MS = 5000;
 const CHECK_MS = 1000;
 const MAX_PIPELINED = 64;
 
-/** Handles a pipelined request once the earlier responses are sent. Otherwise one client would have them all made at once. */
+/** Handles a pipelined request only after earlier responses are sent, so that they are not all built at once. */
 export function oneAtATime(handle: RequestListener): RequestListener {
   const waiting = new WeakMap<Socket, number>();
   return (request, response) => {
@@ -41,7 +42,7 @@ export function boundedResponses(environment: Environment, maxTotalBytes: number
   const budgets = { messages: new Budget(maxTotalBytes), other: new Budget(maxTotalBytes / 2) };
   return async (c, next) => {
     const kind = RETURNS_MESSAGES.test(c.req.path) ? 'messages' : 'other';
-    // The response to a change is small.
+    // Requests that change something have small responses, so they need no reservation.
     if (kind === 'other' && c.req.method !== 'GET' && c.req.method !== 'HEAD') return next();
     const share = new ResponseShare(budgets[kind], environment);
     await share.take(ESTIMATED_BYTES[kind]);

@@ -1,4 +1,7 @@
-/** The files of the web console, which hold no data and need no login. They are read once, and no path ever reaches the disk. */
+/**
+ * Serves the web console's files, which hold no data and need no login. They are read once and cached, and request
+ * paths never reach the file system.
+ */
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -11,7 +11,7 @@ export class Offer implements Stretch {
   /** How many of the offered records were available, as far as this node knows. */
   count = 0;
   readonly #free: readonly Range[];
-  /** The last free offset. */
+  /** The last offset that is available for acquisition. */
   readonly #limit: number;
   readonly #maxRecords: number;
   #at = 0;
@@ -23,7 +23,10 @@ export class Offer implements Stretch {
     this.#maxRecords = maxRecords;
   }
 
-  /** @param room how many new records may be acquired @returns undefined if no record can be acquired, whatever the log has */
+  /**
+   * @param room how many new records may be acquired
+   * @returns undefined if no record can be acquired, whatever is in the log
+   */
   static of({ ready, hasMore, end }: ShareView, room: number, maxRecords: number): Offer | undefined {
     const free = room > 0 && !hasMore ? [...ready, [end, Number.MAX_SAFE_INTEGER - 1] as const] : ready;
     const waiting = ready.reduce((sum, [first, last]) => sum + last - first + 1, 0);
@@ -35,7 +38,7 @@ export class Offer implements Stretch {
   }
 
   /**
-   * Adds records that are to be delivered. Offsets between the previous records and these have none.
+   * Adds a range of records to deliver. Offsets between the previous range and this one are skipped.
    * @param isWhole whether the records must be taken together, even if that is more than was asked for
    */
   add(first: number, last: number, key = NO_KEY, isWhole = false): void {
@@ -57,7 +60,7 @@ export class Offer implements Stretch {
     this.to = end + 1;
   }
 
-  /** There is nothing more to deliver below this offset. */
+  /** Marks the remaining offsets below `offset` as having nothing to deliver. */
   skipTo(offset: number): void {
     if (!this.isFull) this.to = Math.max(this.to, Math.min(offset, this.#limit + 1));
   }

@@ -1,4 +1,4 @@
-/** A consumer takes a few records of a batch that may hold thousands. The page is kept for a moment, so that it is decoded once. */
+/** Briefly caches decoded pages. A consumer takes a few records, and a batch of thousands is decoded only once. */
 import type { DecodedPage, Environment, Isolation, Partition } from '../main.js';
 
 const MAX_BYTES = 32 * 1024 * 1024;
@@ -30,7 +30,7 @@ export class PageCache {
     if (kept?.isolation !== isolation || offset < kept.from || offset < partition.start) return undefined;
     if (this.#environment.monotonic() - kept.at >= KEEP_MS) return undefined;
     const { page, from } = kept;
-    // A large page stays while it is in demand, so that all its consumers share one copy.
+    // Refresh a large page on every hit, so that all its consumers share one copy.
     if (isLarge(page) && page.records.at(-1)!.offset >= offset) return this.keep(partition, isolation, from, page);
     return (page.records.at(-records)?.offset ?? -1) >= offset ? page : undefined;
   }
@@ -59,7 +59,7 @@ export class PageCache {
   }
 }
 
-/** A large record ends its page, so a new read would bring no further ones. */
+/** Whether a page ends with a large record, in which case a new read would return no further records. */
 function isLarge({ records }: DecodedPage): boolean {
   return (records.at(-1)?.value?.length ?? 0) >= PAGE_BYTES_MIN;
 }

@@ -11,8 +11,9 @@ import {
 } from './share-state.js';
 
 /**
- * Estimates of memory. Room runs out first for new partitions, then for new records of partitions that have many runs, and last for
- * settlements that split a run, so consumers that keep up outlast a flood. These are rules of `apply`: a change needs a new version.
+ * Memory estimates. New partitions are refused first, then new records of partitions with many runs, and last
+ * settlements that split a run, so consumers that keep up survive a flood. `apply` depends on these values: a change
+ * needs a new version.
  */
 const RUN_BYTES = 160;
 const SHARE_BYTES = 512;
@@ -25,13 +26,13 @@ export interface Position {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  /** The topic's partition count when the group began here. */
+  /** The topic's partition count when the group began to consume this partition. */
   readonly partitions: number;
   readonly offset: number;
 }
 
 export type ShareCommand =
-  /** A topic gets a new id when a backup is restored: its state continues from that under a former one. */
+  /** `open` continues any state under `formerIds`, since a topic gets a new id when a backup is restored. */
   | { readonly type: 'open'; readonly group: string; readonly at: Position; readonly formerIds: readonly string[] }
   | { readonly type: 'acquire'; readonly key: ShareKey; readonly stretch: Stretch; readonly claim: Claim }
   | {
@@ -40,7 +41,7 @@ export type ShareCommand =
       readonly holder: string;
       readonly settlements: readonly Settlement[];
     }
-  /** It has no effect in another epoch, in which the same holder may have acquired through another node. */
+  /** `abandon` has no effect in another epoch, in which the same holder may have acquired through another node. */
   | {
       readonly type: 'abandon';
       readonly key: ShareKey;
@@ -54,7 +55,7 @@ export type ShareCommand =
   | { readonly type: 'delete'; readonly group: string; readonly topic: string | null }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
 
-/** A group's state in one partition, as of an offset of the machine's log. */
+/** A group's state in one partition, as of an offset in the state machine's log. */
 export interface Sighting {
   readonly asOf: number;
   readonly view: ShareView | undefined;
@@ -193,7 +194,7 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
     };
   }
 
-  /** The timers are lower bounds that depend on the past, and every replica must wake at the same entries: so they are stored. */
+  /** Timers are stored too: they cannot be recomputed, and all replicas must wake at the same entries. */
   *snapshotParts(): Iterable<Part> {
     const finite = (time: number): number | null => (Number.isFinite(time) ? time : null);
     for (const { state, ...share } of this.shares())

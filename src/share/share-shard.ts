@@ -56,7 +56,7 @@ export class ShareShard {
     }
     if (this.#found === undefined) await this.#createTopic();
     const answer = await this.#send(command).catch((error: unknown) => {
-      // An idle session learns of its expiry only now. The command was not applied.
+      // An idle session learns of its expiry only when used. The command was not applied, so send it again.
       if (error instanceof VarveError && error.code === 'SESSION_EXPIRED') return this.#send(command);
       throw error;
     });

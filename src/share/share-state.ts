@@ -1,6 +1,6 @@
 /**
- * What one group has done with one partition. Offsets from `end` on were never looked at. Below it, only unfinished records take
- * memory, as runs of consecutive offsets in the same state:
+ * One group's delivery state in one partition. Offsets from `end` on have never been examined. Below it, only
+ * unfinished records take memory, as runs of consecutive offsets in the same state:
  *
  *              start                                       end
  *     finished | available | finished | held | held | finished | new …
@@ -9,11 +9,12 @@
  *                ▲                     │
  *                └── release, expiry ──┘   (finished instead, after the last allowed delivery)
  *
- * The state knows nothing of the log. A node that wants records reads them first, and describes what it found in a `Stretch`.
+ * The state knows nothing of the log. A node that wants records reads them first, and describes what it found in a
+ * `Stretch`.
  */
 import { invariant } from '../main.js';
 
-/** A view lists no more available ranges than this. */
+/** The most ranges of available records that a `ShareView` lists. */
 const READY_MAX = 256;
 export const NO_KEY = 0;
 
@@ -43,7 +44,7 @@ export interface Settlement {
   readonly action: 'accept' | 'release' | 'reject' | 'renew';
   /** For 'renew': how long the records are held from now. */
   readonly durationMs?: number;
-  /** For 'renew': who has them from now on. Default: the same holder. */
+  /** For 'renew': the records' new holder. Default: the same holder. */
   readonly holder?: string;
 }
 
@@ -59,7 +60,7 @@ export interface ShareView {
   readonly epoch: number;
   /** Pending records that can be acquired now. */
   readonly ready: readonly Range[];
-  /** More records are available than `ready` lists. */
+  /** Whether more records are available than `ready` lists. */
   readonly hasMore: boolean;
 }
 
@@ -167,7 +168,7 @@ export class ShareState {
           records[i]![2],
         ];
         const allowed = key === NO_KEY ? left : blocked.has(key) ? 0 : claim.onePerKey ? 1 : left;
-        // A record that kills its consumers must not take others with it, so the last of several deliveries is made alone.
+        // A record's last of several attempts is made alone, so that a poison record takes no others with it.
         const isLast = maxDeliveries > 2 && run.deliveries + 1 >= maxDeliveries;
         const count = Math.min(left, allowed, !isLast ? last - first + 1 : granted.length === 0 ? 1 : 0);
         if (claim.onePerKey) blocked.add(key);
@@ -229,14 +230,14 @@ export class ShareState {
     this.#rewrite((run) => (run.hold !== null && run.hold.until <= time ? released(run) : run));
   }
 
-  /** Releases all that a holder has. */
+  /** Releases all records that a holder has acquired. */
   abandon(holder: string, wasDelivered = true): void {
     this.#rewrite((run) => (run.hold?.holder !== holder ? run : wasDelivered ? released(run) : uncounted(run)));
   }
 
   /**
-   * Releases the held records when the leader epoch changes, since no holder can settle them any more. That is not the records' fault, so
-   * their deliveries do not count.
+   * Releases the held records when the leader epoch changes, since no holder can settle them any more. Those deliveries
+   * do not count towards the delivery limit.
    */
   fence(epoch: number): void {
     if (epoch === this.#epoch) return;

@@ -1,7 +1,7 @@
 /**
- * One group's consumption of one partition, from any node. An acquisition reads the log first and then claims what it has read, so
- * records are never held without a reader that has them. What this node knows of the state only chooses where to read: if that is
- * out of date the claim gets less, and its answer has the news.
+ * One group's consumption of one partition, from any node. An acquisition reads the log first and then claims the
+ * records that it has read, so records are never locked before they are in hand. This node's copy of the state only
+ * chooses where to read: if it is stale, the claim gets fewer records, and its response carries the current state.
  */
 import {
   type DecodedPage,
@@ -27,7 +27,7 @@ const PAGE_BYTES = 256 * 1024;
 const SCANNED_BYTES_PER_STEP = 256;
 /** The most reads in one call that may find nothing to deliver. */
 const MAX_ROUNDS = 8;
-/** How often the state is polled when this node would not be told of a change. */
+/** How often the state is polled when this node gets no notification of changes. */
 const POLL_MS = 200;
 const REMOTE_WAIT_MS = 5000;
 
@@ -46,11 +46,11 @@ export interface AcquireOptions {
   readonly start: Start | (() => Promise<Start>);
   /** No new record is given out while this many are unfinished. Default 10,000. */
   readonly maxPending?: number;
-  /** A record that comes back after this many deliveries is dropped. Default: never, so that the caller can dead-letter it. */
+  /** A record released after this many deliveries is dropped. Default: never, so the caller can dead-letter it. */
   readonly maxDeliveries?: number;
   /** The isolation level of the read. Default 'read_committed'. */
   readonly isolation?: Isolation;
-  /** The leader epoch, if only the partition's leader acquires. What was acquired in another one is released first. */
+  /** The leader epoch, if only the partition's leader acquires. Records from another epoch are released first. */
   readonly epoch?: number;
   /** No two records with the same order key are given out together. Default false. */
   readonly onePerKey?: boolean;
@@ -59,7 +59,7 @@ export interface AcquireOptions {
 export interface ReceiveOptions extends AcquireOptions {
   /** A record that the filter rejects is finished for the whole group. */
   readonly filter?: (record: Record) => boolean | Promise<boolean>;
-  /** A record is not given out while an earlier one with its key is unfinished, except together with that. */
+  /** A record is not delivered while an earlier record with the same key is unfinished, unless both go out together. */
   readonly orderKey?: (record: Record) => string | undefined;
 }
 
@@ -89,12 +89,12 @@ export interface ShareHost {
 }
 
 export class SharedPartition {
-  /** A handle that forwards to the leader. */
+  /** A partition handle that forwards requests to the leader. */
   readonly partition: Partition;
   readonly #host: ShareHost;
   readonly #shard: ShareShard;
   readonly #key: ShareKey;
-  /** The latest answer, which the local replica may not have applied yet. */
+  /** The latest state returned by the shard's leader, which the local replica may not have reached yet. */
   #answered: { readonly sighting: Sighting; readonly at: number } | undefined;
   /** Serializes acquisitions, which would otherwise read the same records. */
   #turn: Promise<unknown> = Promise.resolve();
@@ -199,8 +199,8 @@ export class SharedPartition {
   }
 
   /**
-   * Releases all that a holder has, including what it is about to acquire, unless another node has begun a new epoch.
-   * @param wasDelivered false: the records never left this node, so their delivery does not count
+   * Releases a holder's records, including any being acquired, unless another node has begun a new epoch.
+   * @param wasDelivered false if the records never left this node, so that their delivery does not count
    */
   async abandon(holder: string, wasDelivered = true): Promise<void> {
     await this.#turn;
@@ -222,7 +222,10 @@ export class SharedPartition {
     return (await this.#shard.ask({ type: 'is-finished', key: this.#key, offset })) === true;
   }
 
-  /** One record, whatever its state. Undefined if the log no longer has it. @throws VarveError those of a read */
+  /**
+   * Reads one record, whatever its state; undefined if the log no longer has it.
+   * @throws VarveError the errors of a read
+   */
   async read(offset: number): Promise<Record | undefined> {
     try {
       const { records, nextOffset } = decodePage(await this.#read(offset, 'read_committed', 1), 1);
@@ -286,7 +289,7 @@ export class SharedPartition {
       }
       const { view } = sighting;
       if (epoch !== undefined && epoch !== view.epoch) {
-        // Epochs fall only with a restored backup. Otherwise this node has been replaced, and must leave the holds alone.
+        // Epochs decrease only after a restore. Otherwise this node is deposed, and must not release held records.
         if (epoch < view.epoch && !(await this.#leadsIn(epoch))) return undefined;
         ({ sighting } = await this.#submit({ type: 'fence', key, epoch }));
         continue;
@@ -360,7 +363,7 @@ export class SharedPartition {
   async #submit(command: ShareCommand): Promise<ShareAnswer> {
     const answer = await this.#shard.submit(command);
     if (answer.sighting !== undefined) this.#note(answer.sighting);
-    // A settlement is answered without the state, which only the local replica can supply.
+    // A settlement's response carries no state. Without a local replica to supply it, drop the cached state.
     else if (this.#shard.local === undefined) this.#note(undefined);
     return answer;
   }
@@ -414,14 +417,14 @@ export class SharedPartition {
     return false;
   }
 
-  /** One long poll of the leader serves all who wait here. */
+  /** Long-polls the remote leader once, on behalf of all waiters on this node. */
   async #pollRemote(offset: number): Promise<void> {
     this.#pollingAt = offset;
     try {
       const options = { maxBytes: 1, isolation: this.#isolation, maxWaitMs: REMOTE_WAIT_MS };
       this.#remoteEnd = (await this.partition.read(offset, options)).nextOffset;
     } catch {
-      // Ignore the error and pause: the next acquisition will meet it itself.
+      // Ignore the error and pause: the next acquisition will report it.
       await sleep(this.#host.node.environment, POLL_MS);
       this.#remoteEnd = Number.POSITIVE_INFINITY;
     }

@@ -1,4 +1,4 @@
-/** The groups of one protocol that share partitions record by record, as one node sees them. */
+/** One node's access to the share groups of one protocol, which consume partitions record by record. */
 import {
   BROKER_SAFETY_LEVEL,
   ensureInternalTopic,
@@ -67,7 +67,7 @@ export class Shares {
     return shared;
   }
 
-  /** A long poll, after acquisitions that got nothing. Resolves when one may succeed, after `maxWaitMs`, or on abort. */
+  /** Long-polls after empty acquisitions. Resolves when an acquisition may succeed, after `maxWaitMs`, or on abort. */
   async wait(partitions: readonly SharedPartition[], maxWaitMs: number, signal?: AbortSignal): Promise<void> {
     const { environment } = this.#node;
     if (signal?.aborted) return;
@@ -82,7 +82,7 @@ export class Shares {
       const stops = partitions.map((partition) => partition.watch(end));
       signal?.addEventListener('abort', end);
     });
-    // Whatever a caller's loop does, it cannot starve the event loop.
+    // Always yield a turn, so that a caller's loop cannot starve the event loop.
     await turn(environment);
   }
 
@@ -99,7 +99,10 @@ export class Shares {
     return this.#current(rows);
   }
 
-  /** Starts over at these offsets: holds and delivery counts are forgotten. @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  /**
+   * Resets a group to these offsets, dropping its locks and delivery counts.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION
+   */
   async reset(group: string, offsets: readonly GroupOffset[]): Promise<void> {
     if (offsets.length === 0) return;
     await this.#node.cluster.sync();
@@ -164,7 +167,7 @@ export class Shares {
     return named?.topicId === topicId || named?.properties['formerIds']?.includes(topicId) === true;
   }
 
-  /** After a restore, a partition can have state under a former topic id too. The later one counts. */
+  /** After a restore, a partition can have state under both a former and the current topic id. The later one wins. */
   #current(rows: readonly ShareRow[]): ShareProgress[] {
     const current = rows.filter((row) => this.#exists(row));
     return [...new Map(current.map(({ topicId: _, ...row }) => [`${row.topic} ${row.partition}`, row])).values()];

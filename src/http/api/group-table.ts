@@ -39,7 +39,7 @@ export async function measureGroups(
     }
     return found.get(key)!;
   };
-  // Partitions without a commit are included, or a group that never got to one would show no lag.
+  // Include partitions without a committed offset, or a group that never consumed one would show no lag.
   const progressIn = ({ byTopic }: ReturnType<typeof entryOf>, topic: string): Progress[] => {
     const blank = (_: unknown, partition: number): Progress => ({
       topic,
@@ -102,7 +102,7 @@ async function correctSmallLags(
   const keyOf = ({ topic, partition, offset, end }: Progress): string => `${topic} ${partition} ${offset} ${end}`;
   const small = all.filter(({ lag }) => lag !== null && lag > 0 && lag <= EXACT.maxLag);
   const exact = new Map(small.map((each) => [keyOf(each), earlier.get(keyOf(each))]));
-  // Idle partitions come first, since the others' results are soon out of date.
+  // Read idle partitions first, since the results of busy ones are soon out of date.
   const unread = small
     .filter((each) => exact.get(keyOf(each)) === undefined)
     .sort((a, b) => Number(earlier.has(keyOf(b))) - Number(earlier.has(keyOf(a))));

@@ -1,4 +1,4 @@
-/** What a route of the JSON API consists of. */
+/** The types of a JSON API route and of its calls. */
 import type { HttpBindings } from '@hono/node-server';
 import type { Context } from 'hono';
 import type { Caller } from './caller.js';
@@ -31,7 +31,7 @@ export interface Handler<Name extends RouteName> {
   readonly fields: Fields<RequestOf<Name>>;
   /** Whether a POST with this request changes nothing. */
   isReadOnly?(request: RequestOf<Name>): boolean;
-  /** A download is returned as a `Response`. */
+  /** Handles the request. A download is returned as a `Response`. */
   handle(request: RequestOf<Name>, call: Call): ResponseOf<Name> | Promise<ResponseOf<Name>>;
 }
 

@@ -16,9 +16,9 @@ export class Listing<Item, Sort extends string> {
   readonly #isLast: (item: Item) => boolean;
 
   /**
-   * @param textOf what `search` looks at
-   * @param sorts the first is the default, and breaks ties
-   * @param isLast these items follow the others, in every order
+   * @param textOf the text that `search` matches
+   * @param sorts the sort keys; the first is the default, and breaks ties
+   * @param isLast selects items that come last in every sort order
    */
   constructor(
     textOf: (item: Item) => string,

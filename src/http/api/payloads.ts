@@ -29,7 +29,7 @@ export function shownPayload(given: Uint8Array, maxBytes: number): ShownPayload 
   const bytes = asBuffer(given);
   const isTruncated = bytes.length > maxBytes;
   const cut = Math.min(bytes.length, maxBytes);
-  // Text is cut between two characters.
+  // Truncate text at a character boundary.
   let end = cut;
   while (isTruncated && end > cut - 3 && (bytes[end]! & 0xc0) === 0x80) end--;
   const encoding = isUtf8(bytes.subarray(0, end)) ? 'utf8' : 'base64';
@@ -43,7 +43,7 @@ export function shownPayload(given: Uint8Array, maxBytes: number): ShownPayload 
 
 type Part = Uint8Array | string | null | undefined;
 
-/** How to get at the parts of one kind of message. */
+/** Accessors for the searchable parts of one kind of message. */
 export type Parts<Message> = Readonly<Record<NonNullable<Search['in']>, (message: Message) => readonly Part[]>>;
 
 /** Builds the predicate for a search; undefined if there is nothing to search for. */

@@ -1,6 +1,6 @@
 /**
- * The rights on queues. ACLs protect JMS subscriptions and the brokers' own queues under other names, and an exclusive queue belongs to
- * one connection, so these need admin on the cluster as well.
+ * Checks rights on queues. JMS subscriptions, the brokers' own queues and exclusive queues also need admin on the
+ * cluster: ACLs protect the first two under other names, and an exclusive queue belongs to one connection.
  */
 import { isAdopted } from '../../exchange/routing/queue-declaration.js';
 import { topicNameOf } from '../../exchange/streams/topics.js';

@@ -1,4 +1,4 @@
-/** What the topology says of queues, exchanges and bindings. Each list is built when it is first wanted after a change. */
+/** Lists of the queues, exchanges and bindings in the topology. Each list is rebuilt on first use after a change. */
 import { describeBindings, describeExchanges, vhostOfQueue } from '../../exchange/routing/descriptions.js';
 import { qualify, unqualify } from '../../exchange/routing/names.js';
 import { argumentsInForce } from '../../exchange/routing/policies.js';
@@ -28,7 +28,7 @@ export class QueueCatalog {
       this.#lists = {};
       onChange();
     };
-    // A policy can change where dead letters go.
+    // Watch access changes too, since a policy can change where dead letters go.
     for (const unwatch of [router.engine.topology.watch(forget), node.access.watch(forget)]) {
       closing.addEventListener('abort', unwatch);
     }

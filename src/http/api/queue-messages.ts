@@ -1,5 +1,6 @@
 /**
- * Browses and searches a queue in short steps, without taking anything. Like those of a topic, the steps keep no state on the node:
+ * Browses and searches a queue in short steps, without consuming messages. As for topics, the steps keep no state on
+ * the node:
  *
  *   ref    = queue id "." state "." key              key = two numbers: see `MessageKey`
  *   cursor = ref "." end "." how many came before
@@ -174,7 +175,7 @@ function routeOf(message: Message): { exchange: string; routingKey: string } | u
   return { exchange, routingKey: textOf(routingKey) };
 }
 
-/** The engine keeps only an AMQP message's scalar headers, which excludes `x-death`. */
+/** A message's headers. For AMQP the engine exposes only scalar ones, which excludes `x-death`, so decode them all. */
 function headersOf(message: Message): Record<string, unknown> {
   const table = message.protocol === 'amqp' ? decodeProperties(toEnvelope(message, '').properties).headers : undefined;
   return { ...(table && plainTable(table)), ...message.properties };

@@ -24,7 +24,7 @@ export async function measureQueues(
   const { at, unreachable, answers } = await survey(node, 'queues');
   const figures = new Map<number, QueueFigures>();
   for (const list of answers.values()) {
-    // A deposed leader may still report figures, so the highest epoch wins.
+    // A deposed leader may still report figures, so keep those with the highest epoch.
     for (const each of list.map(queueFigures))
       if (each.epoch >= (figures.get(each.id)?.epoch ?? 0)) figures.set(each.id, each);
   }

@@ -1,5 +1,5 @@
 /**
- * Reads and searches a topic in short steps. All that a scan knows is in its cursor, so any node can take the next step:
+ * Reads and searches a topic in short steps. A scan's whole state is in its cursor, so any node can take the next step:
  *
  *   cursor = topic id (8 digits) ("," partition ":" offset)*        in the order in which the partitions are read next
  */
@@ -19,9 +19,9 @@ import { within } from './survey.js';
 
 const ISOLATION = 'read_committed';
 const PARALLEL = 16;
-/** Limits of one slice, as read and as decoded. */
+/** The most bytes that a scan reads, and decodes, in one time slice. */
 const SLICE = { readBytes: 128 * 1024, decodedBytes: 512 * 1024 };
-/** A step begins no further partition once it holds this many records. */
+/** A scan step starts on no further partition once it holds this many records. */
 const HELD_RECORDS = 2000;
 const LEADER_WAIT_MS = 3000;
 const TAIL_POLL_MS = 250;
@@ -35,7 +35,7 @@ const PARTS: Parts<Record> = {
 /** A scan's state in one partition. */
 interface Lane {
   readonly partition: Partition;
-  /** The next offset to read; undefined until the leader has said where to begin. */
+  /** The next offset to read; undefined until the start position has been resolved by the leader. */
   next: number | undefined;
   end: number | undefined;
   found: TopicRecord[];
@@ -119,7 +119,11 @@ export class RecordScan {
     }
   }
 
-  /** @param back how far before its end a partition without a position begins @param keepsLast whether to drop all but the newest records */
+  /**
+   * Runs one scan step.
+   * @param back how many offsets before its end a partition without a position starts
+   * @param keepsLast whether to keep only the newest records
+   */
   async #step(limit: number, back: number | undefined, keepsLast: boolean, lanes = this.#lanes): Promise<RecordsPage> {
     const { environment } = this.#call.data.node;
     const until = environment.monotonic() + STEP.ms;
@@ -229,7 +233,7 @@ export class RecordScan {
   }
 }
 
-/** Takes up to `limit` records from the lanes: by time, but in the order of each partition. */
+/** Merges up to `limit` records from the partitions by time, keeping each partition's order. */
 function merged(lanes: readonly Lane[], limit: number): TopicRecord[] {
   const lists = lanes.map(({ found }) => found).filter(({ length }) => length > 0);
   const records: TopicRecord[] = [];

@@ -14,7 +14,7 @@ import { queueFor } from './queue-access.js';
 import { cursorOf, find, gone, inspect, parseCursor, parseRef, refOf, SLICE } from './queue-messages.js';
 
 const TAKEN = 'it is no longer ready, or a consumer holds a message of its group';
-/** Selected messages moved at a time, which bounds memory. */
+/** The number of selected messages that are moved at a time, which bounds memory. */
 const REFS_AT_ONCE = 16;
 
 export async function redrive(source: Queue, { refs, cursor, to }: RedriveRequest, call: Call): Promise<RedriveResult> {
@@ -73,7 +73,7 @@ function readyKey(source: Queue, ref: string): MessageKey {
   return key;
 }
 
-/** A redrive with the caller's rights. */
+/** One redrive operation, which moves messages between queues with the caller's rights. */
 class Move {
   readonly redrive: Redrive;
   readonly #source: Queue;
@@ -87,7 +87,7 @@ class Move {
     this.#call = call;
   }
 
-  /** @throws VarveError NOT_AUTHORIZED, UNKNOWN_QUEUE: for `to` */
+  /** @throws VarveError NOT_AUTHORIZED or UNKNOWN_QUEUE for the target queue `to` */
   static async begin(source: Queue, to: string | undefined, call: Call): Promise<Move> {
     if (to !== undefined) await queueFor(call, 'produce', to);
     return new Move(source, to, call, (await call.data.openQueues()).engine);

@@ -121,7 +121,7 @@ export const routingRoutes = {
   },
 } satisfies Partial<Handlers>;
 
-/** ACLs know the default exchange as "amq.default". */
+/** An exchange's ACL resource. ACLs name the default exchange "amq.default". */
 export function exchangeResource(vhost: string, name: string): Resource {
   return { type: 'exchange', name: qualify(vhost, name || 'amq.default') };
 }

@@ -1,7 +1,7 @@
-/** Figures that are measured only when somebody asks. One sample serves all who ask while it is fresh, and rates compare two. */
+/** Samples figures on demand. One sample serves all callers while it is fresh, and rates compare two samples. */
 import type { Environment } from '../../environment.js';
 
-/** A large sample stays fresh for longer, which keeps its share of the node's time small. */
+/** How long a sample is reused. A large one is reused for longer, to limit the node's time spent on sampling. */
 const FRESH_MS = { min: 1000, perItem: 4, max: 10_000 };
 /** The intervals over which a rate is computed. Shorter ones are noisy, longer ones stale. */
 const RATE_MS = { min: 500, max: 120_000 };

@@ -42,7 +42,7 @@ export function itemsOf<Item>({ answers }: Survey<Item>): Item[] {
 export function within<T>({ environment }: Node, ms: number, what: string, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const fail = (): void => reject(new VarveError('TIMEOUT', `${what} did not answer within ${ms} ms`));
-    // After a blocked event loop, an answer that has arrived is read first.
+    // Defer the failure, so that an answer that arrived while the event loop was blocked is read first.
     const timer = environment.after(ms, () => environment.nextTurn(fail));
     work.then(resolve, reject).finally(() => environment.cancel(timer));
   });

@@ -103,7 +103,7 @@ export const topicRoutes = {
     isReadOnly: ({ settings }) => Object.keys(settings).length === 0,
     async handle({ topic, settings }, call) {
       const { name } = notInternal(await topicFor(call, 'admin', topic));
-      // Even an empty change would detach a static topic from its configuration.
+      // Skip an empty change: even that would detach a statically configured topic from its configuration.
       if (Object.keys(settings).length > 0)
         await call.data.node.cluster.alterTopic(name, settings as TopicChanges, TIMEOUT);
       return {};
@@ -207,7 +207,7 @@ export const topicRoutes = {
   },
 } satisfies Partial<Handlers>;
 
-/** Checks the names and types, and the ranges for the sake of errors with units. The controller checks the rest. */
+/** Checks the settings' names, types and ranges, so that errors can show units. The controller checks the rest. */
 function settingChanges(value: unknown, field: string): SettingChanges {
   const names = TOPIC_SETTING_NAMES.filter((name) => name !== 'partitions');
   for (const [name, setting] of Object.entries(plainObject(value, field))) {
@@ -248,7 +248,7 @@ function notReserved(name: string): string {
   );
 }
 
-/** Reads only as fast as the client does. A failure breaks the connection, so that the download does not look complete. */
+/** Streams records as fast as the client reads. A failure aborts the connection, to mark the download incomplete. */
 function linesOf(batches: AsyncIterable<TopicRecord[]>, check: () => void): ReadableStream<Uint8Array> {
   const iterator = batches[Symbol.asyncIterator]();
   return new ReadableStream({

@@ -25,7 +25,7 @@ export async function measureTopics(node: Node, earlier: Earlier<TopicTable> | u
     const { topic, partition, end } = leader;
     const list = ranges.get(topic) ?? [];
     ranges.set(topic, list);
-    // A deposed leader may still report figures, so the highest end wins.
+    // A deposed leader may still report figures, so keep those with the highest end offset.
     if (end >= (list[partition]?.end ?? 0)) list[partition] = leader;
   }
   const rows = node.cluster.view.topics.map((topic) => topicRow(topic, ranges.get(topic.name), earlier));

@@ -11,7 +11,7 @@ import { fieldsOf, found, type Handler, isInScope, type Request, type Routes, st
 const HASHING_PREFIX = 'rabbit_password_hashing_';
 
 const listPolicies: Handler = async (request) => (await policiesOf(request)).map(policyDefinition);
-/** For resources that the cluster does not support: their lists are always empty. */
+/** The handler for resource types that the cluster does not support, whose lists are always empty. */
 const none: Handler = () => [];
 const noneOfUser: Handler = async (request) => {
   found((await usersOf(request))[0]);

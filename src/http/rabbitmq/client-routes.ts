@@ -32,7 +32,7 @@ export const consumerRoutes: Routes = {
 /** The connections that match the virtual host, user and name of the path. */
 export async function connectionsOf(request: Request): Promise<ConnectionRow[]> {
   const { data, path } = request;
-  // A connection that was opened a moment ago must be found.
+  // Drop the cached sample, so that a connection that has just opened is found.
   if (path.name !== '' || path.user !== '') data.connections.invalidate();
   return [...(await data.connections.get()).byId.values()].filter(
     (row) =>

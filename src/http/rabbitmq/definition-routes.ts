@@ -40,7 +40,7 @@ export const definitionRoutes: Routes = {
     return {
       ...VERSIONS,
       rabbit_version: COMPATIBLE_VERSION,
-      // SCRAM credentials have no form in this format.
+      // SCRAM credentials cannot be expressed in RabbitMQ's definitions format.
       users: users
         .filter(({ source }) => source === 'cluster')
         .map((user) => ({

@@ -27,7 +27,7 @@ import {
 } from './request.js';
 import { argumentTable, DECLARATION, maySee, requireSight } from './resources.js';
 
-/** The counts of a queue, and what has passed through it under its current leader. */
+/** A queue's message counts, and its traffic totals under its current leader. */
 export interface Figures extends QueueCounts {
   readonly published: number;
   readonly delivered: number;
@@ -45,7 +45,10 @@ async function list(request: Request): Promise<object[]> {
   return request.data.paced().map(queues, (queue) => describe(queue, request));
 }
 
-/** RabbitMQ lists all queues to a user whose permissions match nothing. An autoscaler would take an empty list for no work. */
+/**
+ * Refuses a user whose permissions match nothing. RabbitMQ would list all queues, and an autoscaler would mistake an
+ * empty list for no work.
+ */
 async function refuseEmptyPermissions(request: Request): Promise<void> {
   const { caller, data } = request;
   const { permissions, rules } = await data.node.access.describe();
@@ -161,7 +164,7 @@ export function queueDefinition({ queue, vhost, label }: KnownQueue): Record<str
   return { name: label, vhost, type, durable, auto_delete: autoDelete, arguments: args };
 }
 
-/** A queue without a leader has no counts, since an autoscaler would take zeros for the truth. */
+/** Describes a queue. Without a leader its counts are omitted, since an autoscaler would trust zeros. */
 function describe(seen: SeenQueue, { data }: Request): object {
   const { figures } = seen;
   const policy = policyOf(seen.queue, data.node.access);

@@ -1,4 +1,4 @@
-/** What a route of RabbitMQ's management API consists of, and what it is given. */
+/** The types of a route of RabbitMQ's management API and of its requests. */
 
 import { DEFAULT_VHOST } from '../../exchange/routing/names.js';
 import { Owners } from '../../exchange/owners.js';
@@ -16,7 +16,7 @@ const PATH_KEYS = ['name', 'vhost', 'user', 'queue', 'exchange', 'source', 'dest
 type Parameter = 'vhost' | 'name' | 'user' | 'source' | 'kind' | 'destination' | 'key';
 
 export interface Request extends Call {
-  /** The decoded parts of the path. One that the route lacks is empty. */
+  /** The decoded path parameters. A parameter that the route lacks is empty. */
   readonly path: Readonly<Record<Parameter, string>>;
   readonly query: Readonly<Record<string, string>>;
   readonly body: Given;
@@ -28,7 +28,7 @@ export type Handler = (request: Request) => object | undefined | Promise<object 
 /** Handlers by method and path under /api. */
 export type Routes = Readonly<Record<`${'GET' | 'PUT' | 'POST' | 'DELETE'} /${string}`, Handler>>;
 
-/** The answer to a PUT. */
+/** The response to a PUT: 201 if the resource is new, and otherwise the default 204. */
 export function stored(isNew: boolean): Response | undefined {
   return isNew ? new Response(null, { status: 201 }) : undefined;
 }

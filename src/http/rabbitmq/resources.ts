@@ -6,7 +6,7 @@ import { argumentsOf, tableOf } from '../../declarations/amqp-rules.js';
 import { type Given, isBlank } from '../../declarations/given.js';
 import type { Caller } from '../api/caller.js';
 
-/** The fields of AMQP's methods that HTTP lacks. */
+/** Defaults for the fields of AMQP's declare methods that HTTP requests lack. */
 export const DECLARATION = { passive: false };
 
 export function maySee(caller: Caller, resource: Resource): boolean {

@@ -83,7 +83,7 @@ function requireVhost({ access, isAdmin, name }: Caller, vhost: string): void {
   throw new VarveError('NOT_AUTHORIZED', `access to ${what} is denied to ${name ?? 'anonymous clients'}`);
 }
 
-/** A form of another site can only POST, so other methods need no content type. */
+/** Parses the JSON body. Only POST needs the content type check, since cross-site forms cannot use other methods. */
 function bodyOf(c: Context<HttpEnv>): Given {
   const { body } = c.var;
   if (c.req.method === 'POST') return new Given(jsonOf(c, body), 'body');

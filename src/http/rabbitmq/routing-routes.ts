@@ -107,7 +107,7 @@ export const routingRoutes: Routes = {
   [`DELETE ${BETWEEN}/:key`]: inVhost(async (host, request) => {
     const ends = endsOf(request);
     const { routing_key: routingKey, properties_key: key } = await bindingOf(request);
-    // JSON does not preserve the AMQP types of the arguments, which are part of a binding's identity.
+    // Look up the stored binding, since JSON loses the arguments' AMQP types, which are part of its identity.
     const source = host.exchange(ends.source);
     const destination = ends.kind === 'queue' ? host.queue(ends.destination) : host.exchange(ends.destination);
     const args = [...host.router.exchanges.bindings()]
@@ -188,7 +188,7 @@ async function bindingsBetween(request: Request) {
 
 async function bindingOf(request: Request) {
   const { key } = request.path;
-  // Clients differ in whether they escape the key again for the path.
+  // Match the properties key both as is and decoded, since only some clients escape it again for the path.
   const all = await bindingsBetween(request);
   return found(
     all.find((each) => each.properties_key === key) ??
@@ -210,7 +210,7 @@ function withKey(binding: Binding): Binding & { properties_key: string } {
   return { ...binding, properties_key: propertiesKey(binding.routing_key, binding.arguments) };
 }
 
-/** Tells apart the bindings between two ends: the escaped routing key, and after a `~` a hash of any arguments. */
+/** A binding's key among those between two ends: the escaped routing key, then `~` and a hash of any arguments. */
 function propertiesKey(routingKey: string, args: Binding['arguments']): string {
   const escaped = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
   const key = encodeURIComponent(Buffer.from(routingKey).toString())

@@ -12,7 +12,7 @@ import { exchangesOf } from './routing-routes.js';
 
 const PROTOCOL_NAMES: Readonly<Record<string, string>> = { amqp091: 'amqp', 'amqp0-9-1': 'amqp' };
 
-/** @param reasonsOf why the check fails; none if it passes */
+/** Builds a health check handler. @param reasonsOf returns the reasons why the check fails; none if it passes */
 function check(reasonsOf: (request: Request) => readonly string[] | Promise<readonly string[]>): Handler {
   return async (request) => {
     const reasons = await reasonsOf(request);
