@@ -33,8 +33,8 @@ const HEDGE_MS = 500;
 /** The shorter hedge delay for a node that was unreachable last time and may be starting. */
 const DOUBTFUL_HEDGE_MS = 50;
 /**
- * The number of retries that watch for a new leader, about three seconds' worth. A longer outage is not an election, and frequent
- * requests would not shorten it.
+ * How many retries (about three seconds) poll for a new leader. A longer outage is not an election, so polling would
+ * not help.
  */
 const WATCHED_ATTEMPTS = 20;
 const METADATA_TIMEOUT_MS = 5000;
@@ -65,7 +65,10 @@ const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PAR
 const TOPICS_IN_USE = '';
 /** Bounds per-topic refreshes, since a node limits a connection's requests in flight. */
 const PARALLEL_REFRESHES = 64;
-/** A client with more topics than this refreshes them singly, unless several need it at once, as after a node failure. */
+/**
+ * With more topics than this, a client refreshes one topic at a time, unless several need it at once (after a node
+ * failure).
+ */
 const FEW_TOPICS = 100;
 const LONE_REFRESHES = 4;
 
@@ -89,7 +92,7 @@ export class ClusterClient {
   /** Refreshes that are running, by topic or for TOPICS_IN_USE. */
   readonly #refreshes = new Map<string, Promise<void>>();
   readonly #leaders: LeaderWatch;
-  /** The leader epoch that was known when a partition's last `recover` ended. */
+  /** For each partition, the leader epoch that was known when its last `recover` call ended. */
   readonly #recoveredEpochs = new Map<string, number>();
   #firstAsked = 0;
   #lastError: VarveError | undefined;
@@ -134,7 +137,7 @@ export class ClusterClient {
     return this.#metadata.leaderOf(topic, partition);
   }
 
-  /** A sentence about a partition whose leader is not known: the cause, as far as the nodes have told it, and what to do. */
+  /** Explains why a partition has no known leader, as far as the nodes have reported, and what the operator can do. */
   whyNoLeader(topic: string, partition: number): string {
     const name = `${topic}-${partition}`;
     const describe = `"varve partition describe ${name}"`;
@@ -159,10 +162,10 @@ export class ClusterClient {
   }
 
   /**
-   * The topic's metadata, asked for if need be.
-   * @param partition must exist
-   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION when no node has known it for two seconds; TIMEOUT (requestTimeoutMs;
-   *   the cause says what went wrong), CLOSED
+   * Returns the topic's metadata, fetching it if necessary.
+   * @param partition a partition that the topic must have
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION when no node has known it for two seconds; TIMEOUT after
+   *   requestTimeoutMs, with the last failure as its cause; CLOSED
    */
   async topic(name: string, partition = 0): Promise<TopicMetadata> {
     const known = this.#metadata.topic(name);
@@ -225,15 +228,15 @@ export class ClusterClient {
     return link;
   }
 
-  /** A link to an address that may be no node of the cluster yet. The caller closes it. */
+  /** Creates a link to an address that need not belong to a cluster member yet. The caller closes it. */
   linkTo(address: BrokerAddress): NodeLink {
     this.#requireOpen();
     return this.#newLink(address);
   }
 
   /**
-   * Prepares a retry: waits for a new leader, or backs off and asks for metadata. Resolves also when nobody answered; the next
-   * attempt will find out.
+   * Prepares a retry: waits for a new leader, or backs off and refreshes the metadata. Resolves even if no node
+   * answered.
    * @throws VarveError if not retriable: UNKNOWN_TOPIC, UNKNOWN_PARTITION, WRONG_CLUSTER, CLOSED …
    */
   async recover(topic: string, partition: number, attempt: number): Promise<void> {
@@ -259,19 +262,19 @@ export class ClusterClient {
     this.requirePartition(topic, partition);
   }
 
-  /** For the messages of timeouts: why the latest attempt failed, or else which node has not been reached. */
+  /** The cause to report in a timeout: why the latest attempt failed, or else which node has not been reached. */
   get lastError(): VarveError | undefined {
     if (this.#lastError !== undefined) return this.#lastError;
     for (const link of this.#links.values()) if (link.dialError !== undefined) return link.dialError;
     return undefined;
   }
 
-  /** Uses cached metadata. */
+  /** Whether the cached metadata has the partition. */
   hasPartition(topic: string, partition: number): boolean {
     return partition < (this.#metadata.topic(topic)?.partitions.length ?? 0);
   }
 
-  /** Uses cached metadata. @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  /** Throws unless the cached metadata has the partition. @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
   requirePartition(topic: string, partition: number): void {
     const { partitions } = this.#requireTopic(topic);
     if (partition >= partitions.length) {
@@ -360,12 +363,12 @@ export class ClusterClient {
       const links = this.#linksToAsk(first);
       const link = links[attempt % links.length]!;
       try {
-        // The port of a frozen node still accepts connections.
+        // Try the next node if the handshake is slow, since a frozen node's port still accepts connections.
         if (!link.isOpen && attempt + 1 < links.length && !(await link.opensWithin(HEDGE_MS)))
           throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
         return await link.request(type, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
       } catch (error) {
-        // Another node may accept the connection.
+        // If this node refused the handshake, try the next one, which may accept it.
         if (!isRefusedDial(error) || attempt + 1 >= links.length) throw error;
         throw new VarveError('CONNECTION_LOST', error.message, { cause: error });
       }
@@ -491,8 +494,9 @@ export class ClusterClient {
   }
 
   /**
-   * Asks the nodes in turn, hedging when one is slow; the first answer wins. A refusal counts only if no node answers, and an
-   * unknown topic only if no node knows it, since a rolling restart may be adding topics.
+   * Asks the nodes for metadata in turn, hedging when one is slow; the first answer wins. A refused handshake is
+   * reported only if no node answers, and an unknown topic only if no node knows it, since a rolling restart may be
+   * adding topics.
    */
   async #askAnyNode(topics: readonly string[] | null): Promise<ClusterMetadata> {
     this.#requireOpen();
@@ -535,8 +539,8 @@ export class ClusterClient {
               askNext();
             } else if (running === 0) {
               this.environment.cancel(timer);
-              // While a node is unreachable, doubt that a known topic is gone unless a majority says so, and doubt a refused dial
-              // if this cluster has answered before.
+              // While some node is unreachable, two errors stay retriable: a cached topic being unknown, unless a
+              // majority says so, and a refused handshake, if this cluster has answered before.
               const isMissed = topics?.length === 1 && this.#metadata.topic(topics[0]!) !== undefined;
               const mayBeThere = isSomebodyAway && isMissed && 2 * deniers <= links.length;
               const mayBeAnother = isSomebodyAway && isRefusedDial(refusal) && this.#metadata.latestNodes.length > 0;
@@ -575,7 +579,7 @@ export class ClusterClient {
     return { ...metadata, nodes };
   }
 
-  /** All known nodes, then the other bootstrap addresses. The starting node rotates. */
+  /** The links to try: all known nodes, then the other bootstrap addresses. The starting node rotates. */
   #linksToAsk(turn = this.#firstAsked++): NodeLink[] {
     const { nodes, latestNodes } = this.#metadata;
     const present = latestNodes.map((node) => this.link(node));
@@ -587,7 +591,7 @@ export class ClusterClient {
     return [...present.slice(first), ...present.slice(0, first), ...rest, ...others];
   }
 
-  /** Repeats `attempt` with back-off until it succeeds, fails for good, or the time is over. */
+  /** Repeats `attempt` with back-off until it succeeds, fails with a non-retriable error, or times out. */
   async #untilDeadline<T>(
     what: string,
     timeoutMs: number,
@@ -648,11 +652,9 @@ const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 250;
 
 /**
- * Waiting times between attempts: the first retry is immediate (the usual cause is stale metadata, which was just
- * thrown away), then they double up to a limit, each spread over its upper half, so that the clients of a node that
- * just died do not come back all at once.
- *
- * Milliseconds to wait before retry number `attempt` (from 0). `random`: uniform in [0, 1).
+ * Milliseconds to wait before retry number `attempt` (from 0). The first retry is immediate, since the usual cause is
+ * stale metadata. Later delays double up to a limit, with jitter over their upper half, so that the clients of a failed
+ * node do not all retry at once. `random` is uniform in [0, 1).
  */
 function backoffMs(attempt: number, random: () => number): number {
   if (attempt === 0) return 0;

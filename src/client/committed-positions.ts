@@ -33,7 +33,7 @@ export async function listNames(cluster: ClusterClient): Promise<string[]> {
       all.add(name);
       if (name > last) last = name;
     }
-    // An older node does not page, and returns all names each time.
+    // Stop when a page adds no name. This also works with older nodes, which return all names each time.
     if (all.size === known) return [...all].sort((a, b) => (a < b ? -1 : 1));
   }
 }
@@ -45,13 +45,13 @@ async function ask(cluster: ClusterClient, request: ListPositionsHeader): Promis
   throw new VarveError('PROTOCOL_ERROR', 'the list-positions response has neither groups nor offsets');
 }
 
-/** Changes per request. More would not fit in a frame header. */
+/** The most offset changes in one request. More would not fit in a frame header. */
 const CHANGES_MAX = 1000;
 
 interface Owned {
   readonly topicId: string;
   readonly generation: number;
-  /** The committed position at the takeover. */
+  /** The position that was committed when this consumer took the partition over. */
   readonly found: ConsumerPosition | undefined;
 }
 
@@ -62,7 +62,7 @@ export type PlacedPosition = Place & ConsumerPosition;
 
 type KnownPlace = TopicPartition & { readonly topicId: string };
 
-/** Requests collected while the previous round is in flight, keyed by partition name. */
+/** The takeovers and commits to send next, by partition name. They accumulate while the previous round is in flight. */
 interface Round {
   readonly takeOvers: Map<string, KnownPlace>;
   readonly commits: Map<string, KnownPlace & ConsumerPosition>;
@@ -87,8 +87,9 @@ export class CommittedPositions {
   }
 
   /**
-   * From now on this consumer alone commits for the partition. Calls of one event-loop turn share their requests.
-   * @returns what was committed last; undefined: nothing yet
+   * Makes this consumer the only one that may commit for the partition. Calls in one event-loop turn share their
+   * requests.
+   * @returns the last committed position; undefined if there is none
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
    */
   async takeOver({ topic, partition, ...place }: Place): Promise<ConsumerPosition | undefined> {
@@ -100,7 +101,9 @@ export class CommittedPositions {
     return this.#owned.get(name)!.found;
   }
 
-  /** How many consumers of the group had the partition before this one; undefined: it was not taken over. */
+  /**
+   * How many consumers of the group owned the partition before this one; undefined if this one has not taken it over.
+   */
   earlierOwners(place: TopicPartition): number | undefined {
     const owned = this.#owned.get(nameOf(place));
     return owned && owned.generation - 1;
@@ -157,7 +160,8 @@ export class CommittedPositions {
   }
 
   async #run({ takeOvers, commits }: Round): Promise<ReadonlySet<string>> {
-    // A consumer that began with `seek` has not taken the partition over yet, or did so in an earlier topic of this name.
+    // Take over any partition that this consumer does not own yet, because it began with `seek` or the topic was
+    // recreated.
     for (const [name, place] of commits)
       if (this.#owned.get(name)?.topicId !== place.topicId) takeOvers.set(name, place);
     await this.#takeOver([...takeOvers.values()]);

@@ -27,13 +27,13 @@ type Kinds = Activity & { leaders: LeaderActivity };
 export interface ConnectionDescription extends ConnectionActivity {
   /** The connection's id, which `Admin.closeConnection` takes. */
   readonly id: string;
-  /** The node that it is connected to. */
+  /** The node that the client is connected to. */
   readonly node: number;
 }
 
 /** A consumer of a queue. */
 export interface ConsumerDescription extends ConsumerActivity {
-  /** The node that it is connected to. */
+  /** The node that the consumer is connected to. */
   readonly node: number;
 }
 
@@ -49,7 +49,7 @@ export interface Rates {
   readonly outRate: number | null;
 }
 
-/** Collects the items of all live nodes, each paired with its node id. */
+/** Collects one kind of activity from all live nodes, and pairs each item with its node id. */
 export async function activityOf<Kind extends keyof Kinds>(
   cluster: ClusterClient,
   kind: Kind,
@@ -108,7 +108,7 @@ export async function measureRates(cluster: ClusterClient, intervalMs: number): 
     const [inRate = null, outRate = null] = counts.map((count, i) =>
       rateOf(count, before.get(key)?.counts[i], elapsedMs),
     );
-    // A topic has a counter for each partition.
+    // A topic has one counter per partition, so their rates are summed.
     rates.set(`${type} ${name}`, { type, name, inRate: sum(rates.get(`${type} ${name}`)?.inRate, inRate), outRate });
   }
   return [...rates.values()];
@@ -116,7 +116,9 @@ export async function measureRates(cluster: ClusterClient, intervalMs: number): 
 
 type Counter = Pick<Rates, 'type' | 'name'> & { readonly counts: readonly number[] };
 
-/** @returns the counters, keyed so that only comparable ones share a key */
+/**
+ * @returns the current counters. A queue's key includes its epoch, since counts of different epochs are not comparable
+ */
 async function countersOf(cluster: ClusterClient): Promise<Map<string, Counter>> {
   const [leaders, queues, connections] = await Promise.all([
     activityOf(cluster, 'leaders'),

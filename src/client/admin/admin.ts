@@ -117,7 +117,7 @@ export class Admin {
   }
 
   /**
-   * Nodes, topics, leaders, as the first node that answers knows them.
+   * Lists the nodes, topics and leaders, as known to the first node that answers.
    * @throws VarveError CONNECTION_LOST, WRONG_CLUSTER, CLOSED
    */
   metadata(): Promise<ClusterMetadata> {
@@ -135,8 +135,8 @@ export class Admin {
   }
 
   /**
-   * Deletes a topic and all its records, for good, on all nodes; resolves when that is committed. Nodes that are down do it when
-   * they are back.
+   * Permanently deletes a topic and its records on all nodes; resolves when the deletion is committed. Nodes that are
+   * down delete their replicas when they return.
    * @throws VarveError UNKNOWN_TOPIC, TIMEOUT, CLOSED
    */
   deleteTopic(name: string): Promise<void> {
@@ -153,7 +153,7 @@ export class Admin {
   }
 
   /**
-   * Changes the settings that new topics get unless they name their own; null removes one. `describeCluster` returns them.
+   * Changes the default settings of new topics; null removes a default. `describeCluster` returns the defaults.
    * @throws VarveError INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT, CLOSED
    */
   alterTopicDefaults(changes: Pick<TopicChanges, keyof TopicDefaults>): Promise<void> {
@@ -186,8 +186,8 @@ export class Admin {
   }
 
   /**
-   * First offset ('earliest'), end of the committed records ('latest'), or the first record whose timestamp is at or
-   * after the given one (offset −1: there is none).
+   * Looks up the log start ('earliest'), the high watermark ('latest'), or the first record at or after a timestamp
+   * (offset −1 if there is none).
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
    */
   listOffsets(topic: string, partition: number, at: 'earliest' | 'latest' | number): Promise<FoundOffset> {
@@ -196,8 +196,8 @@ export class Admin {
   }
 
   /**
-   * The offset from which a consumer reads the last `count` records of a partition; the log start if there are fewer. Reads those
-   * records. Records of aborted transactions count.
+   * Finds the offset of a partition's last `count` records by reading them; the log start if there are fewer. Records
+   * of aborted transactions are counted too.
    * @throws VarveError INVALID_ARGUMENT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
    */
   async offsetOfLast(topic: string, partition: number, count: number): Promise<number> {
@@ -237,8 +237,7 @@ export class Admin {
   }
 
   /**
-   * Resolves with the id of the node that leads the partition, once it answers as a leader: its epoch has a committed
-   * batch.
+   * Resolves with the node id of the partition's leader, once that leader has committed a batch in its epoch.
    * @throws VarveError TIMEOUT after requestTimeoutMs; UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED
    */
   async waitForLeader(topic: string, partition: number): Promise<number> {
@@ -279,11 +278,12 @@ export class Admin {
   }
 
   /**
-   * Makes a node known to all others, which connect to it; resolves when that is committed. It may be started before or after,
-   * with a list of peers that names it and some of the others.
+   * Adds a node to the cluster, so that the others connect to it; resolves when that is committed. The node may be
+   * started before or after this call, with a peer list that names itself and some of the others.
    * @param address the node's listen address
-   * @throws VarveError WRONG_CLUSTER, WRONG_NODE, AUTHENTICATION_FAILED if another node answers there; UNSUPPORTED_VERSION while
-   *   nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
+   * @throws VarveError WRONG_CLUSTER, WRONG_NODE, AUTHENTICATION_FAILED if another node answers there;
+   * UNSUPPORTED_VERSION
+   *   while nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
    */
   addNode(node: number, address: BrokerAddress, options: AddNodeOptions = {}): Promise<void> {
     return addNode(this.#cluster, checkNode(node), address, options);
@@ -458,7 +458,9 @@ export class Admin {
     return closeConnection(this.#cluster, id);
   }
 
-  /** The consumers of all queues, with what they hold. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED */
+  /**
+   * The consumers of all queues, with their unacknowledged counts. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED
+   */
   async listConsumers(): Promise<ConsumerDescription[]> {
     return (await activityOf(this.#cluster, 'consumers')).map(([consumer, node]) => ({ ...consumer, node }));
   }
@@ -502,7 +504,7 @@ export class Admin {
 
   /**
    * Deletes a queue with its messages.
-   * @returns how many were ready
+   * @returns the number of ready messages that were deleted
    * @throws VarveError UNKNOWN_QUEUE, QUEUE_IN_USE, QUEUE_NOT_EMPTY
    */
   async deleteQueue(
@@ -514,7 +516,7 @@ export class Admin {
   }
 
   /**
-   * Stores one message in a queue, on a majority of its replicas. It is sent once.
+   * Stores one message in a queue, on a majority of its replicas. The request is not retried.
    * @throws VarveError UNKNOWN_QUEUE, INVALID_ARGUMENT, DISK_FULL; OVERLOADED if the queue is full; OUTCOME_UNKNOWN
    */
   publishToQueue(name: string, message: QueuePublication): Promise<void> {

@@ -1,4 +1,4 @@
-/** Asks all nodes what they lead, and plans the moves that even the cluster out. */
+/** Asks all nodes which partitions they lead, and plans the replica moves that balance the cluster. */
 import { isInternalTopic } from '../../topic-name.js';
 import type { PartitionStatus } from '../../cluster/status.js';
 import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
@@ -23,7 +23,7 @@ export interface NodeShare {
   readonly bytes: number;
 }
 
-/** The change of one partition. */
+/** The planned change of one partition's replicas or leader. */
 export interface BalanceMove {
   readonly topic: string;
   readonly partition: number;
@@ -61,7 +61,10 @@ export interface SurveyedPartition extends PlacedPartition {
   readonly leader: number;
 }
 
-/** How often the nodes are surveyed at most. They answer at different moments, so a partition whose leader changes may be in no answer. */
+/**
+ * The most attempts to list all leaders. Nodes answer at different times, so a partition may be missed if its leader
+ * changes.
+ */
 const SURVEYS = 5;
 const SURVEY_PAUSE_MS = 500;
 const PARALLEL_QUESTIONS = 32;
@@ -107,7 +110,7 @@ export async function planBalance(
   return { plan: { ...makePlan(nodes, partitions, new Racks(all)), skipped }, nodes };
 }
 
-/** Every partition of the cluster, as its leader sees it. */
+/** Collects the status of every partition from its leader. */
 async function survey(
   cluster: ClusterClient,
   nodes: readonly NodeDescription[],
@@ -138,7 +141,10 @@ async function survey(
   }
 }
 
-/** The partitions to which the cluster is adding voters. A move would suspend that, and discard the copies that it has begun. */
+/**
+ * Finds the partitions that are gaining voters automatically. Moving one would suspend that and discard the partial
+ * copies.
+ */
 async function findGrowing(cluster: ClusterClient, led: readonly PartitionStatus[]): Promise<Set<PartitionStatus>> {
   const growing = new Set<PartitionStatus>();
   await inParallel(led, PARALLEL_QUESTIONS, async (status) => {

@@ -1,6 +1,6 @@
 /**
- * Carries out a balance plan, a few partitions at a time, with the steps of an operator's move. Nothing is stored: each partition is
- * complete at every moment, and the next plan starts from wherever the last run ended.
+ * Executes a balance plan, a few partitions at a time, as ordinary replica moves. No progress is stored: every
+ * partition stays valid throughout, and the next plan starts from wherever the last run ended.
  */
 import { VarveError } from '../../errors.js';
 import { inParallel } from '../../in-parallel.js';
@@ -22,8 +22,8 @@ import { checkInteger } from '../../arguments.js';
 /** Options of `Admin.balance`. Its `throttle` may be as low as 1 MiB a second. */
 export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
   /**
-   * Partitions that move at the same time, up to 64; fewer if the throttle would leave one less than 1 MiB a second. Default: one for
-   * every two nodes. With more, the nodes of a small cluster take part in so many elections at once that producers notice.
+   * How many partitions move at once, up to 64; fewer if `throttle` would give each less than 1 MiB a second. Default:
+   * half the number of nodes. More would cause so many simultaneous elections in a small cluster that producers notice.
    */
   readonly parallel?: number;
   /** Called before anything moves, and again after replanning. */
@@ -32,11 +32,10 @@ export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
 
 export const MAX_PARALLEL = 64;
 /**
- * The maximum number of plans in one run. A new plan follows if replicas have changed under the last one, as when the copies of an
- * interrupted run finish.
+ * The most plans in one run. The run replans if replicas changed meanwhile, as when an interrupted run's copies finish.
  */
 const PLANS = 3;
-/** After an abort, moves go on until their leaders have begun the copy, which they then finish by themselves. */
+/** After an abort, moves get this long for their leaders to start the copy, which the leaders then finish alone. */
 const ABORT_GRACE_MS = 1000;
 const TRANSFER_ATTEMPTS = 3;
 

@@ -112,8 +112,8 @@ export async function removeNode(
 }
 
 /**
- * The topics that may lose a replica: the cluster's and the brokers' internal topics, which grew with the cluster and shrink with it.
- * There are none while another topic has a replica on every node, since the removal fails then.
+ * The topics that may lose a replica when a node is removed: internal topics, which grow and shrink with the cluster.
+ * Empty if an ordinary topic has a replica on every node, since the removal then fails anyway.
  */
 async function shrinkableTopics(cluster: ClusterClient, node: number): Promise<Set<string>> {
   const growing = (await listTopics(cluster)).filter(
@@ -134,8 +134,8 @@ const REFUSED_MAX_MS = 10_000;
 const REFUSED_PAUSE_MS = 100;
 
 /**
- * Picks a live node: in a rack without a replica if possible, then the least loaded. A voter that is down still occupies its
- * rack.
+ * Picks a live node for a drained replica: in a rack without a replica if possible, then the least loaded. A voter that
+ * is down still occupies its rack.
  */
 function replacementOf(
   voters: Configuration['voters'],

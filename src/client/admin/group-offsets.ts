@@ -9,13 +9,13 @@ import { CommittedPositions, listNames, listPositions } from '../committed-posit
 import { checkConsumerName } from '../resolved-options.js';
 import { describeCluster, type TopicSummary } from './topics.js';
 
-/** Groups of different protocols may have the same name. */
+/** Identifies a consumer group. Groups of different protocols may have the same name. */
 export interface GroupName {
   readonly name: string;
   readonly protocol: string;
 }
 
-/** The feature level that introduced brokers. Older nodes run none, and close the connection on a request for their groups. */
+/** The feature level that introduced protocol brokers. Older nodes close the connection if asked for broker groups. */
 const BROKERS_LEVEL = 4;
 /** Offsets per request. More might not fit in a frame header. */
 const OFFSETS_MAX = 2000;
@@ -41,7 +41,7 @@ export async function offsetsOf(cluster: ClusterClient, { name, protocol }: Grou
   return rows.map(([topic, partition, offset]) => ({ topic, partition, offset }));
 }
 
-/** @param topics the topics in which the offsets were looked up */
+/** @param topics supplies the topic ids under which the offsets were looked up */
 export async function commitOffsets(
   cluster: ClusterClient,
   { name, protocol }: GroupName,

@@ -110,7 +110,7 @@ export async function describeGroups(
   });
 }
 
-/** All offsets are looked up and checked before the first is committed. */
+/** Resets a group's offsets. All new offsets are looked up and checked before the first is committed. */
 export async function resetGroup(
   cluster: ClusterClient,
   name: string,
@@ -199,7 +199,7 @@ function topicsOf(positions: readonly Committed[], topics: readonly TopicSummary
   return topics.filter(({ name }) => names.has(name));
 }
 
-/** Partitions without a commit are included, or a group that never got to one would show no lag. */
+/** Adds the partitions without a committed offset, so that a partition that the group never read still shows lag. */
 function inAllPartitions(positions: readonly Committed[], topics: readonly TopicSummary[]): Committed[] {
   const offsets = new Map(positions.map(({ topic, partition, offset }) => [`${topic}-${partition}`, offset]));
   return topics.flatMap(({ name: topic, partitions: length }) =>

@@ -1,4 +1,7 @@
-/** Finds the last records of a partition. Offsets alone cannot: control batches take some, and compaction leaves gaps. */
+/**
+ * Finds a partition's last records by reading them. Subtracting offsets would miscount control batches and compaction
+ * gaps.
+ */
 import { type BatchesRead, dataBatches } from '../../record/consumer-lag.js';
 import { decodeBatchAsync } from '../../record/decode.js';
 import { batchSizeAt } from '../../record/record-batch.js';
@@ -9,11 +12,11 @@ import type { TopicPartition } from '../options.js';
 
 const READ_BYTES = 1024 * 1024;
 
-/** The offset after which `count` records follow, or the log start if there are fewer. */
+/** The offset of the `count`th record from the end, or the log start if there are fewer. */
 export async function offsetOfLast(cluster: ClusterClient, place: TopicPartition, count: number): Promise<number> {
   const { offset: start } = await listOffset(cluster, place.topic, place.partition, EARLIEST);
   let { offset: end } = await listOffset(cluster, place.topic, place.partition, LATEST);
-  // Goes backwards in windows that double, so that a long gap takes few requests.
+  // Search backwards, doubling the window, so that a long offset gap takes few requests.
   for (let missing = count, window = count; missing > 0; window *= 2) {
     if (end - start <= missing) return start;
     const from = Math.max(start, end - window);

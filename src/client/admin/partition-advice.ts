@@ -44,7 +44,7 @@ export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): stri
   return advice;
 }
 
-/** @param expected the replica growth that the leader expects: see Expectation in cluster/control/replica-growth.ts */
+/** @param expected the replica count that the leader expects: see Expectation in cluster/control/replica-growth.ts */
 export function growthAdvice(
   { topic, replicas }: Pick<PartitionDescription, 'topic' | 'replicas'>,
   [wanted, isAutomatic]: readonly [replicas: number, isAutomatic: boolean] = [0, false],
@@ -63,7 +63,9 @@ export function rackRisk(rack: string): string {
   return `at risk, with a majority in rack "${rack}"`;
 }
 
-/** Explains an unrecoverable partition, where too many voters have lost their data directories. Otherwise undefined. */
+/**
+ * Explains why a partition is unrecoverable, if too many voters have lost their data directories; otherwise undefined.
+ */
 export function whyLost({ leader, replicas }: Pick<PartitionDescription, 'leader' | 'replicas'>): string | undefined {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const replaced = voters.filter(({ state }) => state === 'replaced');
@@ -83,7 +85,7 @@ function whyOffline(description: Omit<PartitionDescription, 'advice'>): string {
   if (lost !== undefined) return `OFFLINE: ${lost}`;
   const needed = majorityOf(voters);
   const up = voters.filter(({ state }) => ['leading', 'following', 'damaged', 'forgetful'].includes(state));
-  // A node with a new data directory is already running, and cannot help.
+  // Do not advise starting a node with a new data directory: it is already running, and has lost its replica.
   const away = voters.filter((voter) => !up.includes(voter) && voter.state !== 'replaced');
   if (up.length < needed) {
     return `OFFLINE: ${needed} of ${voters.length} replicas must be up, and ${up.length} are: start ${nodes(away)}`;

@@ -47,13 +47,13 @@ export interface ReplicaDescription {
   readonly logEnd: number;
   /** The leader epoch of the replica's last record; −1 if unknown, or there is none. */
   readonly lastEpoch: number;
-  /** Records that the leader has and this replica has not; −1: not known. */
+  /** How many records this replica is behind the leader; −1 if unknown. */
   readonly behind: number;
   /** Why the replica is stopped or unreachable, or what its node lacks, such as disk space. Empty if there is no problem. */
   readonly problem: string;
 }
 
-/** A partition as all nodes together know it. */
+/** A partition's state, combined from the answers of all nodes. */
 export interface PartitionDescription {
   readonly topic: string;
   readonly partition: number;
@@ -68,7 +68,7 @@ export interface PartitionDescription {
   readonly logEnd: number;
   /** The partition's replicas, sorted by node id. */
   readonly replicas: readonly ReplicaDescription[];
-  /** The present leadership began with an unclean recovery. */
+  /** The unclean recovery that elected the current leader; null if there was none. */
   readonly uncleanRecovery: UncleanRecovery | null;
   /** The rack that holds a majority of the voters, if any. Also reported in `advice` if there are enough racks. */
   readonly criticalRack?: string;
@@ -95,7 +95,7 @@ export async function describePartition(
   topic: string,
   partition: number,
 ): Promise<PartitionDescription> {
-  // Refresh only to learn the nodes. Each is asked about the partition, since some may not know it yet.
+  // The refresh only discovers the nodes. Every node is then asked, since some may not know the partition yet.
   await cluster.refresh(topic);
   const ask = async (node: number): Promise<[number, Answer]> => [
     node,

@@ -1,4 +1,4 @@
-/** Changes of queues, through the channel that the queue engine serves to administrators (queue/administration.ts). */
+/** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
 import { responseOf } from '../../cluster/machine/channels.js';
 import { BROKER_SAFETY_LEVEL } from '../../controller/controller-state.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
@@ -9,7 +9,7 @@ import { describeCluster, listTopics } from './topics.js';
 
 const CHANNEL = 'queue-admin';
 const NO_QUEUES = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
-/** The timeout of a change, which is longer than the queue engine waits for a leader. */
+/** The timeout of a queue request. It is longer than the queue engine's own wait for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
 /** The size limit of a message body, since the request travels in the header of a frame. */
 const BODY_BYTES = 512 * 1024;
@@ -48,9 +48,9 @@ export interface QueuePublication {
   readonly delayMs?: number | undefined;
 }
 
-/** Finds a node that runs the engine, and asks it once. */
+/** Finds a node that runs the queue engine, and sends it the request without retrying. */
 export async function changeQueue<Answer>(cluster: ClusterClient, request: readonly unknown[]): Promise<Answer> {
-  // Check that the cluster has queues, or it would be asked until the timeout.
+  // First check that the cluster has queues, or the search for the engine would retry until the timeout.
   await cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
     if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
     throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES, { cause });

@@ -45,7 +45,9 @@ export const THROTTLE_MIN = 1024 * 1024;
 /** Polling backs off, since moving an empty partition takes milliseconds and a large one minutes. */
 const PAUSE_MIN_MS = 10;
 const PAUSE_MAX_MS = 250;
-/** How long to wait for a node to connect: one that has just started soon will, and one that was never added will not. */
+/**
+ * How long a move waits for a node to connect. A node that has just started needs less; a missing one fails the move.
+ */
 const OBSTACLE_MAX_MS = 10_000;
 
 export type Configuration = PartitionStatus['membership']['configuration'];
@@ -64,7 +66,7 @@ export function moveReplicas(
     Promise.all(
       nodes.map(async (node) => {
         const present = await presentMember(cluster, node);
-        // A node that is down keeps its known data directory.
+        // If the node is down, use the data directory id from the current configuration.
         const member = present ?? [...voters, ...learners].find(({ id }) => id === node);
         return member ?? awaitMember(cluster, node, `${topic}-${partition}`);
       }),
@@ -117,7 +119,9 @@ async function presentMember(cluster: ClusterClient, id: number): Promise<Member
   return answer instanceof VarveError ? undefined : { id, directory: answer.directory };
 }
 
-/** A node that is busy, or was just started or added, answers a moment later. @throws VarveError CHANGE_FAILED */
+/**
+ * Polls for a node's data directory id, since the node may be busy or just started. @throws VarveError CHANGE_FAILED
+ */
 async function awaitMember(cluster: ClusterClient, id: number, name: string): Promise<Member> {
   const isKnown = cluster.nodes.has(id) || (await describeCluster(cluster)).nodes.some((node) => node.id === id);
   const deadlineMs = cluster.environment.monotonic() + (isKnown ? OBSTACLE_MAX_MS : 0);
@@ -145,10 +149,10 @@ export interface ManyMovesOptions extends MoveOptions {
   readonly onDone?: (partition: ReplacedPartition) => void;
 }
 
-/** Partitions that catch up at the same time: more would only share the same disk. */
+/** How many partitions are moved at once. More would only compete for the same disk. */
 export const PARALLEL_MOVES = 4;
 
-/** Puts node `by` (its present data directory) in the place of `node` in every partition that has it as a replica. */
+/** Replaces `node` with node `by`, in its current data directory, in every partition that has a replica on `node`. */
 export function replaceNode(
   cluster: ClusterClient,
   node: number,
@@ -157,7 +161,7 @@ export function replaceNode(
 ): Promise<ReplacedPartition[]> {
   return inAllPartitions(cluster, options, async (topic, partition, { voters, learners }, each) => {
     const isIn = (members: readonly Member[], id: number): boolean => members.some((member) => member.id === id);
-    // A learner on this node is left over from an earlier attempt.
+    // Learners count too, since one may be left over from an interrupted attempt.
     if (!isIn(voters, node) && !isIn(learners, node)) return false;
     const name = `${topic}-${partition}`;
     if (by !== node && isIn(voters, by) && isIn(voters, node)) {

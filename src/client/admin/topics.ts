@@ -68,7 +68,7 @@ export interface ClusterDescription {
   /** The feature level in effect on all nodes. */
   readonly featureLevel: number;
   readonly nodes: readonly NodeDescription[];
-  /** The settings that new topics get unless they name their own. */
+  /** The default settings of new topics. */
   readonly topicDefaults: TopicDefaults;
 }
 

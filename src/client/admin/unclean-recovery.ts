@@ -71,7 +71,9 @@ export async function recoverPartitions(
   return results.filter((result) => result !== undefined);
 }
 
-/** Whether a majority has lost nothing and one of its replicas can lead, so that an ordinary election is under way. */
+/**
+ * Whether a majority of voters has lost no data and includes one that can lead, so an ordinary election will succeed.
+ */
 function canElect({ replicas }: PartitionDescription): boolean {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const voting = voters.filter(({ state }) => state === 'following' || state === 'damaged');
@@ -100,7 +102,8 @@ export async function recoverUnclean(
         `${topic}-${partition}: no leader within ${timeoutMs} ms: ${description.advice.join('; ')}`,
       );
     }
-    // Repeat the permission, since a restarted node forgets it. Withhold it while a voter is down: its log may be the longest.
+    // Resend the permission to recover, since a restarted node forgets it. Not while a voter is down: its log may be
+    // the longest.
     if (awayOf(description, without).length === 0) {
       const { lastEpoch, logEnd } = longestLog(description.replicas);
       const word: AllowUncleanRecoveryHeader = [topic, partition, lastEpoch, logEnd];
@@ -140,7 +143,7 @@ function votersOf(replicas: readonly ReplicaDescription[]): ReplicaDescription[]
 
 const AWAY: ReadonlySet<ReplicaState> = new Set(['unreachable', 'unconfigured', 'stopped']);
 
-/** Unavailable voters that are not in `without`. Their logs are unknown, or cannot lead now. */
+/** The unavailable voters that recovery must wait for: those that are not in `without`. */
 function awayOf(
   { replicas }: Pick<PartitionDescription, 'replicas'>,
   without: readonly number[],

@@ -1,4 +1,4 @@
-/** Where the replicas of all partitions are while a plan is being made, with the sums that its steps compare. Pure. */
+/** The working model of the balance planner: each partition's replicas, and each node's load totals. Pure. */
 import { isLess } from '../../controller/placement.js';
 import type { RackedNode } from '../../controller/racks.js';
 
@@ -63,7 +63,7 @@ export class Layout {
   readonly slots: readonly Slot[];
   readonly #byId: ReadonlyMap<number, NodeLoad>;
 
-  /** @param partitions the partitions, of which only immovable ones may have replicas outside `nodes` */
+  /** @param partitions only those with `isFixed` may have replicas outside `nodes` */
   constructor(nodes: readonly RackedNode[], partitions: readonly PlacedPartition[]) {
     this.nodes = nodes.map((node) => new NodeLoad(node));
     this.#byId = new Map(this.nodes.map((node) => [node.id, node]));

@@ -1,7 +1,7 @@
 /**
- * Which replica of each partition is to be its preferred leader. Pure. Each topic's leaders are spread, and then those of the whole
- * cluster, which takes precedence. A node that shares no partition with the one that should take over passes a leadership along a chain
- * of nodes, found by breadth-first search, so the totals end as even as the replicas allow.
+ * Chooses each partition's preferred leader. Pure. Leaders are balanced per topic, and then over the whole cluster,
+ * which takes precedence. If an overloaded node shares no partition with an underloaded one, leaderships shift along a
+ * chain of nodes found by breadth-first search, so the totals end as even as the replicas allow.
  */
 import { isLess } from '../../controller/placement.js';
 import { type Layout, type Slot, Tally } from './layout.js';
@@ -20,7 +20,8 @@ export function planLeaders(layout: Layout): void {
   const leads = (slot: Slot, id: number): number =>
     topics.get(slot.source.topic)!.reduce((count, { replicas }) => count + Number(replicas[0] === id), 0);
 
-  // The two goals may conflict. A round that only trades one for the other is taken back, so a second plan changes nothing.
+  // Per-topic and cluster-wide balance may conflict. Undo a round that brings no net gain, so that replanning changes
+  // nothing.
   for (;;) {
     const [before, costBefore] = [slots.map(({ replicas }) => replicas), cost()];
     for (const ofTopic of topics.values()) even(ids, ofTopic);
@@ -43,7 +44,9 @@ function squares(slots: readonly Slot[]): number {
   return slots.reduce((sum, { replicas }) => sum + leaders.of(replicas[0]!), 0);
 }
 
-/** Passes leaderships on while any node can reach one that leads at least two fewer of these partitions. */
+/**
+ * Moves leaderships along chains of nodes, as long as a chain ends at a node that leads at least two fewer partitions.
+ */
 function even(ids: readonly number[], slots: readonly Slot[], mayPass = (_slot: Slot, _to: number) => true): void {
   const leaders = leadersOf(slots);
   const led = new Map(ids.map((id) => [id, new Set<Slot>()]));

@@ -1,11 +1,12 @@
 /**
- * Which replicas move where. Pure. The goals, of which a later one never undoes an earlier one:
+ * Plans replica moves. Pure. The goals, in order of priority:
  *
  *   1. each partition is spread over the racks as evenly as they allow
- *   2. the nodes' replica counts differ by one at most; a node gives up the topics first that it has most of
+ *   2. the nodes' replica counts differ by one at most; a node first gives up replicas of the topics that it has most
+ * of
  *   3. each node's bytes are near the mean
  *
- * Every step lowers a sum of squares, so planning ends, and a second plan for the result is empty.
+ * Every step lowers a sum of squares, so planning terminates, and planning again for the result yields no moves.
  */
 import { Racks } from '../../controller/racks.js';
 import { cheapest, type Layout, type NodeLoad, type Slot } from './layout.js';
@@ -49,7 +50,10 @@ class ReplicaPlan {
     }
   }
 
-  /** How many fewer replicas share the new rack than the old one. Negative: the move is not allowed. */
+  /**
+   * The partition's other replicas in the source rack, minus those in the target rack. Negative if the move is not
+   * allowed.
+   */
   #rackGain({ slot: { replicas }, from, to }: Move): number {
     if (replicas.includes(to.id)) return -1;
     const others = replicas.filter((id) => id !== from.id);
@@ -80,7 +84,7 @@ class ReplicaPlan {
       if (surplus < 2) continue;
       const fittingBytes = (from.bytes - to.bytes) / surplus;
       const best = cheapest(this.#allowed(from, to), ({ slot: { source } }) => [
-        // Redirecting a replica that has not been copied yet costs nothing.
+        // Prefer a replica that this plan has already moved: redirecting it costs no extra copy.
         Number(source.replicas.includes(from.id) && !source.replicas.includes(to.id)),
         to.topics.of(source.topic) - from.topics.of(source.topic),
         Math.abs(source.bytes - fittingBytes),
@@ -123,7 +127,7 @@ class ReplicaPlan {
     return Array.from(from.movable, (slot) => ({ slot, from, to })).filter((move) => this.#rackGain(move) >= 0);
   }
 
-  /** Pairs each node with the less loaded ones, extremes first. */
+  /** Yields each pair of a more loaded and a less loaded node, starting with the extremes. */
   *#pairs(loadOf: (node: NodeLoad) => number): Iterable<readonly [more: NodeLoad, less: NodeLoad]> {
     const sorted = this.#layout.nodes.toSorted((a, b) => loadOf(b) - loadOf(a));
     for (const [i, more] of sorted.entries()) for (const less of sorted.slice(i + 1).reverse()) yield [more, less];

@@ -60,14 +60,14 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #isPipelined: boolean;
   /** The partition readers; undefined until it is known how many partitions the topic has. */
   #readers: readonly PartitionReader[] | undefined;
-  /** All partitions of the topic are read, also those that are added. */
+  /** Whether the consumer reads all partitions of the topic, including those added later. */
   #isWholeTopic: boolean;
   #lookAgainAtMs = 0;
   /** Where a partition starts if it has no seek target and no committed offset. */
   #from: SeekTarget;
   /** The target of a `seek` made before the partitions were known. It overrides committed offsets. */
   #sought: SeekTarget | undefined;
-  /** Selects the reader that comes first when several have records. */
+  /** The round-robin counter that picks the next reader when several have records. */
   #turn = 0;
   #wake: (() => void) | undefined;
   /** Incremented to interrupt a waiting poll. */
@@ -307,8 +307,8 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       }
       const fetched = reader.take();
       if (reader.isReading && fetched.batches.reduce((sum, { length }) => sum + length, 0) >= PIPELINE_BYTES) {
-        // Yield, so that the next fetch is sent before the caller works on these records. It goes out just after the first of these
-        // event-loop turns.
+        // Yield twice, so that the next fetch goes out (just after the first turn) before the caller processes these
+        // records.
         await turn(this.#cluster.environment);
         await turn(this.#cluster.environment);
         if (!reader.isCurrent(fetched)) continue;
@@ -325,7 +325,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     return undefined;
   }
 
-  /** Round-robin, so that a busy partition cannot starve the others. */
+  /** Picks a reader with a response, round-robin, so that a busy partition cannot starve the others. */
   #nextReady(readers: readonly PartitionReader[]): PartitionReader | undefined {
     for (let i = 0; i < readers.length; i++) {
       const at = (this.#turn + i) % readers.length;
@@ -356,7 +356,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     throw new VarveError('INVALID_ARGUMENT', 'this consumer has no partitions: set a topic, or call `assign`');
   }
 
-  /** Added partitions are read from their start. */
+  /** Discovers partitions that were added to the topic, and reads them from their start. */
   async #addPartitions(): Promise<void> {
     const topic = this.options.topic!;
     await this.#cluster.refresh(topic);
@@ -386,7 +386,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     }
   }
 
-  /** Closing the consumer ends a loop without an error. */
+  /** Runs `action`, but returns undefined instead of throwing if the consumer was closed, so that loops end cleanly. */
   async #unlessClosed<T>(action: () => Promise<T>): Promise<T | undefined> {
     try {
       return await action();

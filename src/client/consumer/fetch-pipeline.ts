@@ -11,7 +11,9 @@ import type { NodeLink } from '../node-link.js';
 import { type FetchOptions, fetchFrom, PIPELINE_BYTES, type Read } from './node-fetches.js';
 
 const MAX_WINDOW = 16;
-/** Commits and metadata requests share the connection, and must not wait longer than about this behind prefetched data. */
+/**
+ * The latency limit of pipelined fetches, since commits and metadata requests queue behind them on the same connection.
+ */
 const MAX_LATENCY_MS = 1000;
 
 /** How many pipelined responses of one node may be outstanding. It grows until queueing doubles their latency, as in TCP Vegas. */
@@ -75,7 +77,8 @@ export class FetchPipeline {
     if (this.#isClosed || link.featureLevel < CONTINUED_FETCH_LEVEL) return;
     const [highWatermark, _logStart, nextOffset, lastStableOffset = highWatermark] = header as FetchReplyHeader;
     const end = isolation === 'read_committed' ? lastStableOffset : highWatermark;
-    // An oversized batch would exceed the window's bound on memory.
+    // Pipeline only after a large response within `maxBytes`. An oversized batch would exceed the window's memory
+    // bound.
     const isRegular = body.length >= PIPELINE_BYTES && body.length <= maxBytes;
     const backlog = isRegular ? Math.floor((end - nextOffset) / (nextOffset - offset)) : 0;
     if (this.#chain === undefined) {
@@ -106,7 +109,7 @@ export class FetchPipeline {
     const { window, replies } = this.#chain;
     this.#chain = undefined;
     window.users--;
-    // The replies occupy the link until they have arrived.
+    // The abandoned fetches count against the window until their replies have arrived.
     void Promise.allSettled(replies).then(() => (window.used -= replies.length));
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Decides what a consumer in a group commits, and when. A commit's cost depends only on the partitions that have moved. Two kinds
- * of commit are automatic, and neither skips a record: a start position that would differ after a restart, and progress across
- * offsets without records.
+ * Decides what a consumer in a group commits, and when. A commit costs only as much as the partitions whose position
+ * changed. Two commits are automatic, and neither skips a record: a start position that would differ after a restart
+ * (such as 'latest'), and progress across offsets without records.
  */
 import { VarveError } from '../../errors.js';
 import { type CommittedPositions, nameOf, type PlacedPosition } from '../committed-positions.js';
@@ -9,8 +9,8 @@ import type { ConsumerPosition, SeekTarget, TopicPartition } from '../options.js
 import type { PartitionReader } from './partition-reader.js';
 
 /**
- * Each commit also repeats this many unchanged partitions, round-robin, so that a takeover of idle partitions or a deleted group is
- * noticed.
+ * Each commit also resends this many unchanged offsets, round-robin, to detect a takeover of idle partitions or a
+ * deleted group.
  */
 const REPEATED_PARTITIONS = 8;
 
@@ -24,7 +24,7 @@ export class GroupOffsets {
   /** Readers whose position may not be the committed one, each with the number of its latest change. */
   readonly #moved = new Map<PartitionReader, number>();
   #changes = 0;
-  /** The offset that was last found or sent for each reader. */
+  /** For each reader, the offset that was last fetched from the group or sent in a commit. */
   readonly #offsets = new WeakMap<PartitionReader, number>();
   #turn = 0;
 
@@ -47,8 +47,8 @@ export class GroupOffsets {
   }
 
   /**
-   * Takes the partition over.
-   * @returns the committed position, or else where the group begins
+   * Takes ownership of the partition, fencing its previous consumer.
+   * @returns the committed position, or else the position at which the group starts
    */
   async begin(reader: PartitionReader, from: SeekTarget, origin: Origin): Promise<SeekTarget> {
     const { topic, partition } = reader;
@@ -107,7 +107,7 @@ export class GroupOffsets {
     const { topic, partition, position, recordsEnd } = reader;
     const offset = this.#offsets.get(reader);
     if (offset === undefined || position === undefined || offset < recordsEnd || offset >= position.offset) return;
-    // The reader counts as moved, so the next commit repeats this one and reports what is wrong.
+    // Ignore errors: the reader stays in `#moved`, so the next commit resends this offset and reports any failure.
     this.commit([{ topic, partition, ...position }]).catch(() => {});
   }
 
@@ -123,7 +123,7 @@ export class GroupOffsets {
     return Array.from({ length }, () => readers[this.#turn++ % readers.length]!);
   }
 
-  /** The group has read the topic before, but never this partition: all of its records are new. */
+  /** Whether the group has read the topic before but never this partition, so that all its records are new. */
   #isAdded(reader: PartitionReader): boolean {
     const first = { topic: reader.topic, partition: 0 };
     return this.#committed.earlierOwners(reader) === 0 && (this.#committed.earlierOwners(first) ?? 0) > 0;
