@@ -9,7 +9,7 @@ const INTERVAL_MS = 15;
 export interface LeaderSource {
   /** The cached leader epoch; −1 without a leader. */
   epochOf(topic: string, partition: number): number;
-  /** Asks for the metadata of all topics in use. */
+  /** Refreshes the metadata of all topics in use. */
   refresh(): Promise<void>;
 }
 

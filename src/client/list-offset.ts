@@ -34,7 +34,7 @@ export async function listOffset(
   return { offset: offset as number, timestamp: found as number };
 }
 
-/** The log start. No record was deleted at or after `recordsEnd`. */
+/** Looks up the log start offset. Offsets from `recordsEnd` up to it held no records, so skipping them loses none. */
 export async function listStart(
   cluster: ClusterClient,
   topic: string,

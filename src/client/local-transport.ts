@@ -1,6 +1,6 @@
 /**
- * Connects to a node in the same process: frames and sessions are those of a connection, but no socket is between them. So
- * `Producer`, `Consumer` and `Admin` behave the same, back-pressure included.
+ * Connects to a node in the same process, with the usual frames and sessions but without a socket. So `Producer`,
+ * `Consumer` and `Admin` behave as they do over TCP, including back-pressure.
  */
 import { type Duplex, duplexPair } from 'node:stream';
 import type { Node } from '../cluster/node/node.js';
@@ -10,7 +10,7 @@ export function transportTo(node: Node): Pick<Transport, 'connect'> {
   return {
     connect: (_host, _port, onConnect) => {
       const [near, far] = duplexPair();
-      // A stream of a pair does not notice by itself that the other one was destroyed.
+      // Destroying one stream of the pair does not destroy the other, so propagate it.
       near.once('close', () => far.destroy());
       far.once('close', () => near.destroy());
       node.environment.nextTurn(() => {
@@ -18,7 +18,8 @@ export function transportTo(node: Node): Pick<Transport, 'connect'> {
         onConnect();
         node.accept(asByteStream(far));
       });
-      // The pair reports a write as done before the node has read it, and the writer then reuses the buffer. So copy it.
+      // Copy the bytes: the stream pair completes a write before the node has read it, and the writer then reuses its
+      // buffer.
       const write = near.write.bind(near) as (bytes: Buffer, done?: (error?: Error | null) => void) => boolean;
       return Object.assign(asByteStream(near), {
         write: (bytes: Buffer, done?: (error?: Error | null) => void) => write(Buffer.from(bytes), done),

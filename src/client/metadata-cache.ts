@@ -40,7 +40,7 @@ export interface ClusterMetadata {
   readonly topics: readonly TopicMetadata[];
 }
 
-/** Joins one node's pages into one reply, for `parseMetadata`. @throws VarveError PROTOCOL_ERROR; what `ask` throws */
+/** Fetches all metadata pages from one node and joins them. @throws VarveError PROTOCOL_ERROR; what `ask` throws */
 export async function wholeMetadata(
   names: readonly string[] | null,
   ask: (request: MetadataHeader) => Promise<Reply>,
@@ -114,7 +114,7 @@ export class MetadataCache {
     return known === undefined || known.leader === 0 ? -1 : known.epoch;
   }
 
-  /** Marks the leader of all this node's partitions as unknown. */
+  /** Marks the leader as unknown for every partition that `node` led. */
   forgetLeader(node: number): void {
     for (const [name, topic] of this.#topics) {
       if (!topic.partitions.some(({ leader }) => leader === node)) continue;
@@ -125,7 +125,7 @@ export class MetadataCache {
     }
   }
 
-  /** Merges a response, and forgets the `asked` topics that it lacks. */
+  /** Merges a metadata response into the cache, and drops the `asked` topics that it lacks. */
   update({ nodes, topics }: ClusterMetadata, asked: Iterable<string>): void {
     for (const { id, host, port } of nodes) this.#nodes.set(id, { host, port });
     if (nodes.length > 0) this.#latest = nodes.map(({ id }) => id);

@@ -1,9 +1,9 @@
 /**
- * A client's connection to one address. It dials on first use and after a loss, and serves callers in order, so requests are sent
- * in order.
+ * A client's connection to one address. It dials on first use and after a disconnect, and serves callers in order, so
+ * requests are sent in order.
  *
- * A failed dial fails all waiting callers, with CONNECTION_LOST (nothing was sent) or with the reason that no retry will change
- * (WRONG_CLUSTER, AUTHENTICATION_FAILED, UNSUPPORTED_VERSION). There is no retry here; callers know their deadlines.
+ * A failed dial fails all waiting callers, with CONNECTION_LOST (nothing was sent) or with a permanent error
+ * (WRONG_CLUSTER, AUTHENTICATION_FAILED, UNSUPPORTED_VERSION). Retrying is left to callers, which know their deadlines.
  */
 import { type Environment, systemEnvironment, type Timer } from '../environment.js';
 import { VarveError } from '../errors.js';
@@ -21,7 +21,7 @@ import type { BrokerAddress } from './resolved-options.js';
 export type LinkUser = (error: VarveError | undefined, connection: Connection | undefined) => void;
 
 export interface NodeLinkOptions extends BrokerAddress {
-  /** Shared by all links of a client. If `clusterId` is empty, the first node that answers pins it. */
+  /** The handshake that all links of a client send. If `clusterId` is empty, the first node that answers sets it. */
   readonly handshake: Handshake & { clusterId: string };
   readonly environment: Environment;
   readonly tls: TlsOptions | undefined;
@@ -49,7 +49,7 @@ const UNANSWERED_MAX = 1000;
 
 /** How long a node may be silent while requests wait, before other nodes are asked who leads. */
 const STALL_MS = 1000;
-/** After this many consecutive stalls, the peer may have vanished without a reset. */
+/** After this many consecutive stalls, the peer is suspected of having vanished without a TCP reset. */
 const STALLS_MAX = 10;
 
 export class NodeLink {
@@ -63,13 +63,13 @@ export class NodeLink {
   #featureLevel = 0;
   #waiting: LinkUser[] = [];
   #unanswered = 0;
-  /** Requests that are sent when others have been answered, in order. */
+  /** Requests that wait, in order, because too many are in flight. */
   readonly #queued: (() => void)[] = [];
   #watch: Timer | undefined;
-  /** Stalls since the connection last received anything. */
+  /** How many stalls have been counted since the connection last received anything. */
   #stalls = 0;
   #closed = false;
-  /** Why a node is not connected, from the start of a dial until one succeeds. */
+  /** Why the node is not connected. Set from the start of a dial until a dial succeeds. */
   dialError: VarveError | undefined;
 
   constructor(options: NodeLinkOptions) {
@@ -99,7 +99,9 @@ export class NodeLink {
     return this.#connection?.isOpen === true;
   }
 
-  /** Calls back with an open connection: at once if there is one and nobody waits, else after dialling. */
+  /**
+   * Calls back with an open connection: at once if there is one and no earlier caller waits, otherwise after dialling.
+   */
   use(user: LinkUser): void {
     if (this.#closed) {
       user(new VarveError('CONNECTION_LOST', `the connection to ${this.address} was closed`), undefined);
@@ -139,7 +141,7 @@ export class NodeLink {
     });
   }
 
-  /** Ends the present connection or dial: what waits for it fails, later users dial anew. */
+  /** Ends the current connection or dial. Waiting callers fail, and later ones dial again. */
   reset(reason: VarveError): void {
     this.#dialing?.abort();
     this.#connection?.destroy(reason);
@@ -157,7 +159,7 @@ export class NodeLink {
       this.use((error, connection) => {
         if (connection === undefined) return reject(error);
         connection.request(type, header, undefined, { timeoutMs }).then(resolve, (failure: VarveError) => {
-          // Keep the connection while other requests wait: a long poll is silent too.
+          // Keep a silent connection while other requests are in flight, since they may be long polls.
           const isDead = this.#stalls >= STALLS_MAX && connection.inFlight === 0;
           if (isDead && (failure.code === 'TIMEOUT' || failure.code === 'OUTCOME_UNKNOWN')) connection.destroy(failure);
           reject(failure);
@@ -180,7 +182,7 @@ export class NodeLink {
         port,
         handshake,
         transport: this.#options.transport ?? clientTransport(tls),
-        // Without an explicit environment, all connections of the process batch their writes in one turn.
+        // Omit the default environment, so that all connections of the process share one write scheduler.
         connection: environment === systemEnvironment ? {} : { environment },
         timeoutMs: dialTimeoutMs,
         signal: this.#dialing.signal,

@@ -15,7 +15,7 @@ export interface ClientOptions {
    * new client. Default: plain text.
    */
   readonly tls?: TlsOptions;
-  /** Time to find a leader and get an answer, in all. Default 30,000 ms. */
+  /** The total time allowed to find a leader and get an answer. Default 30,000 ms. */
   readonly requestTimeoutMs?: number;
 }
 
@@ -45,8 +45,8 @@ export interface ProducerOptions extends ClientOptions {
   /** Interceptors that observe each record and its outcome. Default: none. */
   readonly interceptors?: readonly ProducerInterceptor[];
   /**
-   * Time for a record from `send` to its outcome, over all attempts, changes of leader included (KIP-91). Default:
-   * requestTimeoutMs, which is for one attempt.
+   * The time allowed for a record from `send` to its outcome, over all attempts and leader changes (KIP-91). Default:
+   * requestTimeoutMs, which limits one attempt.
    */
   readonly deliveryTimeoutMs?: number;
   /** How long a batch waits for more records when it is not full. Default 0: until the end of the event-loop tick. */
@@ -91,8 +91,8 @@ export interface ProducerInterceptor {
 }
 
 /**
- * Completion of `Producer.enqueue`: no promise per record. Called once, with an error or an offset (−1 under acks: 0),
- * and the partition that was given or chosen (−1 when none could be).
+ * The callback of `Producer.enqueue`, which avoids a promise per record. Called once, with an error or an offset (−1
+ * with acks 0), and the record's partition (−1 if none could be chosen).
  */
 export type SendCallback = (error: Error | null, offset: number, partition: number) => void;
 
@@ -139,7 +139,10 @@ export interface ConsumerOptions extends ClientOptions {
    * "-". Default: none.
    */
   readonly name?: string;
-  /** Where to begin without a committed offset; 'latest' and a time are committed at once. Default 'earliest'. */
+  /**
+   * Where to begin without a committed offset. For 'latest' or a time, that position is committed at once. Default
+   * 'earliest'.
+   */
   readonly from?: SeekTarget;
   /**
    * Fetch size per partition; at least one batch is returned. Default 1 MiB, with up to 16 more responses per node prefetched

@@ -1,6 +1,6 @@
 /**
- * Validates what a caller gave, fills in the defaults and freezes the result. Each refusal names the option, the value
- * and what would be right (INVALID_ARGUMENT); nothing is checked again later.
+ * Validates client options, fills in the defaults and freezes the result. Each error (INVALID_ARGUMENT) names the
+ * option, its value and what is expected. Nothing is checked again later.
  */
 import type { Node } from '../cluster/node/node.js';
 import { VarveError } from '../errors.js';
@@ -222,7 +222,9 @@ function requireObject(options: unknown): void {
   }
 }
 
-/** The list, and each item of it, may also be one string with commas, as an environment variable holds it. */
+/**
+ * Parses `brokers`: a list of strings or one string, each with comma-separated addresses as in an environment variable.
+ */
 function brokerAddresses(brokers: unknown): BrokerAddress[] {
   const items: unknown = typeof brokers === 'string' ? [brokers] : brokers;
   if (!Array.isArray(items) || items.length === 0) {
@@ -234,7 +236,7 @@ function brokerAddresses(brokers: unknown): BrokerAddress[] {
   return items.flatMap((item) => parsed('brokers', item, parseBrokers));
 }
 
-/** Applies a parser of the command line to an option. */
+/** Parses an option with one of the CLI's parsers, and reports a failure as INVALID_ARGUMENT. */
 function parsed<T>(name: string, value: unknown, parse: (text: string) => T): T {
   try {
     return parse(typeof value === 'string' ? value : shown(value));

@@ -138,7 +138,10 @@ export type QueueActivity = readonly [
   acknowledged: number,
 ];
 
-/** What a broker can report, by kind. Every node reports all exchanges and bindings, and of the rest only its own part. */
+/**
+ * The activity that a broker can report, by kind. Each node reports all exchanges and bindings, but otherwise only its
+ * own items.
+ */
 export interface Activity {
   /** This node's client connections. */
   connections: ConnectionActivity;
@@ -166,7 +169,7 @@ export type ActivitySource = {
   readonly disconnect?: (listener: string, address: string) => boolean;
 };
 
-/** A partition that the node leads, in the offsets that clients see. Nodes of earlier releases do not count `records`. */
+/** The offsets (as clients see them) and size of a partition that the node leads. Earlier releases omit `records`. */
 export type LeaderActivity = readonly [
   topic: string,
   partition: number,
@@ -203,7 +206,7 @@ export interface ActivityPage<Item> {
 
 export type AskNode = (node: number, request: ActivityRequest) => Promise<unknown>;
 
-/** All items of one kind on one node. A list too long for one answer is not a snapshot. */
+/** Lists one kind of activity on one node. A list that takes several pages is not a consistent snapshot. */
 export async function listActivity<Item>(ask: AskNode, node: number, kind: string): Promise<Item[]> {
   for (let items: Item[] = []; ; ) {
     const page = (await ask(node, ['list', kind, items.length])) as ActivityPage<Item>;

@@ -72,7 +72,7 @@ class NodeFetches {
   #lastId = 0;
   #requests = 0;
   #isScheduled = false;
-  /** Timeout of the next request: the longest among its new reads. */
+  /** The timeout of the next request: the longest timeout among the reads that it adds. */
   #timeoutMs = 0;
 
   constructor(connection: Connection, options: FetchOptions, environment: Environment) {

@@ -53,13 +53,15 @@ export class PartitionReader {
   #position: ConsumerPosition | undefined;
   /** Where the next fetch begins. */
   #next: Start;
-  /** The lookup of `#next` in flight. A fetch and a commit share it, so that they agree on where 'latest' is. */
+  /**
+   * The pending lookup of the start position. A fetch and a commit share it, so that they agree on where 'latest' is.
+   */
   #locating: Promise<Located> | undefined;
   #isSought = false;
   #recordsEnd = 0;
   /** Id of the topic being read, which may since have been recreated. */
   #topicId: string | undefined;
-  /** Records were delivered up to here: a log that ends below it was truncated. */
+  /** The offset up to which records were delivered. A log that ends below it was truncated. */
   #givenTo = 0;
   /** Incremented by `seek`, so that responses to earlier fetches are dropped. */
   #generation = 0;
@@ -94,7 +96,10 @@ export class PartitionReader {
     return this.#topicId;
   }
 
-  /** From here up to the position there are no records for this consumer, only control batches and aborted transactions. */
+  /**
+   * The end of the last delivered record. Only control batches and aborted transactions lie between it and the
+   * position.
+   */
   get recordsEnd(): number {
     return this.#recordsEnd;
   }
@@ -166,7 +171,7 @@ export class PartitionReader {
     this.#events.onMove(this);
   }
 
-  /** Looks up the target of a `seek` that has no position yet; undefined: there was no seek. */
+  /** Looks up the position of a pending `seek`; undefined if there was no seek. */
   async sought(): Promise<ConsumerPosition | undefined> {
     return this.#isSought ? (await this.#locate()).from : undefined;
   }
@@ -215,7 +220,7 @@ export class PartitionReader {
   }
 
   async #fetchNext(generation: number): Promise<Fetched> {
-    // A seek replaces the pipeline, and this fetch must not use the new one.
+    // Capture the pipeline now: a seek replaces it, and this fetch must not use the new one.
     const pipeline = this.#pipeline;
     const { target, from } = await this.#locate();
     let fetched: FetchedBatches;
@@ -286,7 +291,7 @@ export class PartitionReader {
       if (topicId === this.#topicId)
         return pipeline?.fetch(link, read, leftMs) ?? fetchFrom(link, read, options, leftMs);
       const message = `topic "${topic}" was deleted and created again; call seek() to read the new topic`;
-      // The metadata may instead come from a node that is behind, so each attempt asks another node.
+      // The other topic id may come from a node with stale metadata, so retry once per node before failing.
       if (others++ < this.#cluster.nodes.size) throw new VarveError('NOT_LEADER', message);
       throw new VarveError('UNKNOWN_TOPIC', message);
     });
@@ -322,7 +327,7 @@ export class PartitionReader {
     const next = batches[0];
     if (epoch === UNKNOWN || next === undefined || epochAt(next, 0) === epoch) return;
     const held = await endOfEpoch(this.#cluster, this.topic, this.partition, epoch);
-    // A log that starts here does not know the earlier epoch.
+    // An unknown epoch is accepted, since a log that starts at this offset does not know the epoch before it.
     if (held.end >= offset && (held.epoch === epoch || held.epoch === UNKNOWN)) return;
     const parted = Math.min(held.end, offset);
     throw this.#truncated(`diverges at offset ${parted} from the records that this consumer has read up to ${offset}`);

@@ -1,6 +1,6 @@
 /**
- * A consumer's records one by one. A generator fetches answers and cleans up. Within an answer, `next` does not resume it, since a
- * `yield` costs several promises.
+ * Iterates over a consumer's records. A generator fetches responses and cleans up. Within a response, `next` bypasses
+ * the generator, since each `yield` costs several promises.
  */
 import type { ConsumerRecord } from '../options.js';
 import type { Fetched, PartitionReader } from './partition-reader.js';
@@ -37,7 +37,7 @@ class Cursor {
     return record;
   }
 
-  /** Undelivered records will be fetched again. */
+  /** Rewinds the reader, so that the undelivered records are fetched again. */
   close(): void {
     if (this.hasMore) this.#answer!.reader.rewind();
     this.#answer = undefined;
@@ -63,7 +63,7 @@ export function iterateRecords(isOpen: () => boolean, nextAnswer: () => Promise<
     }
   })();
 
-  // Calls that the generator has not answered yet: later ones must not overtake them.
+  // The number of calls that the generator has not answered yet. Later calls must not overtake them.
   let pending = 0;
   const counted =
     <Args extends unknown[]>(method: (...args: Args) => Promise<Step>) =>

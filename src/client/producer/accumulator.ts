@@ -49,7 +49,7 @@ export interface ProduceTransport {
    * Node that leads a partition; 0 when that is unknown at present. Called once per partition and tick: must be cheap.
    */
   leaderOf(topic: string, partition: number): number;
-  /** A sentence for the error of records that found no leader. */
+  /** Explains why a partition has no leader, for the error message of its records. */
   whyNoLeader?(topic: string, partition: number): string;
   /** The cached topic id. Must be cheap. */
   topicIdOf?(topic: string): string | undefined;
@@ -61,8 +61,8 @@ export interface ProduceTransport {
    */
   readonly initProducerId?: (() => Promise<number>) | undefined;
   /**
-   * Waits until it makes sense to try the partition again: back-off, then fresh metadata. `attempt` counts from 0 since
-   * the last success. A rejection fails everything the partition holds that is not in flight.
+   * Resolves when the partition may be retried: after a back-off and a metadata refresh. `attempt` counts from 0 since
+   * the last success. A rejection fails all of the partition's batches that are not in flight.
    */
   recover(topic: string, partition: number, attempt: number): Promise<void>;
   /** Why the latest request for metadata or a producer id failed. */
@@ -79,7 +79,7 @@ export type AccumulatorOptions = BatchingOptions & {
   readonly requestTimeoutMs: number;
   /** Time from a record's `append` to its outcome. Default: requestTimeoutMs. */
   readonly deliveryTimeoutMs?: number;
-  /** The limits that the user has not set, and that may grow for a distant node. */
+  /** Which limits the user left at their defaults, so that they may grow for a high-latency node. */
   readonly mayGrow?: { readonly batchBytes: boolean; readonly maxInFlight: boolean };
 };
 
@@ -90,14 +90,14 @@ interface Request {
   unsealed: number;
 }
 
-/** The requests for one node. */
+/** The send state for one node: its in-flight window and its pending requests. */
 interface NodeLane {
   readonly node: number;
   /** Limits the produce requests that were built and not yet answered. */
   readonly window: RequestWindow;
-  /** Requests formed and not sent yet: waiting for compression, in order. */
+  /** Requests that were built but wait for compression, in order. */
   readonly outbox: Request[];
-  /** Partitions with something due, in this pass of `#drain`. */
+  /** Partitions with batches ready to send in this run of `#drain`. */
   readonly candidates: PartitionQueue[];
 }
 
@@ -106,16 +106,16 @@ interface FlushBarrier {
   readonly resolve: () => void;
 }
 
-/** Memory kept for the next batches while the producer is idle. */
+/** The most buffer memory that an idle producer keeps for reuse. */
 const BUFFER_STOCK_BYTES_MAX = 16 * 1024 * 1024;
 
 /** How often records that wait for the producer id are checked for expiry. */
 const EXPIRY_MS = 100;
 
-/** A full batch of this size is worth a request of its own. */
+/** A full batch of at least this size is sent at once, in a request of its own. */
 const EARLY_BYTES = 128 * 1024;
 
-/** Partitions in one request. */
+/** The most partitions in one request. */
 const PARTS_MAX = 1024;
 
 export class Accumulator {
@@ -134,7 +134,9 @@ export class Accumulator {
   #lingerTimer: Timer | undefined;
   #closed = false;
   #isAskingForId = false;
-  /** The callbacks of a failed batch are running, and its queue may be about to fail others. */
+  /**
+   * True while a failed batch's callbacks run. Nothing is sent early meanwhile, since its queue may fail more batches.
+   */
   #isFailing = false;
 
   constructor(options: AccumulatorOptions, transport: ProduceTransport, environment: Environment = systemEnvironment) {
@@ -160,7 +162,7 @@ export class Accumulator {
     return this.#bufferedBytes < this.#options.bufferBytes;
   }
 
-  /** The queue of a partition, made on first use. Callers that know their partitions keep it and save the lookup. */
+  /** Returns a partition's queue, creating it on first use. Callers may keep it to save the lookup. */
   queue(topic: string, partition: number): PartitionQueue {
     let queues = this.#topics.get(topic);
     if (queues === undefined) {
@@ -322,8 +324,8 @@ export class Accumulator {
   };
 
   /**
-   * Sends a full batch from within `append`, so that the node works on it while a long loop of the application fills the next. It does so
-   * only if nothing blocks the batch, since no callback may run here; otherwise `#drain` sends it.
+   * Sends a full batch from within `append`, so that the node works on it while a long application loop fills the next.
+   * No callback may run here, so a batch that cannot go at once is left to `#drain`.
    */
   #sendFull(queue: PartitionQueue): void {
     if (queue.paused || queue.isFull || this.#settings.producer?.id === -1) return;
@@ -337,7 +339,7 @@ export class Accumulator {
     this.#dispatch(lane, [queue.markSent(queue.closed.splice(0))], deadlineMs);
   }
 
-  /** Records also expire while they wait for the producer id. */
+  /** Fails the records whose delivery timeout passes while they wait for the producer id. */
   #expireListed(): void {
     const expiredMs = this.#environment.monotonic() - this.#deliveryTimeoutMs;
     for (const queue of this.#listed) queue.expire(expiredMs, this.#deliveryTimeoutMs, this.#transport.lastError);
@@ -345,7 +347,7 @@ export class Accumulator {
       this.#startLingerTimer(Math.min(EXPIRY_MS, this.#deliveryTimeoutMs));
   }
 
-  /** Nothing is sent until the producer id arrives. */
+  /** Requests the producer id. Nothing is sent until it arrives. */
   #askForId(producer: ProducerIdentity): void {
     if (this.#isAskingForId) return;
     this.#isAskingForId = true;
@@ -368,7 +370,7 @@ export class Accumulator {
     }, done);
   }
 
-  /** Milliseconds until something of the queue is due: 0 now, infinite when there is nothing. */
+  /** Milliseconds until the queue has a batch to send: 0 if it has one now, Infinity if it is empty. */
   #waitMs(queue: PartitionQueue, nowMs: number): number {
     if (queue.closed.length > 0) return 0;
     if (queue.open === undefined) return Number.POSITIVE_INFINITY;
@@ -389,7 +391,7 @@ export class Accumulator {
     return lane;
   }
 
-  /** Sends requests while the node has room for them; partitions that got nothing come first next time. */
+  /** Sends requests while the node's window has room. Partitions that were not served go first next time. */
   #fillLane(lane: NodeLane, nowMs: number): void {
     const { candidates } = lane;
     const served: PartitionQueue[] = [];
@@ -498,7 +500,7 @@ export class Accumulator {
     else if (queue.hasUnsent && !queue.listed) this.#list(queue);
   }
 
-  /** Nothing is sent to the partition until the transport says that trying again makes sense. */
+  /** Pauses the partition until the transport has backed off and refreshed its metadata. */
   #recover(queue: PartitionQueue): void {
     queue.paused = true;
     if (queue.recovering) return;

@@ -18,7 +18,9 @@ import { sequenceAfter } from '../../record/batch-producer.js';
 import type { ProducerBatch } from './producer-batch.js';
 
 const REMEMBERED_BATCHES = 5;
-/** A log that answered this recently still knows the producer, since expiry takes at least a minute. */
+/**
+ * A partition that acknowledged a batch this recently still knows the producer, whose expiry takes at least a minute.
+ */
 const KNOWN_MS = 30_000;
 const EPOCHS = 2 ** 15;
 
@@ -43,7 +45,7 @@ export class BatchNumbers {
     this.#producer = producer;
   }
 
-  /** How many batches may be sent now, from the oldest unanswered one on. */
+  /** How many batches may be in flight, counted from the oldest unanswered one. */
   get window(): number {
     const isKnown = this.#id === this.#producer.id && this.#environment.monotonic() - this.#answeredMs < KNOWN_MS;
     return isKnown ? REMEMBERED_BATCHES : 1;
@@ -69,7 +71,9 @@ export class BatchNumbers {
     batch.ordinal = this.#nextOrdinal++;
   }
 
-  /** Distributes a split batch's sequences over its parts. `behind` are the later batches. */
+  /**
+   * Distributes a split batch's sequence numbers over its pieces. `behind` are the later batches, whose ordinals shift.
+   */
   renumber(divided: ProducerBatch, parts: readonly ProducerBatch[], behind: readonly ProducerBatch[]): void {
     const { producer, ordinal } = divided;
     if (producer === undefined) return;

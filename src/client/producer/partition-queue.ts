@@ -37,7 +37,7 @@ export interface SentPart {
   refusal: VarveError | undefined;
 }
 
-/** Ends a batch's life: its callbacks run and its buffer is free again. Called once per batch. */
+/** Completes a batch: runs its callbacks and frees its buffer. Called once per batch. */
 export type FinishBatch = (batch: ProducerBatch, error: VarveError | undefined, baseOffset: number) => void;
 
 export interface BatchSettings {
@@ -52,7 +52,9 @@ export interface BatchSettings {
   readonly maxBatchBytesOf: (topic: string) => number;
 }
 
-/** A batch's buffer starts at a power of two between this size and that of the previous batch. */
+/**
+ * The smallest initial size of a batch's buffer. It otherwise starts at a power of two that fits the previous batch.
+ */
 const INITIAL_BYTES_MIN = 1024;
 /** Extra room in a batch's buffer. The builder reserves more than a record needs, so a full batch would otherwise double its buffer. */
 const BUILDER_SLACK_BYTES = 256;
@@ -75,15 +77,17 @@ export class PartitionQueue {
   paused = false;
   /** Whether the partition is in the accumulator's list of partitions with something to send. */
   listed = false;
-  /** The accumulator waits for the transport to say that trying again makes sense. */
+  /** Whether the accumulator is waiting for `ProduceTransport.recover` before it retries the partition. */
   recovering = false;
-  /** Whether batches may exceed the default size: the leader is distant, and the user has not set `batchBytes`. */
+  /**
+   * Whether batches may exceed the default size: the leader has high latency, and the user has not set `batchBytes`.
+   */
   mayGrowBatches = false;
   /** Send attempts since the last success. */
   attempts = 0;
   /** Why the partition has no known leader; undefined if it has one. */
   whyNoLeader: string | undefined;
-  /** Why the last attempt had no effect; the cause of a TIMEOUT. */
+  /** The error with which the last attempt was refused, reported as the cause of a TIMEOUT. */
   lastRefusal: VarveError | undefined;
 
   #topicId: string | undefined;
@@ -96,7 +100,7 @@ export class PartitionQueue {
   #builderInitialBytes = INITIAL_BYTES_MIN;
   #sent: SentPart[] = [];
   #nextSequence = 0;
-  /** Highest sequence of a part that was, or may have been, appended. */
+  /** The highest `SentPart.sequence` that was, or may have been, appended. */
   #landedSequence = -1;
 
   constructor(
@@ -126,7 +130,8 @@ export class PartitionQueue {
     const oldest = this.#sent[0]?.batches[0];
     if (this.#numbers === undefined || oldest === undefined) return false;
     const next = this.closed[0]?.producer === undefined ? this.#numbers.nextOrdinal : this.closed[0].ordinal;
-    // Answered batches in between count towards the window too, since they push the oldest batch out of the five that the log remembers.
+    // Count from the oldest unanswered batch: later ones, even if answered, push it out of the five that the log
+    // remembers.
     return next - oldest.ordinal >= this.#numbers.window;
   }
 
@@ -163,12 +168,15 @@ export class PartitionQueue {
     return after - before;
   }
 
-  /** At most five idempotent batches are in flight, so only larger batches can fill a high-latency link. */
+  /**
+   * The size limit of the next batch. With at most five idempotent batches in flight, a high-latency link needs larger
+   * ones.
+   */
   #nextBatchBytes(): number {
     const { batchBytes, maxBatchBytesOf } = this.#settings;
     const limit = maxBatchBytesOf(this.topic);
     const grows = this.mayGrowBatches && this.isNumbered && this.closed.length + this.#sent.length > 0;
-    // Compression may make a batch a little larger.
+    // Leave a 1 % margin, since compression may make a batch slightly larger.
     const grown = grows ? Math.floor(0.99 * Math.min(DATA_FRAME_BYTES, limit)) : 0;
     return Math.max(Math.min(batchBytes, limit), grown);
   }
@@ -257,7 +265,10 @@ export class PartitionQueue {
     }
   }
 
-  /** Resumes sending, unless refused parts still wait for other responses. `settle` then signals again. */
+  /**
+   * Resumes sending, unless refused parts still wait for other responses. In that case `settle` returns true again
+   * later.
+   */
   resume(): void {
     this.paused = this.#sent.some((part) => part.refusal !== undefined);
   }
@@ -291,7 +302,7 @@ export class PartitionQueue {
   }
 
   #isSentAgain(part: SentPart, { code }: VarveError): boolean {
-    // Do not resend to a recreated topic what its predecessor may have stored.
+    // If the topic was recreated, do not resend batches that the deleted topic may have stored.
     if (part.topicId !== this.#topicId && part.batches.some((batch) => batch.mayHaveLanded)) return false;
     if (!this.isNumbered && part.sequence <= this.#landedSequence) return false;
     // A single record cannot be split.
@@ -324,7 +335,7 @@ export class PartitionQueue {
     return new BatchBuilder({ initialBytes: this.#builderInitialBytes, buffers: this.#settings.buffers });
   }
 
-  /** Batches of a partition tend to be alike: the next one starts with a buffer that holds one like the last. */
+  /** Sizes the next batch's buffer to fit this many bytes, since a partition's batches tend to be alike. */
   #expectBytes(bytes: number): void {
     const likely = 2 ** Math.ceil(Math.log2(Math.min(bytes, this.#batchBytes)));
     const initialBytes = Math.max(INITIAL_BYTES_MIN, likely + BUILDER_SLACK_BYTES);
@@ -344,7 +355,7 @@ export class PartitionQueue {
     );
   }
 
-  /** The part may be in the log, so earlier refused parts can no longer be retried in order. */
+  /** Records that a part may be in the log, so earlier refused parts can no longer be retried in order. */
   #land(part: SentPart): void {
     this.lastRefusal = undefined;
     if (part.sequence > this.#landedSequence) this.#landedSequence = part.sequence;
@@ -356,7 +367,7 @@ export class PartitionQueue {
     }
   }
 
-  /** Once nothing but refused parts is left, their batches go back to the head of the queue. */
+  /** Moves the refused batches back to the head of the queue, once no other part is in flight. */
   #requeueRefused(): boolean {
     if (!this.paused || this.#sent.some((part) => part.refusal === undefined)) return false;
     const [oldest] = this.#sent;

@@ -1,7 +1,6 @@
 /**
- * Which partition a record with a key goes to. The hash is Kafka's murmur2 over the key's bytes, sign bit cleared, modulo the number of partitions, so that a key
- * lands where any Kafka client with the default partitioner would put it. Changing it would scatter the keys of every
- * topic that exists.
+ * Maps a record's key to a partition, as Kafka's default partitioner does: murmur2 of the key's bytes, sign bit
+ * cleared, modulo the number of partitions. Changing this would move the keys of every existing topic.
  */
 const SEED = 0x9747b28c;
 const M = 0x5bd1e995;
@@ -28,7 +27,7 @@ export function murmur2(bytes: Uint8Array, length = bytes.length): number {
   return h ^ (h >>> 15);
 }
 
-/** UTF-8 takes at most three bytes per UTF-16 unit, so keys of up to 1,024 units fit. */
+/** The buffer size for encoding string keys. Keys of up to 1,024 UTF-16 units fit, at three UTF-8 bytes each. */
 const SCRATCH_BYTES = 3 * 1024;
 const scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES);
 

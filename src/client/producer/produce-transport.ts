@@ -69,7 +69,7 @@ export class ClusterProduceTransport implements ProduceTransport {
         if (connection === undefined) reject(error);
         else if (this.#acks === 0) this.#sendUnanswered(connection, parts, timeoutMs, resolve, reject);
         else this.#request(connection, parts, timeoutMs, resolve, reject);
-        // Write now: the accumulator has already batched, and the turn may be far from over.
+        // Flush now: the accumulator has already batched, and the event-loop turn may last much longer.
         connection?.flush();
       });
     });
@@ -83,7 +83,7 @@ export class ClusterProduceTransport implements ProduceTransport {
     reject: (error: VarveError) => void,
   ): void {
     const header = this.#header(parts, timeoutMs);
-    // The server's own deadline comes first, because its answer says more than silence.
+    // Wait a little longer than the server's deadline, since its error is more informative than a local timeout.
     const waitMs = timeoutMs + ANSWER_GRACE_MS;
     connection.requestWith(FrameType.Produce, header, bodiesOf(parts), waitMs, (error, reply) => {
       if (error !== undefined) return reject(asProduceError(error.code, error.message, error));

@@ -1,6 +1,6 @@
 /**
- * One batch of a producer on its way: the callbacks of its records and, once it is closed, its bytes. The records
- * themselves are not kept: they were encoded as they came.
+ * One batch of a producer: the callbacks of its records and, once it is closed, its bytes. The records themselves are
+ * encoded on arrival and not kept.
  */
 import { invariant, VarveError } from '../../errors.js';
 import type { BatchBuilder } from '../../record/batch-builder.js';
@@ -72,10 +72,10 @@ export class ProducerBatch {
     this.#isStamped = false;
   }
 
-  /** Writes the producer fields into the sealed bytes. */
+  /** Writes the producer id, epoch and sequence into the encoded batch. */
   stamp(): void {
     if (this.#isStamped || this.#producer === undefined) return;
-    // Restamp a copy, since a socket may still hold the bytes with the old sequence.
+    // If the batch was numbered before, write to a copy, since a socket may still hold the bytes with the old sequence.
     const bytes = hasProducerAt(this.encoded, 0) ? Buffer.from(this.encoded) : this.encoded;
     this.#encoded = stampProducer(bytes, this.#producer);
     this.#isStamped = true;
@@ -102,7 +102,7 @@ export class ProducerBatch {
     return promise;
   }
 
-  /** Gives every record a callback. */
+  /** Wraps each promise's `resolve` in a callback, so that every record has an ordinary callback. */
   #asCallbacks(): SendCallback[] {
     const callbacks = this.#callbacks;
     for (let i = 0; i < this.#sends; i++) callbacks[i] = callbackOf(callbacks[i] as Resolve, this.#topic);

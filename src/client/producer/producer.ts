@@ -20,7 +20,7 @@ import {
 /** How often a producer asks whether partitions were added to its topics. */
 const LOOK_AGAIN_MS = 5000;
 
-/** Stands in for the callback of a `send` until its record is in a batch. */
+/** A placeholder callback for `send`, which is replaced by a promise once the record is in a batch. */
 const REPLACED: SendCallback = () => {};
 
 /** A record that is not in a batch yet. Its delivery timeout is already running. */
@@ -37,7 +37,7 @@ interface TopicState {
   queues: readonly PartitionQueue[];
   /** Records waiting for the metadata of their topic or partition, in order. */
   waiting: WaitingRecord[];
-  /** Settled once `waiting` has been placed or failed; never rejects. */
+  /** The metadata lookup. It resolves once the `waiting` records are in batches or have failed, and never rejects. */
   loading: Promise<void> | undefined;
   /** The partition of the last record without a key. */
   lastPartition: number;
@@ -149,7 +149,7 @@ export class Producer {
     }
     this.#checkRecord(record);
     if (!this.#writable) return false;
-    // Even without interceptors, the general path allocates an iterator and a closure's context.
+    // Fast path: the general one allocates an iterator and a closure context, even without interceptors.
     if (this.#interceptors.length === 0) {
       this.#take(record, callback);
     } else {
@@ -177,7 +177,7 @@ export class Producer {
     await undefined;
   }
 
-  /** Flushes, then disconnects. Takes at most about deliveryTimeoutMs: what cannot be sent until then has failed. */
+  /** Flushes, then disconnects. Takes at most about deliveryTimeoutMs, after which unsent records have failed. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -221,7 +221,7 @@ export class Producer {
     };
   }
 
-  /** Interceptors have seen the record, so they are also told if it is refused. */
+  /** Like `#take`, but also notifies the interceptors if the record is refused, since they have seen it. */
   #takeOrTell(record: ProducerRecord, callback: SendCallback): void {
     try {
       this.#take(record, callback);
@@ -251,7 +251,7 @@ export class Producer {
     return topic.queues.length > 0 && !this.#mayBeNew(topic, record);
   }
 
-  /** Whether the record must wait: its partition is unknown, or earlier records are waiting for it. */
+  /** Whether the record must wait for metadata: its partition has no queue yet, and is unknown or being looked up. */
   #mayBeNew({ queues, loading }: TopicState, { topic, partition = 0 }: ProducerRecord): boolean {
     return partition >= queues.length && (loading !== undefined || !this.#cluster.hasPartition(topic, partition));
   }
@@ -281,7 +281,7 @@ export class Producer {
     return topic.lastPartition;
   }
 
-  /** Skips partitions without a leader, unless none has one. */
+  /** Picks the next partition for records without a key. Skips partitions without a leader, unless none has one. */
   #nextPartition(topic: string, count: number, last: number): number {
     for (let i = 1; i <= count; i++) {
       const next = (last + i) % count;
@@ -296,7 +296,7 @@ export class Producer {
     return state;
   }
 
-  /** Loads the topic's partition count, then places the waiting records. */
+  /** Loads the topic's partition count, then adds the waiting records to their partitions. */
   async #load(name: string, topic: TopicState): Promise<void> {
     let failure: Error | undefined;
     try {
@@ -342,7 +342,8 @@ export class Producer {
       try {
         await this.#cluster.refresh(name);
         const { partitions } = await this.#cluster.topic(name);
-        // A recreated topic may have fewer partitions. A running load goes first, since records wait for it.
+        // Compare for equality, since a recreated topic may have fewer partitions. Leave the queues alone during
+        // `#load`.
         if (partitions.length === topic.queues.length || topic.loading !== undefined) return;
         topic.queues = partitions.map((_, partition) => this.#accumulator.queue(name, partition));
       } catch (error) {
@@ -355,7 +356,7 @@ export class Producer {
     await Promise.all(Array.from(this.#topics, look));
   }
 
-  /** Places a record whose caller is no longer on the stack, passing any error to its callback instead of throwing. */
+  /** Adds a record that had to wait to the accumulator. Errors go to its callback, since its caller has returned. */
   #placeLate(topic: TopicState | undefined, record: ProducerRecord, callback: SendCallback, sinceMs: number): void {
     try {
       if (topic === undefined) this.#take(record, callback, sinceMs);
@@ -397,7 +398,7 @@ export class Producer {
     if (oldestMs < Number.POSITIVE_INFINITY) this.#expireLater(Math.max(1, oldestMs - overMs));
   }
 
-  /** Lets blocked sends in, in order, as room appears. */
+  /** Admits blocked sends in order, as buffer space becomes free. */
   async #unblock(): Promise<void> {
     while (this.#blocked.length > 0) {
       await this.#accumulator.whenWritable();
@@ -434,14 +435,17 @@ function lastPlaced(records: readonly WaitingRecord[]): Promise<void> | undefine
   );
 }
 
-/** Callbacks are never called from inside the producer's own loops: they may send more. */
+/** Fails a record asynchronously. A callback may send more, so it must not run inside the producer's own loops. */
 function failLater(callback: SendCallback, error: Error): void {
   queueMicrotask(() => callback(error, -1, -1));
 }
 
 const RECORD_FIELDS = ['topic', 'partition', 'key', 'value', 'headers', 'timestamp'];
 
-/** A misspelled `value` would be stored as null, which deletes the key in a compacted topic. An explicit null is allowed. */
+/**
+ * Rejects unknown fields in a record without `value`: a misspelled `value` would be stored as null, deleting the key in
+ * a compacted topic. An explicit null is allowed.
+ */
 function checkFields(record: ProducerRecord): void {
   const other = Object.keys(record).find((name) => !RECORD_FIELDS.includes(name));
   if (other === undefined) return;

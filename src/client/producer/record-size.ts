@@ -9,7 +9,7 @@ import type { RecordInput } from '../../record/types.js';
 const RECORD_OVERHEAD_MAX = 5 + 1 + 10 + 5 + 5 + 5 + 5;
 /** A header's two length varints, each at its longest. */
 const HEADER_OVERHEAD_MAX = 10;
-/** Strings up to this length are not measured. */
+/** Strings up to this length are assumed to take three bytes per character, instead of being measured. */
 const SHORT_STRING = 64;
 
 export function recordBytesMax(record: RecordInput): number {

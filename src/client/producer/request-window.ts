@@ -5,7 +5,7 @@
  * Queueing shows as latency well above the lowest seen, as in TCP Vegas. A node that is merely far away keeps the whole window, and
  * the default window grows with the distance.
  */
-/** No further request goes to a congested node that has this many batches to answer. */
+/** No further request is sent to a congested node once this many batches are in flight to it. */
 const CONGESTED_BATCHES = 32;
 const QUEUEING = { factor: 2, ms: 5 };
 /** A node counts as distant if its lowest latency is at least this. The default windows would then leave a link of 1 Gbit/s idle at times. */

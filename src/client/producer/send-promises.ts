@@ -26,7 +26,7 @@ function keepResolve(resolve: unknown): void {
   lastResolve = resolve;
 }
 
-/** Makes a promise, and puts its `resolve` in the place of the list's last entry. */
+/** Creates a promise, and replaces the list's last entry with its `resolve`. */
 export function promiseInto(list: (SendCallback | Resolve)[]): Promise<SendResult> {
   const promise = new Promise<SendResult>(keepResolve);
   list[list.length - 1] = lastResolve as Resolve;

@@ -1,16 +1,16 @@
 /**
- * The wall clock of a node: the time that a majority of the cluster's nodes agree on. Expiry, retention and timeouts follow it, so
- * one machine whose clock jumps or is wrong cannot trigger them.
+ * A node's wall clock: the time that a majority of the cluster's nodes agree on. Expiry, retention and timeouts follow
+ * it, so one machine whose clock jumps or is wrong cannot trigger them.
  *
- * The agreed time advances with the monotonic clock. It moves forward only as far as a majority of the machines' clocks is ahead of it,
- * and back only as far as a majority is behind; with three that answer, it is their median. A machine whose own clock is within
- * TOLERANCE_MS of it uses its own.
+ * The agreed time advances with the monotonic clock. It moves forward only as far as a majority of the machines' clocks
+ * is ahead of it, and back only as far as a majority is behind; with three machines, it is their median. A machine
+ * whose own clock is within TOLERANCE_MS of the agreed time uses its own.
  *
- * All times here are offsets from this process's monotonic clock. A peer's reading was taken between the question and the answer, so it
- * is an interval: a slow or frozen peer gives a wide one, which moves nothing.
+ * All times here are offsets from this process's monotonic clock. A peer reads its clock between request and reply, so
+ * its reading is an interval. A slow or frozen peer gives a wide interval, which does not move the agreed time.
  *
- * If only two nodes restart and their clocks disagree, the earlier one counts, unless it is behind the stored logs. Two wrong
- * clocks can make the time jump, because after a restart a clock that is ahead looks the same as downtime.
+ * If only two nodes restart and their clocks disagree, the earlier one is used, unless it is behind the stored logs.
+ * Two wrong clocks can make the time jump, because after a restart a clock that is ahead looks the same as downtime.
  */
 import { BROKER_SAFETY_LEVEL } from '../../controller/controller-state.js';
 import type { Environment, Timer } from '../../environment.js';
@@ -29,13 +29,13 @@ const ANSWER_TIMEOUT_MS = 5000;
 
 export type ClockPeer = Pick<PeerLink, 'id' | 'featureLevel' | 'isUp' | 'ask'>;
 
-/** The sender's own clock, and the agreed time if it knows one. */
+/** The sender's own wall clock, and the cluster's agreed time if the sender knows it. */
 type ClockReplyHeader = [wall: number, agreed: number | null];
 
 interface Reading {
   readonly low: number;
   readonly high: number;
-  /** The earliest that the peer's agreed time can be. */
+  /** A lower bound on the peer's agreed time. */
   readonly agreed: number | undefined;
 }
 
@@ -64,7 +64,7 @@ export class ClusterClock {
       observe: (time: number) => this.#observe(time),
       isTimeAgreed: () => this.#isConfirmed,
     };
-    // Nodes that share a test's clock have nothing to agree on.
+    // A test clock is shared by all nodes, so it is used as it is.
     this.environment = Object.freeze({ ...machine, ...(machine.testClock === undefined && agreed) });
   }
 
@@ -131,8 +131,8 @@ export class ClusterClock {
   }
 
   /**
-   * Advances the agreed time towards a time that a log has reached. The earlier of two clocks may be wrong, and timers set by it would
-   * fire early once a third clock corrects it.
+   * Advances the agreed time towards a timestamp found in a log. If the agreed time came from a clock that is behind,
+   * timers set by it would fire early once a third clock corrects it.
    */
   #observe(time: number): void {
     const floor = time - this.#machine.monotonic() - TOLERANCE_MS;
@@ -153,7 +153,7 @@ export class ClusterClock {
     const readings = [{ low: own, high: own, agreed: undefined }, ...this.#readings.values()];
     this.#own = own;
     if (!wasConfirmed) {
-      // If two clocks disagree, use the earlier one, so that nothing expires too soon.
+      // Adopt a peer's agreed time if there is one. Otherwise use the earliest clock, so that nothing expires too soon.
       const inherited = readings.find(({ agreed }) => agreed !== undefined)?.agreed;
       this.#agreed = inherited ?? Math.min(...readings.map(({ high }) => high));
     }
