@@ -15,8 +15,8 @@ export interface GroupOffset {
 }
 
 /**
- * The consumer groups of one protocol. All but `led` cover the whole cluster, from any node. The caller is already authorized, may
- * repeat a call, and gets any `VarveError` that it throws.
+ * The consumer groups of one protocol. Every method but `led` covers the whole cluster, from any node. The caller is
+ * already authorized, may repeat a call, and receives any `VarveError` that a method throws.
  */
 export interface GroupStore {
   /** The protocol name shown with each group, such as 'kafka': lowercase letters, digits and "-". */
@@ -40,7 +40,7 @@ export function addGroupStore(stores: Map<string, GroupStore>, store: GroupStore
     const expected = 'expected an unused name of lowercase letters, digits and "-"';
     throw new VarveError('INVALID_ARGUMENT', `invalid group protocol ${shown(protocol)}: ${expected}`);
   }
-  // `names` and `led` are called on every store, so one that lacks them would break the listing or the metrics of all.
+  // Check `names` and `led` now: they are called on every store, so a missing one would break all listings or metrics.
   for (const name of ['names', 'led'] as const) checkCallback(`group store's ${name}`, store[name]);
   stores.set(protocol, store);
   return () => {

@@ -66,7 +66,10 @@ export interface NodeOptions {
    * See also `Node.advertise`. Default for `varve`: this node's entry in `peers`.
    */
   readonly advertise?: Readonly<Record<string, Address>>;
-  /** All nodes of the cluster, this one included; they are the voters of every partition. Default: this node alone. */
+  /**
+   * All nodes of the cluster, this one included. In a new cluster they are the initial voters. Default: this node
+   * alone.
+   */
   readonly peers?: readonly PeerOptions[];
   /** Topics that exist from the start. Create others with `Admin.createTopic`. Default: none. */
   readonly topics?: readonly TopicOptions[];
@@ -77,7 +80,9 @@ export interface NodeOptions {
    * '': unknown.
    */
   readonly rack?: string;
-  /** Format the data directory if it is missing or empty. Default false: then DIRECTORY_MISSING. */
+  /**
+   * Formats the data directory if it is missing or empty. Default false: the start then fails with DIRECTORY_MISSING.
+   */
   readonly formatIfMissing?: boolean;
   /**
    * Connections of clients and peers are encrypted (TLS 1.3), and both sides show a certificate of the same CA. A node's
@@ -107,8 +112,8 @@ export interface NodeOptions {
   /** The leader's heartbeat interval. Default 100. */
   readonly heartbeatMs?: number;
   /**
-   * A follower that hears no leader for a random time in [electionMs, 2 × electionMs) asks for votes. Default 1,000: one
-   * JavaScript thread shares its time with work and garbage collection, and lower values elect without need.
+   * A follower that hears no leader for a random time in [electionMs, 2 × electionMs) asks for votes. Default 1,000.
+   * Lower values cause needless elections, since heartbeats share one thread with other work and garbage collection.
    */
   readonly electionMs?: number;
   /**
@@ -251,7 +256,8 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   }
   const advertise = resolveListeners(options.advertise ?? {});
   const isMapped = sameAddress(self, advertise[NATIVE_LISTENER] ?? listen);
-  // Another host may be the same machine by another name; another port of the same host is a mistake, unless it is advertised.
+  // A different host may be an alias of this machine, but a different port on the same host is a mistake unless it is
+  // advertised.
   if (self.host === listen.host && !isMapped && self.port !== listen.port && listen.port !== 0) {
     throw invalid(
       `this node (${nodeId}) listens on ${listen.host}:${listen.port}, but the peer list has it at port ${self.port}: use the same port in both`,

@@ -1,14 +1,15 @@
 /**
- * Ticks the Raft groups of a node. Only active groups get ticks; quiet ones *rest* and cost nothing (docs/internals/raft.md,
- * "Quiet groups"):
+ * Ticks the Raft groups of a node. Only active groups get ticks; quiet ones *rest* (are quiesced) and cost nothing
+ * (docs/internals/raft.md, "Quiet groups"):
  *
  *   a leader rests     when its followers are caught up and their nodes answer node heartbeats
  *   a follower rests   while its leader's node heartbeats cover the group
  *
- * Any event wakes a replica, except that a follower stores its leader's records at rest. A silent peer also wakes its groups.
- * Followers wake before any can time out, and count from when the leader was last heard. Leaders wake only after a peer has not
- * answered for a whole election timeout, since a heartbeat from every group would not help a slow peer. After two timeouts the
- * peer is disconnected. Timed work, such as a long poll or retention, sets an alarm.
+ * Any event wakes a replica, except that a resting follower stores its leader's records without waking. A silent peer
+ * also wakes its groups. Followers wake before any can time out, and count from when the leader was last heard. Leaders
+ * wake only after a peer has not answered for a whole election timeout, since a heartbeat from every group would not
+ * help a slow peer. After two timeouts the peer is disconnected. Timed work, such as a long poll or retention, sets an
+ * alarm.
  */
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
@@ -42,7 +43,7 @@ export class GroupClock {
     this.#silenceTicks = Math.floor(host.electionTicks / 2);
   }
 
-  /** How many replicas get ticks. */
+  /** The number of replicas that are not quiesced, and so get ticks. */
   get awake(): number {
     return this.#awake.size;
   }
@@ -79,8 +80,8 @@ export class GroupClock {
   }
 
   /**
-   * Whether node heartbeats replace this group's heartbeats to the follower, even while it is busy. Never for state machines or
-   * follower reads, which need each commit at once.
+   * Whether node-level heartbeats replace this group's own heartbeats to the follower, even while the group is busy.
+   * Always false for state machines and follower reads, which must learn of each commit at once.
    */
   speaksFor(replica: Replica, follower: Member): boolean {
     if (replica.isMachine || replica.host.now() < replica.followerReadsUntil || this.#isAbsent(follower)) return false;
@@ -88,7 +89,7 @@ export class GroupClock {
     return !this.#isUnanswered(roll) && roll.speakFor(replica);
   }
 
-  /** Schedules `Replica.expire`, replacing any later alarm. */
+  /** Schedules `Replica.expire` for `time`, unless it is already scheduled earlier. */
   setAlarm(replica: Replica, time: number): void {
     if (time >= (this.#alarms.get(replica) ?? Number.POSITIVE_INFINITY)) return;
     this.#alarms.set(replica, time);
@@ -107,7 +108,7 @@ export class GroupClock {
   connected({ id }: PeerLink): void {
     this.disconnected(id);
     this.#rolls.set(id, new HeartbeatRoll(this.#host.partitions, this.#ticks));
-    // Leaders that went quiet without this peer must contact it now.
+    // Wake all groups, so that leaders that quiesced while this peer was away contact it.
     for (const replica of this.#host.partitions.replicas) this.wake(replica);
   }
 
@@ -135,7 +136,7 @@ export class GroupClock {
       this.wake(replica);
       replica.leaderHeard(0);
     }
-    // The group's own next heartbeat will find out why the peer refused to cover it with node-level heartbeats.
+    // The peer does not follow this node in these groups. Their own heartbeats resume, and will find out why.
     for (const replica of refused) replica.peerUnreachable(id);
   }
 
@@ -170,7 +171,7 @@ export class GroupClock {
     return roll.unansweredFor(this.#ticks) >= this.#host.electionTicks;
   }
 
-  /** Whether the member is unreachable. Its reconnection wakes all groups. */
+  /** Whether the member is unreachable. Groups may quiesce without it, since its reconnection wakes them all. */
   #isAbsent({ id, directory }: Member): boolean {
     return !this.#rolls.has(id) || this.#host.links.get(id)?.peer?.directory !== directory;
   }

@@ -91,7 +91,7 @@ export class HeartbeatRoll {
     return this.#followed.get(replica) === replica.term;
   }
 
-  /** Records that this node no longer follows the peer in this group. */
+  /** Records that this node no longer follows the peer in this group, to tell it in the next heartbeat. */
   refuse(replica: Replica): void {
     const term = this.#followed.get(replica);
     if (term === undefined) return;

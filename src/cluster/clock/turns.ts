@@ -25,7 +25,10 @@ export class Turns {
   readonly #parts: TurnsParts;
   #dirty: Replica[] = [];
   #passScheduled = false;
-  /** Set while replicas are being processed or ticked, which flushes its own output. */
+  /**
+   * True while replicas are being processed or ticked. Output is flushed at the end of that, so no extra flush is
+   * scheduled.
+   */
   #inTurn = false;
   #timer: Timer | undefined;
   #isStopped = false;

@@ -1,4 +1,7 @@
-/** The topics that a node's configuration names, by name and by id. There may be thousands, and each id costs a hash. */
+/**
+ * Indexes the topics of a node's configuration by name and by id. There may be thousands, and each id takes a hash to
+ * compute.
+ */
 import type { ResolvedNodeOptions, ResolvedTopic } from '../node-options.js';
 import { staticTopicId } from './topic-id.js';
 

@@ -73,7 +73,7 @@ export class ControlPlane {
   /** The committed offsets of consumer groups. */
   readonly positions: RunningMachine<PositionState>;
   readonly positionsReplica: Replica;
-  /** Why the state machines of replicas have failed here. */
+  /** For each local replica whose state machine has failed, the error message. */
   readonly machineFailures = new WeakMap<Replica, string>();
   readonly #parts: ControlPlaneParts;
   readonly #known: KnownTopics;
@@ -81,7 +81,7 @@ export class ControlPlane {
   readonly #duties: ControllerDuties;
   readonly #reassignments: ReassignmentDriver;
   readonly #leaderships: Leaderships;
-  /** Replicas led here whose changes the peers have not been told of. */
+  /** Replicas that this node leads, whose changes have not been announced to the peers yet. */
   readonly #untold = new Set<Replica>();
   #hasControllerStopped = false;
   #positionSweep: Timer | undefined;
@@ -92,7 +92,7 @@ export class ControlPlane {
     this.#leaderships = new Leaderships(parts.self.id, isDeleted);
     this.positionsReplica = positionsReplica;
     const positionsLog = new ReplicaMachineLog(positionsReplica);
-    // The controller may be undefined, since the first call comes before it exists.
+    // `this.controller` may be undefined, since this function is first called before it is created.
     const allowsParts = (): boolean => this.controller?.machine.version >= BOUNDED_STATE_LEVEL;
     this.positions = new RunningMachine(positionsLog, new PositionState(allowsParts), {}, parts.environment);
     const state = new ControllerState((topicId) => {
@@ -161,7 +161,7 @@ export class ControlPlane {
     this.#parts.environment.cancel(this.#positionSweep);
   }
 
-  /** Resolves when nothing is being opened or deleted any more. */
+  /** Resolves when no partition is being opened or deleted. */
   idle(): Promise<void> {
     return this.#topics.stop();
   }
@@ -256,7 +256,7 @@ export class ControlPlane {
     return [this.controller.replica, this.positionsReplica];
   }
 
-  /** Partition directories of unknown topics. */
+  /** The partition directories on disk that belong to no known topic. */
   get strays(): readonly string[] {
     return this.#topics.strays;
   }
@@ -281,7 +281,9 @@ export class ControlPlane {
     this.announce(replica);
   }
 
-  /** Publishes a change of the partition's `stateOf`. Peers get all changes of a turn together. */
+  /**
+   * Announces a change of a partition's leader, replicas or in-sync replicas. Peers get all changes of a turn together.
+   */
   announce(replica: Replica): void {
     const { environment, links, onPartition } = this.#parts;
     onPartition(replica.log.topicId, replica.log.partition);
@@ -305,7 +307,7 @@ export class ControlPlane {
     if (frame.type !== FrameType.Leaderships) return this.controller.onFrame(frame, connection);
     this.#leaderships.heard(link.id, frame.header, (topicId, partition) => {
       this.#parts.onPartition(topicId, partition);
-      // The leader may have said that this node is not a member.
+      // Recheck the local replica, since the announcement may say that this node is no longer a member.
       const replica = this.#parts.partitions.find(topicId, partition);
       if (replica !== undefined) this.#topics.groupChanged(replica);
     });
@@ -313,8 +315,8 @@ export class ControlPlane {
   }
 
   /**
-   * Gives up leadership when a state machine stops, since a leader must apply its log. `isReplaced`: a new machine takes over
-   * instead.
+   * Gives up leadership when a state machine stops, since a leader must apply its log. `isReplaced` tells whether a new
+   * machine takes over instead.
    */
   watchMachine(
     machine: Pick<RunningMachine<never>, 'stopped' | 'onSnapshotError'>,
@@ -347,7 +349,8 @@ export class ControlPlane {
   }
 
   hasPartition(topic: string, topicId: string, partition: number): boolean {
-    // With its controller machine stopped, this node cannot rule the partition out.
+    // If the controller's state machine has stopped here, the local state may be stale, so assume that the partition
+    // exists.
     if (this.#hasControllerStopped) return true;
     const internal = this.#internal.find(({ log }) => log.topic === topic);
     if (internal !== undefined) return internal.log.topicId === topicId && partition === internal.log.partition;

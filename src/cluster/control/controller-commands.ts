@@ -209,7 +209,7 @@ function properties(value: unknown, mayRemove: boolean): void {
     );
   }
   for (const [name, text] of Object.entries(value)) {
-    // The encoding of commands renames "__proto__".
+    // Reject "__proto_" too, since the command encoding renames "__proto__" to that.
     if (name === '' || name.length > MAX_TEXT || name === '__proto__' || name === '__proto_')
       throw invalid('property name', name, `1 to ${MAX_TEXT} characters, and not "__proto__"`);
     if (typeof text === 'string' ? text.length <= MAX_PROPERTY_LENGTH : text === null && mayRemove) continue;

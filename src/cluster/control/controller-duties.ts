@@ -52,13 +52,13 @@ export class ControllerDuties {
   #isCurrent = false;
   #timer: Timer | undefined;
   /**
-   * Topics whose configured settings have been in the controller's state once. They are not resubmitted, since a node started later may
-   * have newer ones.
+   * Topics whose configured settings have reached the controller's state once. They are not resubmitted, since a node
+   * started later may have newer settings.
    */
   readonly #told = new Set<string>();
-  /** Configured topics that may still need a command. */
+  /** Configured topics that may still have to be registered with the controller, or updated there. */
   readonly #unsettled: Set<ConfiguredTopic>;
-  /** Replicas led here whose membership may differ from the controller's state. */
+  /** Replicas that this node leads, whose membership may not have been reported to the controller yet. */
   readonly #led = new Set<Replica>();
   /** Ids of topics with a state machine on this node, which the controller's state may not know of. */
   readonly #machines = new Set<string>();
@@ -174,7 +174,8 @@ export class ControllerDuties {
     if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
     const members = initialVoters();
     if (members === undefined) return commands;
-    // Feature level 6 waits for nodes that are down too, since queues and brokers change what they store and send at that level.
+    // Feature level 6 needs every node, even those that are down, since it changes what queues and brokers store and
+    // send.
     if (controller.replica.isLeader && !state.hasBegunLevel6) {
       if (controller.nodesBelow(BOUNDED_STATE_LEVEL).length === 0) commands.push({ type: 'begin-level-6' });
       else if (!state.hasBegunLevel5 && controller.nodesBelow(BROKER_SAFETY_LEVEL).length === 0)
@@ -210,7 +211,7 @@ export class ControllerDuties {
     }
     for (const replica of this.#led) {
       const { topicId } = replica.log;
-      // The controller's state does not know the topic yet. Keep the replica for when it does.
+      // Keep the replica pending until the controller's state knows its topic.
       if (replica.isLeader && state.topicOf(topicId) === undefined && !state.isDeleted(topicId)) continue;
       const placement = this.#placementOf(replica);
       if (placement === undefined) this.#led.delete(replica);

@@ -47,7 +47,7 @@ export interface ControllerParts {
   readonly replica: Replica;
   readonly machine: RunningMachine<ControllerState>;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
-  /** Called once, when `wasCurrent` becomes true. */
+  /** Called once, when the local state has first caught up with the controller's log. */
   readonly onCurrent: () => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -59,7 +59,7 @@ export class Controller {
   /** Serializes changes of settings, so that each is validated against the previous ones. */
   #altering: Promise<unknown> = Promise.resolve();
   #wasCurrent = false;
-  /** Configured topics whose ids the state did not know when it was last looked at. */
+  /** Configured topics that were not registered with the controller at the last check. */
   #unadopted: readonly ConfiguredTopic[];
 
   constructor(parts: ControllerParts) {
@@ -79,7 +79,7 @@ export class Controller {
     return this.#wasCurrent;
   }
 
-  /** Nodes that have not told this process that they support a feature level, whether or not they are connected. */
+  /** The nodes, connected or not, that have not announced support for this feature level to this process. */
   nodesBelow(level: number): NodeId[] {
     const { self, featureLevel, links } = this.#parts;
     return [{ id: self, featureLevel }, ...links.values()]
@@ -87,7 +87,7 @@ export class Controller {
       .map(({ id }) => id);
   }
 
-  /** Whether feature level 5 has begun, or is about to. */
+  /** Whether feature level 5 is in effect, or all nodes support it. */
   get isAtLevel5(): boolean {
     return this.state.hasBegunLevel5 || this.nodesBelow(BROKER_SAFETY_LEVEL).length === 0;
   }
@@ -184,16 +184,16 @@ export class Controller {
       this.#checkMayBecomeDense(command.topicId);
     if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // An older node that is down now would come back and enforce nothing, or put queues on the wrong shards.
+    // Require level 5 on all nodes: an older one that is down now would return and enforce no ACLs, or misplace queues.
     if ((command.type === 'change-access' || command.type === 'add-shards') && !this.isAtLevel5)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // Feature level 6 waits for the nodes that are down too.
+    // Feature level 6 needs every node, even those that are down.
     const old = this.state.hasBegunLevel6 ? [] : this.nodesBelow(BOUNDED_STATE_LEVEL);
     if (levelOf(command) === BOUNDED_STATE_LEVEL && old.length > 0) throw tooOld(BOUNDED_STATE_LEVEL, old);
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
-    // A node's own configuration was checked when it started.
+    // Skip configured topics ('adopt-topic'), which their node checked when it started.
     const tiers =
       command.type !== 'adopt-topic' && 'settings' in command && isTiered(splitSettings(command.settings).partition);
     if (tiers && this.#parts.options.objectStore === undefined) {
@@ -216,7 +216,7 @@ export class Controller {
   }
 
   async #alter(command: ControllerCommand & { type: 'alter-topic' }): Promise<number | null> {
-    // A new leader may not have applied earlier changes yet.
+    // Use a linearizable read, since a new leader may not have applied earlier changes yet.
     const topic = await this.machine.query((state) => state.topicOf(command.topicId));
     // Individually valid settings may conflict.
     resolveLogOptions(logOptionsOf({ ...topic?.settings, ...command.settings }));
@@ -249,8 +249,8 @@ export class Controller {
   }
 
   /**
-   * Refuses dense offsets while a node is too old for them. It keeps serving the partitions that it has, so it would show their raw
-   * offsets, even if it is down now.
+   * Refuses to switch a topic to dense offsets while any node, even one that is down, is too old for them. Such a node
+   * would keep serving its partitions with raw offsets.
    */
   #checkMayBecomeDense(topicId: string): void {
     if (this.state.topicOf(topicId)?.settings['offsets'] === 'dense') return;
@@ -275,7 +275,7 @@ export class Controller {
     throw new VarveError('CHANGE_FAILED', `node ${node} has a replica of ${this.replica.name}: ${TAKE_AWAY}`);
   }
 
-  /** The ids of configured topics and internal logs are predictable, so a client could try to reuse one. */
+  /** Refuses a topic name or id that is taken. A client could guess the ids of configured topics and internal logs. */
   #checkIsFree({ name, topicId }: ControllerCommand & { type: 'create-topic' }): void {
     const { options, configured } = this.#parts;
     // A configured topic exists even before it is registered.

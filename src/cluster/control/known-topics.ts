@@ -21,7 +21,7 @@ export interface KnownTopic extends ResolvedTopic {
   readonly topicId: string;
   readonly partitionSettings: PartitionSettings;
   readonly properties: TopicProperties;
-  /** The topic is in this node's configuration, so the node has a replica of each partition. */
+  /** Whether the topic is in this node's configuration, in which case the node has a replica of each partition. */
   readonly isNamedHere: boolean;
   /** Each partition's initial voters, preferred leader first. A missing entry means the cluster's initial voters. */
   readonly initialVoters: readonly (readonly Member[])[];
@@ -111,7 +111,8 @@ function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefin
     name: topic.name,
     topicId: topic.topicId,
     partitions: Math.max(topic.partitions, other?.partitions ?? 0),
-    // Compaction cannot reach what has been uploaded, whatever the configuration says later.
+    // A tiered topic is never compacted, even if the configuration asks for it later: uploaded segments are out of
+    // reach.
     log: record?.holdsMachine
       ? withoutCleanup(log)
       : record?.tierOwner === undefined
@@ -124,7 +125,7 @@ function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefin
   };
 }
 
-/** Cached by a topic's immutable partition list, which most state changes leave alone. */
+/** Caches initial voters by a topic's immutable partition list, which most state changes leave alone. */
 const initialVoters = new WeakMap<TopicRecord['partitions'], KnownTopic['initialVoters']>();
 
 function initialVotersOf(

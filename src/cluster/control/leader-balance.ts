@@ -22,7 +22,7 @@ export interface LeaderBalanceParts {
   onBalanced(node: NodeId, count: number): void;
 }
 
-/** One connection to a peer. */
+/** The balancing state for one connection to a peer. */
 interface Presence {
   timer: Timer | undefined;
   /** Partitions that need no further transfer. */
@@ -59,7 +59,7 @@ export class LeaderBalance {
     for (const id of [...this.#present.keys()]) this.peerDown(id);
   }
 
-  /** Checks repeatedly, since a partition may be new or have no leader yet. */
+  /** Schedules the next balancing check. Checks repeat, since a partition may be new or have no leader yet. */
   #wait(id: NodeId, presence: Presence): void {
     const { environment, afterMs } = this.#parts;
     presence.timer = environment.after(afterMs, () => void this.#giveBack(id, presence));

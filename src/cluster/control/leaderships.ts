@@ -1,7 +1,8 @@
 /**
- * Tracks each partition's leader and in-sync replicas, so that every node can tell clients. Leaders announce them over the
- * control connections: when they begin to lead, when replicas or in-sync replicas change, and in full to each new connection. A
- * node below feature level 4 takes such news to mean that it is not a member, so it is not told of its own partitions.
+ * Tracks each partition's leader and in-sync replicas, so that every node can tell clients. Leaders announce them over
+ * the control connections: on election, when replicas or in-sync replicas change, and in full to each new connection. A
+ * node below feature level 4 takes an announcement to mean that it is not a member, so it gets none for its own
+ * partitions.
  */
 import { VarveError } from '../../errors.js';
 import { membersOf } from '../../raft/membership.js';
@@ -54,7 +55,7 @@ export class Leaderships {
     for (const topicId of topicIds) if (this.#isDeleted(topicId)) this.#known.delete(topicId);
   }
 
-  /** Tells peers about those of the partitions that are led here. */
+  /** Announces to the peers those of `replicas` that this node leads. */
   tell(replicas: readonly Replica[], peers: Iterable<Listener>): void {
     const led = replicas.filter(({ isLeader }) => isLeader).map((replica) => entryOf(replica));
     if (led.length === 0) return;

@@ -24,7 +24,7 @@ export function mayGo(replica: LeftReplica, { term, offset, replicas }: Placemen
   if (includes(membersOf(replicas), self) || replica.isLeader || replica.term > term) return false;
   const { membership } = replica;
   if (membership.offset > offset && isMember(membership.configuration, self)) return false;
-  // Checked last, because configurations must be decoded from the log.
+  // This check comes last, because it decodes configurations from the log.
   return !replica.configurations.some((configuration) => isSoleVoter(configuration, self));
 }
 
@@ -33,8 +33,8 @@ export function membersOf(replicas: Placement['replicas']): Member[] {
 }
 
 /**
- * The voters that a non-member assumes until it hears from them. A node whose disk is being replaced is listed twice, but can
- * vote only once.
+ * The voters that a removed replica assumes until it hears from them. Duplicates are dropped: a node whose disk is
+ * being replaced is listed twice, but has one vote.
  */
 export function votersOf(replicas: Placement['replicas']): Member[] {
   const members = membersOf(replicas);

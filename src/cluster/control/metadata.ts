@@ -39,7 +39,7 @@ export interface MetadataContext {
   readonly internal: readonly Replica[];
 }
 
-/** Which of the topics a reply lists. A page holds whole topics. */
+/** The range of topics that one metadata reply lists. A page holds whole topics. */
 export interface MetadataPage {
   readonly from?: Place | undefined;
   readonly mayKnow?: (topic: string) => boolean;
@@ -60,7 +60,8 @@ export function describeCluster(
     if (topic !== undefined) return describeTopic(context, topic);
     const replica = internal.find(({ log }) => log.topic === name);
     if (replica !== undefined) return describeInternal(context, replica);
-    // After UNKNOWN_TOPIC for several topics, a client asks for each alone, so the known ones are not delayed.
+    // Fail a request for several topics at once. The client then asks for each alone, so the known ones are not
+    // delayed.
     if (context.areAllKnown || names!.length > 1) throw unknownTopic(name);
     throw new VarveError('NOT_LEADER', 'this node has just started and does not know all topics yet: retry');
   };
@@ -106,7 +107,10 @@ function whyOffline(replica: Replica, links: MetadataContext['links']): OfflineR
   return replica.log.health === 'damaged' ? 'damaged' : undefined;
 }
 
-/** The newer of the local replica's view, which goes stale once it is moved away, and the leader's announcement. */
+/**
+ * A partition's leadership: the local replica's view or the leader's announcement, whichever is newer. The local view
+ * goes stale once the replica is moved away.
+ */
 export function leadershipOf(
   { partitions, leaderships }: Pick<MetadataContext, 'partitions' | 'leaderships'>,
   topicId: string,
@@ -125,8 +129,8 @@ export function leadershipOf(
 }
 
 /**
- * Whether a leader's announcement is newer than the local replica's view. Within one term, a former member without a leader has merely
- * not heard of one, while a member without one has lost it.
+ * Whether a leader's announcement is newer than the local replica's view. If the terms are equal and the replica knows
+ * no leader, the announcement wins only for a former member: a current member has lost that leader.
  */
 function isLater(told: ToldLeadership, own: Replica): boolean {
   return told.term > own.term || (told.term === own.term && own.leader === 0 && !told.isMember);

@@ -67,7 +67,7 @@ export class NodeAddresses {
     this.#advertised = all;
   }
 
-  /** Tells the cluster that this node has moved. Must be submitted before the node registers its new address. */
+  /** The command that publishes this node's changed peer address, if any. It must precede the node's registration. */
   moveCommand(): ControllerCommand | undefined {
     const { nodeId } = this.#options;
     const { own } = this;
@@ -76,10 +76,11 @@ export class NodeAddresses {
     return { type: 'add-node', node: nodeId, ...own };
   }
 
-  /** Publishes this node's advertised addresses, if the controller has others. */
+  /** The command that publishes this node's advertised addresses; undefined if the controller already has them. */
   advertiseCommand(): ControllerCommand | undefined {
     const { nodeId } = this.#options;
-    // A node of an earlier release would report that it is not ready, because it lacks the named listeners.
+    // Hide named listeners below level 6: a node of an earlier release lacks them, and would report itself as not
+    // ready.
     const isPublic = ([name]: [string, Address]): boolean => this.#state.hasBegunLevel6 || !NAMED.test(name);
     const listeners = Object.fromEntries(Object.entries(this.#advertised).filter(isPublic));
     if (isDeepStrictEqual(this.#state.listenersOf(nodeId), listeners)) return undefined;

@@ -32,7 +32,10 @@ import type { Replica } from '../replica/replica.js';
 import type { ReplicaPolicy } from '../replica/replica-host.js';
 
 const RETRY_MS = 1000;
-/** Logs that are created together share the fsyncs of the data directory, and then those of their elections. */
+/**
+ * How many new logs are created at once. They share the fsyncs of the data directory, and then those of their
+ * elections.
+ */
 const PARALLEL_NEW_LOGS = 128;
 
 export interface NodeTopicsParts {
@@ -43,7 +46,7 @@ export interface NodeTopicsParts {
   readonly state: ControllerState;
   readonly known: KnownTopics;
   readonly partitions: Partitions;
-  /** Resolves once `state` is at least as recent after any crash. */
+  /** Makes the controller's current state durable, so that a crash cannot roll it back. */
   saveState(): Promise<void>;
   /** @see ControlPlane.isElsewhere */
   isElsewhere(replica: Replica): boolean;
@@ -61,12 +64,12 @@ export interface NodeTopicsParts {
 
 export class NodeTopics {
   readonly #parts: NodeTopicsParts;
-  /** Ids of the topics to look at next: those that have changed, and those with work left. */
+  /** Ids of the topics to reconcile next: those that have changed, and those with work left. */
   readonly #pending = new Set<string>();
   #isAllPending = true;
   /** The logs that the store has, or may have after a failed attempt to open them: by topic id, then partition. */
   readonly #stored = new Map<string, Map<number, LogName>>();
-  /** Partitions that their leaders want here, by topic id and number. */
+  /** Partitions whose leader has contacted this node, and which should be opened here; by topic id and number. */
   readonly #invited = new Set<string>();
   #mustLook = false;
   /** Why some partitions can be neither opened nor deleted at present: no space, or no file descriptor. */
@@ -74,7 +77,7 @@ export class NodeTopics {
   #working: Promise<void> | undefined;
   #isOn = false;
   #timer: Timer | undefined;
-  /** Monotonic time at which logs led here are handed over and reopened. */
+  /** The monotonic time at which this node hands over the logs that it leads, to reopen them with new settings. */
   #handOverAt: number | undefined;
 
   constructor(parts: NodeTopicsParts) {
@@ -98,7 +101,7 @@ export class NodeTopics {
     if (this.#mustLook || this.#lack !== undefined) this.#look();
   }
 
-  /** Resolves when nothing is being opened or deleted any more. */
+  /** Stops reconciling, and resolves when no partition is being opened or deleted. */
   async stop(): Promise<void> {
     this.#isOn = false;
     this.#parts.environment.cancel(this.#timer);
@@ -113,7 +116,7 @@ export class NodeTopics {
     this.#look();
   }
 
-  /** A change that has been acknowledged must not wait while the logs of other topics are opened or deleted. */
+  /** Applies a topic's new settings at once, without waiting for the logs of other topics to be opened or deleted. */
   #reconfigureNow(topicId: string): void {
     try {
       if (this.#isOn) this.#reconfigure([topicId]);
@@ -250,7 +253,7 @@ export class NodeTopics {
     );
   }
 
-  /** A topic with invalid settings, or without space, must not block the others. */
+  /** Opens a partition unless its settings are invalid or the disk is full, which must not block other partitions. */
   async #openIfPossible(topic: KnownTopic, partition: number): Promise<void> {
     try {
       await this.#open(topic, partition);
@@ -263,7 +266,7 @@ export class NodeTopics {
     }
   }
 
-  /** A log that cannot be deleted yet must not block the others. */
+  /** Deletes a log unless the disk is too full to record that, which must not block other logs. */
   async #deleteIfPossible(log: LogName): Promise<void> {
     try {
       await this.#delete(log);
@@ -285,15 +288,16 @@ export class NodeTopics {
     }
   }
 
-  /** The partition's new replicas, if the local data may be discarded. */
+  /** The replicas that the partition has moved to, if the local data may be discarded; otherwise undefined. */
   #newReplicasOf(replica: Replica): readonly Member[] | undefined {
     const { state, self } = this.#parts;
     const { log, isMachine, term } = replica;
     const placement = state.placementOf(log.topicId, log.partition);
     if (placement === undefined || log.end === 0) return undefined;
-    // Only a state machine with a factory can be started again if the replica comes back.
+    // Keep the data of a state machine without a factory, since it could not be restarted if the replica moved back.
     if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
-    // A later leader does not resubmit an unchanged placement to the controller, but does announce it to this node.
+    // Use the local term if its leader has announced that this node is not a member. It would not resubmit an unchanged
+    // placement.
     const latest = this.#parts.isElsewhere(replica) ? { ...placement, term } : placement;
     return mayGo(replica, latest, self) ? votersOf(placement.replicas) : undefined;
   }
@@ -376,7 +380,8 @@ export class NodeTopics {
   #policyOf({ name, topicId }: KnownTopic): ReplicaPolicy {
     const { state, isUpgraded } = this.#parts;
     const settings = (): KnownTopic['partitionSettings'] | undefined => this.known.get(name)?.partitionSettings;
-    // The controller accepts dense offsets only if all nodes support them. A configured topic has had no such check.
+    // Dense offsets need support on all nodes. The controller checks that, but not for a topic from the node's
+    // configuration.
     const isAgreed = (): boolean => state.topicOf(topicId)?.settings['offsets'] === 'dense' || isUpgraded();
     return {
       hidesControlBatches: () => settings()?.offsets === 'dense' && isAgreed(),
@@ -386,7 +391,10 @@ export class NodeTopics {
     };
   }
 
-  /** An initial voter that was moved away may be empty, and must not bootstrap the group a second time. */
+  /**
+   * The voters to open an empty log with. If this node was moved away, they are the current replicas, so that it does
+   * not bootstrap the group a second time.
+   */
   #initialVotersOf({ topicId, initialVoters }: KnownTopic, partition: number): readonly Member[] | undefined {
     const placement = this.#parts.state.placementOf(topicId, partition);
     if (placement === undefined || includes(membersOf(placement.replicas), this.#parts.self))

@@ -1,4 +1,4 @@
-/** Lets the node that was asked to create partitions answer once it has opened its own replicas of them. */
+/** Delays the reply to a command that creates partitions until this node has opened its own replicas of them. */
 import type { ControllerCommand } from '../../controller/controller-state.js';
 import type { Environment } from '../../environment.js';
 import { includes } from '../../raft/membership.js';
@@ -34,7 +34,7 @@ export async function whenOpened(options: OpenedReplicasOptions, command: Contro
       const done = (): void => {
         environment.cancel(timer);
         unwatch();
-        // The replica is handed to its machine later in this turn.
+        // Resolve in the next turn, since the replica's state machine is attached later in this one.
         environment.nextTurn(resolve);
       };
       const timer = environment.after(deadline - environment.monotonic(), done);

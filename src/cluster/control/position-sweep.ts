@@ -1,4 +1,7 @@
-/** Removes the committed offsets of deleted topics, and with them the groups that have no others. The leader of their log does it. */
+/**
+ * Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's
+ * leader.
+ */
 import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import type { PositionState } from '../../controller/position-state.js';
 import type { Environment, Timer } from '../../environment.js';

@@ -17,7 +17,7 @@ const PARALLEL_COPIES = 4;
 export class ReassignmentDriver {
   readonly #parts: ReplicaGrowthParts;
   readonly #growth: ReplicaGrowth;
-  /** Set from the scheduling of a step until its end. */
+  /** The timer of the next reassignment step. It stays set until that step has ended. */
   #timer: Timer | undefined;
   #isOn = false;
 

@@ -25,7 +25,7 @@ import type { Controller } from './controller.js';
 const GROWTH_LEVEL = 4;
 /** Partitions that one leader copies at the same time. */
 const PARALLEL_COPIES = 4;
-/** The delay that collects the changes of many partitions into one step. */
+/** The delay before a growth step, so that one step handles the changes of many partitions. */
 const STEP_MS = 20;
 const RETRY_MS = 1000;
 /** Growth pauses this long after a failure, or after each request of an operator's move (several a second). */
@@ -41,7 +41,7 @@ export interface ReplicaGrowthParts {
   onFatal(error: unknown): void;
 }
 
-/** How many voters a partition should have in the cluster as it is. */
+/** How many voters a partition should have, given the cluster's current size. */
 export interface Expectation {
   readonly replicas: number;
   /** The cluster adds voters by itself, once enough nodes are connected. */
@@ -52,7 +52,7 @@ export class ReplicaGrowth {
   readonly #parts: ReplicaGrowthParts;
   /** When each replica's pause ends, by the monotonic clock. */
   readonly #pausedUntil = new WeakMap<Replica, number>();
-  /** Replicas led here that may lack voters. */
+  /** Replicas that this node leads, and that may have too few voters. */
   readonly #candidates = new Set<Replica>();
   #timer: Timer | undefined;
   #dueAt = Number.POSITIVE_INFINITY;
@@ -81,7 +81,8 @@ export class ReplicaGrowth {
   }
 
   /**
-   * A topic without a target replication factor is expected to have more than one replica only if it got a single one for lack of nodes.
+   * How many voters a partition should have. Without `targetReplicas` that is one, or two if the partition got a single
+   * replica only because the cluster was too small.
    * @param nodes the number of nodes that can hold a replica. Default: all nodes of the cluster
    */
   expectationOf(log: LogPlace, nodes = this.#parts.links.size + 1): Expectation {
@@ -206,7 +207,8 @@ export class ReplicaGrowth {
     );
     const added = others.filter(({ id }) => ids.includes(id)).map(({ id, directory }) => ({ id, directory }));
     for (const { id } of added) load.set(id, (load.get(id) ?? 0) + 1);
-    // The first voter is the preferred leader: a node that had everything must not keep every leadership.
+    // The first voter is the preferred leader. Rotate the order when growing from one voter, or it would keep every
+    // leadership.
     const wanted =
       voters.length > 1
         ? [...voters, ...added]

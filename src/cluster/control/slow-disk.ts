@@ -23,10 +23,10 @@ const CHECK_MS = 500;
 const SLOW = { delayMs: 100, factor: 4, checks: 6 };
 /** A disk has recovered after this many checks in which it was not slow. */
 const RECOVERY_CHECKS = 60;
-/** Producers are refused during a transfer, so one that failed is not repeated at once. */
+/** The delay before a failed leadership transfer is retried, since producers are refused during each transfer. */
 const RETRY_MS = 5000;
 
-/** The state of the asking node's disk. */
+/** The state of a node's own disk, which it sends when it asks peers for their write delay. */
 type DiskState = 'unsure' | 'slow' | 'recovered';
 
 export interface SlowDiskParts {
@@ -66,7 +66,7 @@ export class SlowDisk {
     this.#timer = undefined;
   }
 
-  /** Answers another node. @returns false for a frame of another type */
+  /** Answers a peer's request for this node's write delay. @returns false for a frame of another type */
   onFrame(link: PeerLink, { type, header, correlationId }: Frame, connection: Connection): boolean {
     if (type !== FrameType.DiskDelay) return false;
     const { balance, store } = this.#parts;

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 
 export function staticTopicId(clusterId: string, topic: string): string {
   const hash = createHash('sha256');
-  // The length keeps (cluster "a", topic "bc") apart from (cluster "ab", topic "c").
+  // Including the length keeps (cluster "a", topic "bc") apart from (cluster "ab", topic "c").
   hash.update(`varve topic ${clusterId.length} ${clusterId} ${topic}`);
   const bytes = hash.digest().subarray(0, 16);
   bytes[6] = (bytes[6]! & 0x0f) | 0x80;

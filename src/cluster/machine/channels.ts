@@ -68,7 +68,7 @@ export class Channel<Request = unknown, Response = unknown> {
     ) as Response;
   }
 
-  /** For how long this node has had no heartbeat or Raft message from a node, since its own start at most. 0 for itself. */
+  /** Milliseconds since the last heartbeat or Raft message from a node, or since this node started. 0 for this node. */
   silentMs(node: number): number {
     return this.#cluster.forwarder.silentMs(node);
   }

@@ -28,14 +28,14 @@ export interface HostedMachinesOptions extends Pick<MachineContext, 'node'> {
 interface Hosted {
   readonly running: RunningMachine<AnyStateMachine>;
   readonly sessionTimeoutMs: number;
-  /** On the leader: since when the processes of sessions have been disconnected, by session id. */
+  /** On the leader: for each session id, since when its owning process has been disconnected. */
   absentSince: Map<number, number>;
 }
 
 export class HostedMachines {
   readonly #options: HostedMachinesOptions;
   readonly #hosted = new Map<Replica, Hosted>();
-  /** Machines of replicas opened before `start`; undefined afterwards. */
+  /** Deferred starts of the machines whose replicas were opened before `start`; undefined afterwards. */
   #waiting: (() => void)[] | undefined = [];
   #expiry: Timer | undefined;
 
@@ -109,7 +109,7 @@ export class HostedMachines {
     return { running, sessionTimeoutMs, absentSince: new Map() };
   }
 
-  /** A new leader restarts the timeouts. */
+  /** Ends the sessions whose process has been disconnected for too long. A new leader restarts the timeouts. */
   #expireSessions(): void {
     const now = this.#options.environment.monotonic();
     for (const hosted of this.#hosted.values()) {

@@ -26,7 +26,7 @@ export type MachineOperation =
 export type MachineResult = Buffer | 'gap' | 'ended' | number | null;
 
 export type MachineCallHeader = [topic: string, index: number, topicId: string, crc: number, MachineOperation];
-/** A result that is bytes travels as the body. */
+/** The reply to a MachineCall. A Buffer result is sent as the frame's body instead of in `result`. */
 export type MachineCallReplyHeader = [crc: number, result?: Exclude<MachineResult, Buffer>];
 
 const ARGUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([
@@ -61,7 +61,7 @@ export async function callMachine(
   }
 }
 
-/** `answer` changes nothing, so what it throws concerns the caller alone. */
+/** Runs a read-only query. The machine's `answer` changes no state, so an exception fails only this call. */
 function answer(machine: AnyStateMachine, question: Buffer): Buffer {
   try {
     if (machine.answer === undefined) throw new Error('it has no answer() method');
@@ -74,7 +74,7 @@ function answer(machine: AnyStateMachine, question: Buffer): Buffer {
   }
 }
 
-/** Computes a checksum for a frame's body, since that of the frame covers only its header. */
+/** Computes the checksum of a frame's body, since the frame's own checksum covers only its header. */
 export function crcOf(bytes: Buffer): number {
   return crc32c(bytes, 0, bytes.length);
 }

@@ -1,4 +1,4 @@
-/** `node.machine(topic, index)`: a state machine as any node can use it. */
+/** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
 import type { VarveError } from '../../errors.js';
 import { Batcher, rejectAll } from '../../machine/batcher.js';
 import { BLANK_REQUEST, NO_SESSION } from '../../machine/machine-record.js';

@@ -132,9 +132,9 @@ export class MachineRoute implements BatchTarget {
   }
 }
 
-/** Gives each waiter of a request its answer. */
+/** Decodes a request's answers, and passes each to the caller that waits for it. */
 export function deliver(waiters: readonly Waiter[], encoded: Buffer): void {
-  // The leader keeps these bytes in its session table, and buffers in the answers are views.
+  // Decode a copy: the leader keeps these bytes in its session table, and decoded buffers are views into them.
   const answers = unpack(Buffer.from(encoded)) as unknown[];
   for (let i = 0; i < waiters.length; i++) {
     const { resolve, reject } = waiters[i]!;

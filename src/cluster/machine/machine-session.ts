@@ -11,7 +11,7 @@ import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-m
 import type { MachineResult } from './machine-calls.js';
 import { deliver, type MachineRoute, REPEATABLE, TIMEOUT_MS } from './machine-route.js';
 
-/** Limit on batches in flight, and so on the answers that every replica retains. */
+/** The limit on batches in flight, which also bounds the answers that every replica retains for retries. */
 const WINDOW = 16;
 
 /** Commands that are applied exactly once and in order, through leader changes and moves: see `MachineHandle.session`. */
@@ -23,7 +23,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
   readonly #opened: Promise<number | undefined>;
   /** The unanswered batches of commands, oldest first. */
   readonly #queue: CommandBatch[] = [];
-  /** The calls for the first batches of the queue. */
+  /** The pending calls for the batches at the head of the queue. */
   #inFlight: Promise<MachineResult | VarveError>[] = [];
   /** The sequence number of the first batch in the queue. */
   #answered = 0;
