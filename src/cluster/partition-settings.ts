@@ -15,9 +15,9 @@ export const MAX_REPLICAS = 100;
 /** Settings of a topic besides those of its logs. They need at least feature level 4. */
 export interface PartitionSettings {
   /**
-   * Whether Raft's control batches take offsets. With 'dense' they do not, so the first record has offset 0 and lag reaches 0. With
-   * 'sparse' (the default, except in `node.cluster.createTopic`) they do. An existing topic can become dense, and keeps all its offsets;
-   * it cannot go back.
+   * Whether Raft's control batches take offsets. With 'dense' they do not, so the first record has offset 0 and lag
+   * reaches 0. With 'sparse' (the default, except in `node.cluster.createTopic`) they do. An existing topic can become
+   * dense without changing its offsets, but cannot become sparse again.
    */
   readonly offsets?: (typeof OFFSET_MODES)[number];
   /**
@@ -52,8 +52,8 @@ export interface PartitionSettings {
    */
   readonly localRetentionBytes?: number;
   /**
-   * The codec in which leaders store new batches, whichever they came in. 'producer' (the default) stores them as they came. Ignored
-   * by state machines. Needs feature level 6.
+   * The codec in which leaders store new batches, recompressing them if necessary. 'producer' (the default) keeps the
+   * producer's codec. Ignored by state machines. Needs feature level 6.
    */
   readonly compression?: 'producer' | Compression;
 }
@@ -85,7 +85,7 @@ export function isTiered({ localRetentionMs, localRetentionBytes }: PartitionSet
   return localRetentionMs !== undefined || localRetentionBytes !== undefined;
 }
 
-/** Separates a topic's settings; those that are null or undefined are left out. */
+/** Splits a topic's settings into log settings and partition settings, omitting null and undefined values. */
 export function splitSettings<T extends object>(
   settings: T,
 ): { readonly log: Omit<T, keyof PartitionSettings>; readonly partition: PartitionSettings } {

@@ -1,4 +1,7 @@
-/** `node.access`: lists and changes the users, rules, virtual hosts and policies that the cluster stores, and follows them on this node. */
+/**
+ * `node.access`: lists and changes the cluster's stored users, ACL rules, virtual hosts and policies, and applies them
+ * on this node.
+ */
 import { checkCallback } from '../../arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
@@ -36,12 +39,15 @@ export interface ClusterAccessParts {
   readonly cluster: Cluster;
   readonly controller: Controller;
   readonly security: NodeSecurity;
-  /** Asks a node to catch up. */
+  /** The channel that asks another node to catch up with the controller's state. */
   readonly channel: Channel<null, null>;
   readonly onEvent: (event: NodeEvent) => void;
 }
 
-/** The cluster's users, ACL rules, permissions, virtual hosts and policies, with the node's own rights: docs/reference/access.md. */
+/**
+ * The cluster's users, ACL rules, permissions, virtual hosts and policies. Calls have the node's own rights:
+ * docs/reference/access.md.
+ */
 export class ClusterAccess {
   readonly #parts: ClusterAccessParts;
   readonly #watchers = new Watchers();
@@ -208,7 +214,7 @@ export class ClusterAccess {
     await Promise.race([answers, sleep(environment, SPREAD_MS, timer.signal)]).finally(() => timer.abort());
   }
 
-  /** Refuses what would have no effect, because this node's files and flags win. */
+  /** Refuses a change that would have no effect, because this node's files and flags take precedence. */
   #checkAgainstNode(change: StoredChange, all: readonly StoredChange[]): void {
     const { fileUsers, rules } = this.#parts.security;
     const state = this.#state;
@@ -235,8 +241,8 @@ export class ClusterAccess {
   }
 
   /**
-   * An earlier release would take a deny rule for one that allows, and ignore a rule's host. So those wait until no node of such a
-   * release can return.
+   * Adapts ACL changes to the feature level. An earlier release would read a deny rule as an allow rule and ignore a
+   * rule's host, so such rules are refused until every node is upgraded.
    */
   async #fitToLevel(changes: readonly StoredChange[]): Promise<StoredChange[]> {
     const { controller, cluster } = this.#parts;
@@ -255,14 +261,14 @@ export class ClusterAccess {
     return changes.map((change) => {
       if (!('rule' in change)) return change;
       const { isDeny, isExact, ...rule } = change.rule;
-      // Adding a rule again must not narrow it.
+      // Adding an existing rule again with `isExact` must not narrow what it matches.
       const known = this.#state.rules.get(ruleKey(change.rule));
       const staysExact = isExact && hasLevel && (known === undefined || known.isExact);
       return { ...change, rule: { ...rule, ...(isDeny && { isDeny }), ...(staysExact && { isExact }) } };
     });
   }
 
-  /** The first rule would take every right from the client that adds it, even the right to add a second one. */
+  /** Adds an admin rule for the client that adds the first ACL rule, which would otherwise lock that client out. */
   #keepAdmin(changes: readonly StoredChange[], names: readonly string[] | undefined): StoredChange[] {
     const { security } = this.#parts;
     if (names === undefined || !security.followsStoredRules || security.binds({ names })) return [];

@@ -6,7 +6,7 @@ import type { NodeEvent } from '../../node-event.js';
 import type { Controller } from '../control/controller.js';
 import type { Cluster } from '../partition/cluster.js';
 
-/** The cluster's client quotas, with the node's own rights: docs/reference/quotas.md. */
+/** The cluster's client quotas. Calls have the node's own rights: docs/reference/quotas.md. */
 export class ClusterQuotas {
   readonly #cluster: Cluster;
   readonly #controller: Controller;

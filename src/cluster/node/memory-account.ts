@@ -13,10 +13,15 @@ import type { Cluster } from '../partition/cluster.js';
 import type { MemoryUsage } from '../status.js';
 
 export const MEMORY_CHANNEL = 'varve-memory';
-/** The memory alarm's thresholds, as fractions of the limit. The room above the alarm is for commands in flight, and for consuming. */
+/**
+ * The fractions of the memory limit at which the alarm begins and ends. The rest is left for in-flight commands and
+ * consumers.
+ */
 const ALARM = { from: 0.8, until: 0.75 };
 const SAMPLE_MS = 100;
-/** A report that is not repeated for this long no longer counts, so a frozen node blocks nobody. */
+/**
+ * A peer's memory report expires after this long unless it is repeated, so that a frozen node cannot keep the alarm on.
+ */
 const REPORT_MS = 5000;
 const HOLDERS_SHOWN = 3;
 
@@ -38,7 +43,7 @@ export class MemoryAccount {
   readonly #watchers = new Set<(alarm: string | undefined) => void>();
   /** The nodes near their limit, by id. May include this node. */
   readonly #reports = new Map<number, Report & { readonly at: number }>();
-  /** The nodes that have yet to answer this one's last report. */
+  /** The peers that have not yet acknowledged this node's last memory report. */
   readonly #telling = new Set<number>();
   #peers: { readonly cluster: Cluster; readonly channel: Channel<Report | undefined, void> } | undefined;
   #worst: Report | undefined;
@@ -62,15 +67,18 @@ export class MemoryAccount {
     return this.#worst?.alarm;
   }
 
-  /** Whether a node has reached its limit despite the alarm. Even what consumers need is then refused. */
+  /**
+   * Whether a node has reached its memory limit despite the alarm. Even the operations that consumers need are then
+   * refused.
+   */
   get isFull(): boolean {
     return this.#worst?.isFull === true;
   }
 
   /**
-   * Counts a holder's memory. `bytes` is called ten times a second, so it should read a counter, and must not throw. Holders of
-   * one name are added up.
-   * @returns a function that removes the holder
+   * Registers a component's memory usage. `bytes` is called ten times a second, so it should read a counter, and must
+   * not throw. Components with the same name are added up.
+   * @returns a function that unregisters the component
    */
   track(name: string, bytes: () => number): () => void {
     if (typeof name !== 'string' || name === '') throw invalid('memory holder', name, 'a name');

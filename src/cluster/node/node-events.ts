@@ -1,4 +1,4 @@
-/** Reports events to the node's `onEvent`, without the repetitions that a replica in trouble would cause. */
+/** Reports events to the node's `onEvent`, and suppresses the repeats that a failing replica would cause. */
 import type { Environment } from '../../environment.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { Replica } from '../replica/replica.js';
@@ -17,7 +17,10 @@ export class NodeEvents {
     this.#environment = environment;
   }
 
-  /** A replica that cannot win repeats its pre-vote, even for a partition that was moved away. That is reported once. */
+  /**
+   * Reports a leadership change. A pre-candidate counts as a follower, so that repeated pre-votes are reported only
+   * once.
+   */
   leadership(replica: Replica): void {
     const { name, role, term, leader } = replica;
     const state = `${role === 'pre-candidate' ? 'follower' : role} ${term} ${leader}`;

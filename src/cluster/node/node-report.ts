@@ -120,7 +120,10 @@ export function nodeFigures(node: ReportedNode): NodeFigures {
   };
 }
 
-/** The inputs of a node's metrics. Gathered on demand, in time proportional to the number of partitions. */
+/**
+ * The raw figures from which a node's metrics are built. Gathered on demand, in time proportional to the partition
+ * count.
+ */
 export interface NodeFigures
   extends Pick<
     NodeStatus,
@@ -128,12 +131,12 @@ export interface NodeFigures
   > {
   readonly store: StoreStats;
   readonly diskFailed: boolean;
-  /** Nodes that the first start of the cluster still waits for. */
+  /** The nodes that a new cluster still waits for before it can bootstrap. */
   readonly missingFounders: readonly number[];
   readonly partitions: PartitionFigures;
   /** Connections that clients and peers have made. */
   readonly connections: number;
-  /** Peers with both connections up. */
+  /** The number of peers whose control and data connections are both up. */
   readonly connectedPeers: number;
   readonly peers: number;
   /** Traffic on all accepted connections, open or closed, since the start. */
@@ -170,7 +173,7 @@ interface PartitionFigures {
   readonly truncations: number;
 }
 
-/** The partition has not been moved away from this node. */
+/** Whether this node is still a member of the partition, according to its local replica. */
 function isPlaced({ membership, host }: Replica): boolean {
   const { voters, outgoing, learners } = membership.configuration;
   return [...voters, ...outgoing, ...learners].some(({ id }) => id === host.self.id);
@@ -198,7 +201,8 @@ function partitionFigures({ partitions: { replicas, truncations }, plane, readin
     }
     if (log.health === 'damaged') figures.damaged++;
     if (replica.stopped !== undefined) figures.stopped++;
-    // Ignore partitions that were moved away. The local log may end before that move.
+    // Ignore partitions that were moved away. Check the leader's announcement too, since the local log may predate the
+    // move.
     if (!isPlaced(replica) || plane.isElsewhere(replica)) continue;
     if (replica.leader === 0 && replica.stopped === undefined) {
       figures.offline++;

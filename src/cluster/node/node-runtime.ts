@@ -1,5 +1,6 @@
 /**
- * The clock, network, storage and process of a node. The simulator supplies its own; nothing else in this folder reaches the outside.
+ * A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them
+ * directly.
  */
 import { FEATURE_LEVEL } from '../../controller/controller-state.js';
 import { type Environment, systemEnvironment } from '../../environment.js';

@@ -1,8 +1,8 @@
 /**
- * One node of a cluster: a store, one replica per partition, the connections to its peers and its clients.
+ * One node of a cluster: a store, one replica per partition, and the connections to its peers and clients.
  *
- * This file is the node's public API, and serves its clients; replication.ts has its part in Raft. After a broken invariant the node
- * cuts off every connection, and `stopped` resolves with the error.
+ * This file is the node's public API and serves its clients; replication.ts runs Raft. After a broken invariant the
+ * node closes every connection, and `stopped` resolves with the error.
  */
 
 import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
@@ -63,7 +63,7 @@ import { type ReadinessCheck, ReadinessChecks } from './readiness-checks.js';
 import { Replication } from './replication.js';
 import { inOrder, statusPage } from './status-page.js';
 
-// Declared here because the lower layers cannot name this class.
+// Adds `node` to the machine context here, because the lower layers may not import `Node`.
 declare module '../machine-factories.js' {
   interface MachineContext {
     /** The node that runs the state machine, for its side effects. The state must not depend on the node. */
@@ -97,7 +97,7 @@ export class Node {
   readonly #load: ReturnType<NodeRuntime['createLoad']>;
   readonly #startedAt: number;
   #listener: Listener | undefined;
-  /** The broker API's cluster; undefined only while the node starts. */
+  /** The object behind `node.cluster`; undefined only while the node starts. */
   #cluster: Cluster | undefined;
   #access: ClusterAccess | undefined;
   #quotas: ClusterQuotas | undefined;
@@ -163,8 +163,9 @@ export class Node {
   }
 
   /**
-   * Opens the data directory, then the partitions, then the port; returns when clients can connect. Leaders are elected
-   * afterwards, in one to two election timeouts once a majority of the nodes is up; the very first time, once all are.
+   * Opens the data directory, then the partitions, then the port; resolves when clients can connect. Leaders are
+   * elected afterwards, within two election timeouts once a majority of the nodes is up. A new cluster needs all its
+   * nodes.
    * @throws VarveError INVALID_CONFIG, INVALID_TOPIC, DIRECTORY_*, CORRUPT_*, DISK_*
    */
   static async start(options: NodeOptions, runtime: NodeRuntime = systemRuntime): Promise<Node> {
@@ -274,8 +275,8 @@ export class Node {
   }
 
   /**
-   * Hands what this node leads to others, before a planned stop; ends within an election timeout, also when nobody can take
-   * over. Clients then wait for no election.
+   * Transfers this node's leaderships to others before a planned stop, so that clients need not wait for elections.
+   * Ends within an election timeout, even if no node can take over.
    */
   handOver(): Promise<void> {
     for (const link of this.#replication.links.values()) link.sendStopping();
@@ -292,8 +293,9 @@ export class Node {
   }
 
   /**
-   * Measures the disk, and keeps part of it for these topics, whose logs must write in order to shrink: docs/reference/queues.md. Call it a few
-   * times a second for as long as the node runs. Once that part is used up too, the node hands their partitions over to others.
+   * Measures free disk space and reserves some for these topics, whose logs must write in order to shrink:
+   * docs/reference/queues.md. Call it a few times a second while the node runs. Once the reserve is used up too, the
+   * node hands over the leadership of their partitions.
    * @throws VarveError DISK_FAILED, CLOSED
    */
   async keepHeadroom(topics: readonly string[]): Promise<DiskRoom> {
@@ -310,7 +312,7 @@ export class Node {
     return { ...ownStatus(this.#reported()), partitions };
   }
 
-  /** The inputs of metrics; cheaper than `status`. @internal */
+  /** The raw figures for metrics; cheaper than `status`. @internal */
   figures(): NodeFigures {
     return nodeFigures(this.#reported());
   }
@@ -529,7 +531,7 @@ export class Node {
 
   async #close(): Promise<void> {
     await this.#cutOff(new VarveError('CLOSED', 'this node is shutting down'));
-    // Deletions go through the journal, which may be waiting for space.
+    // Stop waiting for disk space first: deletions go through the journal, which may be blocked on a full disk.
     this.#store.stopWaiting();
     await this.#replication.idle();
     try {
@@ -553,8 +555,8 @@ export class Node {
   }
 
   /**
-   * Nothing that this process believes can be trusted any more: it must neither answer nor vote, and it must not mark its
-   * data directory as clean. The store is left as a crash would leave it, and stays locked until the process ends.
+   * Halts the node after a broken invariant. Its state cannot be trusted, so it must not answer, vote, or mark its data
+   * directory clean. The store is left as after a crash, and stays locked until the process ends.
    */
   #onFatal(error: unknown): void {
     if (this.#closing !== undefined) return;

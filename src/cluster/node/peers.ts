@@ -53,7 +53,7 @@ export interface PeersParts {
 export class Peers {
   readonly #parts: PeersParts;
   readonly #self: Sender;
-  /** The last process that was refused because another one of the same node is connected. */
+  /** Identifies the last process that was refused as a duplicate of a connected node. */
   #refusedTwin = '';
   #isStarted = false;
 
@@ -63,7 +63,7 @@ export class Peers {
     this.#self = { id: nodeId, directory: directoryId, incarnation };
   }
 
-  /** Makes the links, which do nothing before they are started. */
+  /** Creates the peer links, which do nothing until they are started. */
   createLinks(): void {
     const { options, links } = this.#parts;
     for (const peer of options.peers) {

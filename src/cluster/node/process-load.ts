@@ -8,7 +8,7 @@ import {
 import { defaultMemoryLimitBytes } from '../../memory-limit.js';
 import type { NodeStatus } from '../status.js';
 
-/** How often the event loop's lateness is probed. Each probe wakes a process that may have nothing else to do. */
+/** How often the event-loop delay is sampled. Each sample wakes a process that may be idle. */
 export const PROBE_MS = 50;
 
 export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'garbageCollection'>;

@@ -1,6 +1,6 @@
 /**
- * What `/readyz` reports besides the state of the disk and the replicas: state machines that have stopped, listeners that only
- * some nodes have, and the checks of brokers. The loss of a minority of the nodes is never a reason.
+ * The `/readyz` checks besides those of the disk and the replicas: stopped state machines, listeners that only some
+ * nodes have, and the checks of brokers. Losing a minority of the nodes never makes a node unready.
  */
 import { checkCallback } from '../../arguments.js';
 import type { Environment } from '../../environment.js';
@@ -35,7 +35,7 @@ export class ReadinessChecks {
   readonly #environment: Environment;
   readonly #options: ResolvedNodeOptions;
   readonly #checks = new Set<ReadinessCheck>();
-  /** When replicas lost their leader; infinity while they have one. */
+  /** When each replica lost its leader; Infinity while it has one. */
   readonly #leaderLostAt = new WeakMap<Replica, number>();
   /** By listener: the connected nodes that lack it, and since when. */
   #lacking = new Map<string, Map<number, number>>();
@@ -96,7 +96,8 @@ export class ReadinessChecks {
       if (failure === undefined || replica.stopped !== undefined) continue;
       const { topic, topicId } = replica.log;
       const kind = plane.topicOf(topicId)?.partitionSettings.machine ?? '';
-      // An internal topic outlives a listener that was switched off on all nodes.
+      // An internal topic remains after its listener is disabled, so a missing machine factory does not make the node
+      // unready.
       if (plane.isInternal(topic) && !Object.hasOwn(this.#options.machines, kind)) unserved.add(topic);
       else reasons.push(`the state machine of ${replica.name} has stopped: ${failure}`);
     }
@@ -126,7 +127,8 @@ export class ReadinessChecks {
       const lasting = [...nodes].filter(([, since]) => now - since >= LISTENER_GRACE_MS).map(([id]) => id);
       const isReason = nodes.has(this.#options.nodeId) || (name === NEEDED_ON_ALL_NODES && lasting.length > 0);
       const text = `the ${name} listener is not enabled on node ${[...nodes.keys()].join(', ')}: give every node the same listeners`;
-      // A named listener is added by a rolling restart, which waits for the other nodes to be ready.
+      // A missing named listener is only a warning: it is added by a rolling restart, which needs the other nodes to be
+      // ready.
       (isReason && !name.includes('.') ? reasons : warnings).push(text);
     }
     return { reasons, warnings };

@@ -24,7 +24,8 @@ export function replicationStatus(plane: ControlPlane, replicas: Partitions, clu
       const state = plane.stateOf(topic, topicId, partition);
       const replica = replicas.find(topicId, partition);
       const own = replica?.membership.configuration;
-      // Only members know which replicas are still learners. While voters change, the old ones are needed too.
+      // Only a member can tell voters from learners. During a membership change the outgoing voters are still needed,
+      // so count those.
       const isKnown = own !== undefined && isMember(own, replica!.host.self) && !plane.isElsewhere(replica!);
       const voters = isKnown
         ? (own.outgoing.length > 0 ? own.outgoing : own.voters).map(({ id }) => id)

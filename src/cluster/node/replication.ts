@@ -1,7 +1,9 @@
 /**
- * A node's part in Raft: its replicas, the links to its peers, the ticks that drive them, and the control plane that opens them.
+ * Runs Raft on a node: its replicas, the links to its peers, the ticks that drive them, and the control plane that
+ * opens them.
  *
- * A node that cannot store a term must not vote, so all of this stops when the disk fails. The node still serves committed records.
+ * A node that cannot store a term must not vote, so all of this stops when the disk fails. The node still serves
+ * committed records.
  */
 import { VarveError } from '../../errors.js';
 import { schedulerOf } from '../../scheduler.js';
@@ -28,7 +30,7 @@ import type { ReplicaHost } from '../replica/replica-host.js';
 import { ReplicationBudgets } from '../replica/replication-budget.js';
 import { Turns } from '../clock/turns.js';
 
-/** Limit on the incomplete frames of all clients together. */
+/** The total memory limit for partially received frames from clients. */
 const CLIENT_FRAME_BYTES = 128 * 1024 * 1024;
 /** Retry interval for saving the initial voters on a full disk. */
 const FOUNDING_RETRY_MS = 1000;
@@ -90,7 +92,7 @@ export class Replication {
         parts.onTick(now);
       },
     });
-    // Frames are handled before `onFrame` returns: the log copies what it stores.
+    // Frame memory can be reused, since frames are handled before `onFrame` returns and the log copies what it stores.
     this.connectionOptions = {
       scheduler: this.turns.scheduler,
       frameMemory: new FrameMemory(),
@@ -188,7 +190,7 @@ export class Replication {
     });
   }
 
-  /** The node starts `plane` and `turns` later, when all that they call is running. */
+  /** Starts replication. The node starts `plane` and `turns` later, once everything that they call is running. */
   start(): void {
     this.peers.start();
     this.founding.start();

@@ -7,7 +7,7 @@ import { isInternalTopic } from '../../topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import type { NodeStatus, PartitionStatus } from '../status.js';
 
-/** Page size, measured as JSON, which overestimates it. Half of the header limit. */
+/** The size limit of a status page: half of the frame header limit. It is measured as JSON, which overestimates it. */
 const PAGE_BYTES = 512 * 1024;
 /** Limit on the unknown partitions listed. The event `unknown-topics` names them all. */
 const MAX_UNKNOWN = 1000;

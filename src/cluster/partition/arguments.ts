@@ -27,7 +27,7 @@ export function isolationOf(isolation: Isolation = 'read_uncommitted'): Isolatio
   throw invalid('isolation', isolation, "'read_uncommitted' or 'read_committed'");
 }
 
-/** @returns acks as on the wire */
+/** Validates the arguments of an append. @returns them with acks in wire format (−1 for 'all') */
 export function appendArguments(
   batches: Uint8Array,
   options: AppendOptions,
@@ -51,7 +51,7 @@ export function checkMarker(marker: EndTransactionOptions): number {
   return timeoutOf(marker);
 }
 
-/** A negative offset is out of range, not invalid. */
+/** Validates the arguments of a read. A negative offset passes here, and fails later as out of range. */
 export function readRequest(
   offset: number,
   { maxBytes = DEFAULT_MAX_BYTES, isolation, fromFollower = false }: ReadLimits,

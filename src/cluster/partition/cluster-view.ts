@@ -19,7 +19,7 @@ export interface NodeView {
   readonly advertised: Readonly<Record<string, Address>>;
 }
 
-/** A topic at one moment. A change makes a new object, so it can be the key of a cache. */
+/** A snapshot of a topic's metadata. Every change creates a new object, so it can be used as a cache key. */
 export interface TopicView {
   readonly name: string;
   /** The topic's id, as 32 hex digits. */
@@ -81,7 +81,7 @@ export interface ClusterView {
   readonly nodes: readonly NodeView[];
   /** All topics except the cluster's internal logs. */
   readonly topics: readonly TopicView[];
-  /** The settings that new topics get unless they name their own. A change makes a new object. */
+  /** The default settings of new topics. Every change creates a new object. */
   readonly topicDefaults: TopicDefaults;
   /** The reassignments in progress. */
   readonly reassignments: readonly Reassignment[];

@@ -58,11 +58,14 @@ const RETRIED: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'CLOSED',
 ]);
-/** How long a leader expects follower reads: twice the time after which a Kafka consumer asks the leader again where to read. */
+/**
+ * How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read
+ * replica.
+ */
 const FOLLOWER_READS_MS = 600_000;
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;
-/** How long to wait for a node that may have just started. */
+/** How long a replica move waits for a target node to connect, since the node may have just started. */
 const ABSENT_MAX_MS = 10_000;
 
 /** The cluster that a node belongs to: docs/reference/broker-api.md. Its promises reject with CLOSED when the node stops. */
@@ -74,7 +77,7 @@ export class Cluster {
   readonly #view: LiveClusterView;
   readonly #forwarder: Forwarder;
   readonly #watchers = new Watchers();
-  /** The local partition handles, keyed by a partition's watchers, which live as long as its topic. */
+  /** The local partition handles, keyed by the partition's `Watchers` object, which lives as long as the topic. */
   readonly #local = new WeakMap<Watchers, LocalPartition>();
   readonly #forwarded = new WeakMap<LocalPartition, ForwardedPartition>();
   readonly #closing = new AbortController();
@@ -123,7 +126,7 @@ export class Cluster {
     return this.#retry('a producer id', options, () => this.#plane.producerIds.take());
   }
 
-  /** A long poll over many partitions. */
+  /** Creates a fetch session, which long-polls many partitions at once. */
   fetchSession<Key = unknown>(): FetchSession<Key> {
     return new FetchSession(this.#environment);
   }
@@ -284,9 +287,11 @@ export class Cluster {
   }
 
   /**
-   * Lets the longest log among the reachable voters lead a partition that has no leader, once. **This can lose acknowledged
-   * records**: see "Unclean recovery" in docs/guides/troubleshooting.md. Resolves when `view` shows a leader.
-   * @throws VarveError NOT_ENOUGH_NODES unless a majority of the voters is reachable; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT
+   * Runs one unclean election: the reachable voter with the longest log becomes leader of a leaderless partition.
+   * **This can lose acknowledged records**: see "Unclean recovery" in docs/guides/troubleshooting.md. Resolves when
+   * `view` shows a leader.
+   * @throws VarveError NOT_ENOUGH_NODES unless a majority of the voters is reachable; UNKNOWN_TOPIC, UNKNOWN_PARTITION,
+   *   TIMEOUT
    */
   async electUnclean(topic: string, index: number, options: RetryOptions = {}): Promise<void> {
     const local = this.localPartition(topic, index);

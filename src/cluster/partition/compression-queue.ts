@@ -21,7 +21,7 @@ const MIB = 2 ** 20;
  * writing are refused when the node's total reaches `refused`.
  */
 const WAITING_BYTES = { partition: 4 * MIB, node: 32 * MIB, refused: 128 * MIB };
-/** The fixed cost of a waiting write, added to its size. */
+/** The overhead that is added to each waiting write's size. */
 const WRITE_BYTES = 1024;
 /** How many partitions compress at one time. The thread pool also serves file calls and logins. */
 const PARALLEL_GROUPS = 2;
@@ -81,7 +81,7 @@ export class CompressionQueue {
     return this.#writes.length === 0;
   }
 
-  /** An empty queue never holds a producer back, so a busy topic cannot stop the others. */
+  /** Whether producers must wait. False for an empty queue, so that a busy topic cannot throttle the others. */
   get throttled(): boolean {
     if (this.isEmpty) return false;
     return this.#bytes >= WAITING_BYTES.partition || this.#compressor.waitingBytes >= WAITING_BYTES.node;
@@ -107,8 +107,8 @@ export class CompressionQueue {
   }
 
   /**
-   * A producer's state after the transaction markers that wait in this queue. A write that is checked against an open transaction must
-   * not end up after its marker, where it would open a transaction that nobody ends.
+   * A producer's state as it will be after the queued transaction markers. Otherwise a write could be checked against
+   * an open transaction but appended after its marker, opening a transaction that nobody ends.
    */
   afterMarkers(producerId: number, stored: ProducerDescription | undefined): ProducerDescription | undefined {
     let state = stored;
@@ -135,7 +135,8 @@ export class CompressionQueue {
         ),
       );
       for (const outcome of outcomes) {
-        // The write stays first while it completes, so that nothing its callbacks append can overtake the others.
+        // Leave the write at the head of the queue while it completes, so that appends from its callbacks queue behind
+        // the others.
         const write = this.#writes[0]!;
         write.cancelTimeout();
         write.complete(outcome);
@@ -148,7 +149,7 @@ export class CompressionQueue {
     });
   }
 
-  /** The first write, and those after it that fit. */
+  /** The next writes to compress together: the first one, and those after it that fit within `GROUP`. */
   #nextGroup(): QueuedWrite[] {
     const group: QueuedWrite[] = [];
     let [bytes, inflatedBytes] = [0, 0];

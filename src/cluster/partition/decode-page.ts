@@ -1,4 +1,7 @@
-/** The first records of a `PartitionRead`, in bounded memory and time however small its records are or however far they inflate. */
+/**
+ * Decodes the first records of a `PartitionRead` in bounded memory and time, even if they are tiny or highly
+ * compressed.
+ */
 import { AbortedRecords } from '../../record/aborted-records.js';
 import { Views } from '../../record/bytes.js';
 import { forEachRecord } from '../../record/decode.js';
@@ -21,12 +24,12 @@ export interface DecodedPage {
   readonly nextOffset: number;
   /** The approximate memory that the records take. */
   readonly bytes: number;
-  /** The uncompressed size of the batches that were opened. */
+  /** The uncompressed size of the batches that were decoded. */
   readonly scannedBytes: number;
 }
 
 /**
- * Like `decodeRead`, but stops after the record with which the page reaches `maxBytes`, or the batch with which it has scanned as much.
+ * Like `decodeRead`, but stops once the decoded records, or the scanned batches, reach `maxBytes`.
  * @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
 export function decodePage(read: PartitionRead, maxBytes: number): DecodedPage {

@@ -1,9 +1,9 @@
 /**
- * Rewrites stored batches to dense offsets: hidden batches are dropped, and the others get a new base offset, which lies
- * outside the CRC. A large batch becomes 8 new bytes and a view of the rest; runs of small batches are copied, which is cheaper
- * than two entries each in a gathered write.
+ * Rewrites stored batches to dense offsets, which skip Raft's control batches. Those batches are dropped, and the
+ * others get a new base offset, which lies outside the CRC. A large batch becomes 8 new bytes and a view of the rest;
+ * runs of small batches are copied, which is cheaper than two entries each in a gathered write.
  *
- * Copies go into memory that is used again: faulting in a fresh buffer costs twice as much as sending it.
+ * Copies go into pooled memory, since page-faulting a fresh buffer costs twice as much as sending it.
  */
 import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
@@ -25,10 +25,12 @@ const MAX_UNCOPIED_RUNS = 64;
 
 const memory = new FrameMemory();
 
-/** What a read takes from a log, or from a block of its remote log. */
+/** The part of `Log` that a read needs. A block of the remote log provides it too. */
 export type BatchSource = Pick<Log, 'topic' | 'partition' | 'hidden' | 'epochAt' | 'viewsFrom' | 'suspect'>;
 
-/** view[start, end) is copied, with lower base offsets; view[end, restEnd) follows as it is. */
+/**
+ * Consecutive batches: view[start, end) is copied with lowered base offsets, and view[end, restEnd) follows uncopied.
+ */
 interface Run {
   readonly view: Buffer;
   readonly start: number;
@@ -44,9 +46,9 @@ export function isGapAt(view: Buffer, position: number): boolean {
 }
 
 /**
- * @param skipsGaps also drops the batches of which `isGapAt` is true, without a change of offsets
- * @param stored whole batches, of which the first holds the raw offset `from`
- * @throws VarveError CORRUPT_LOG if their headers do not follow each other
+ * @param skipsGaps whether to also drop the batches that match `isGapAt`, without changing any offset
+ * @param stored whole batches, the first of which contains the raw offset `from`
+ * @throws VarveError CORRUPT_LOG if the batches are not contiguous
  */
 export function denseViews(
   log: BatchSource,
@@ -124,7 +126,7 @@ function copyPatched({ view, start, end, hidden }: Run, copy: Buffer): void {
     fields.setUint32(at + 4, low);
     if (low < 0) fields.setInt32(at, fields.getInt32(at) + Math.floor(low / 2 ** 32));
     if (at + BATCH_HEADER_BYTES > copy.length) return;
-    // The lower bound only matters if the page is lost between the two passes, and then reads as zeros.
+    // The minimum step matters only if the mapped page was lost between the two passes, and now reads as zeros.
     at += Math.max(BATCH_HEADER_BYTES, LENGTH_OVERHEAD + fields.getInt32(at + LENGTH_AT));
   }
 }

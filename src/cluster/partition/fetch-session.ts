@@ -1,8 +1,8 @@
 /**
  * The long poll that `Partition.read`, the native protocol and brokers all use.
  *
- * A session watches its partitions and keeps the set of those that have changed, so a round costs as much as the partitions that have
- * changed, however many are idle. Nothing polls: a wait ends by a change or at its deadline.
+ * A session watches its partitions and tracks which have changed, so idle partitions add nothing to the cost of a
+ * fetch. Nothing polls: a wait ends on a change or at its deadline.
  */
 import { abortable } from '../../abort.js';
 import type { Environment, Timer } from '../../environment.js';
@@ -45,7 +45,7 @@ const UNKNOWN = -1;
 export class FetchSession<Key = unknown> {
   readonly #environment: Environment;
   readonly #entries = new Map<Key, Entry<Key>>();
-  /** Entries that `read` has to look at, in the order in which they are served. */
+  /** The entries that `read` must check, in the order in which they are served. */
   readonly #changed = new Set<Entry<Key>>();
   #waiter: { readonly minBytes: number; readonly timer: Timer; readonly resolve: () => void } | undefined;
   #isCheckDue = false;

@@ -46,7 +46,7 @@ import type {
   PartitionReadOptions,
 } from './types.js';
 
-/** The leader has not heard of the topic yet, or is shutting down: either way it did nothing. */
+/** Errors from a leader that does not know the topic yet or is shutting down. Either way, the call had no effect. */
 const LEADER_NOT_READY: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PARTITION', 'CLOSED']);
 
 export class ForwardedPartition implements Partition {
@@ -115,7 +115,8 @@ export class ForwardedPartition implements Partition {
     const { bytes, acks, timeoutMs } = appendArguments(batches, options);
     const part: ProduceHeader[2][number] = [this.topic, this.index, bytes.length, this.topicId, this.epoch];
     if (options.expectedOffset !== undefined) {
-      // An older leader would ignore the condition. If it is downgraded after this check, it no longer leads in this epoch.
+      // An older leader would ignore `expectedOffset`. A leader that is downgraded after this check loses this epoch,
+      // so it refuses.
       this.#local.host.requireLevel(CONDITIONAL_APPEND_LEVEL);
       part.push(options.expectedOffset);
     }

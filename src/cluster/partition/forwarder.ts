@@ -73,7 +73,7 @@ export class Forwarder {
     if (this.isBlocked(node)) await new Promise<void>((resolve) => this.#routes.get(node)!.blocked.push(resolve));
   }
 
-  /** Fails the calls to nodes that no longer send heartbeats. */
+  /** Closes the forwarding connections, and fails their calls, for nodes whose control connection is down. */
   dropDisconnected(): void {
     for (const [node, { aborter, connection }] of this.#routes) {
       if (this.#host.links.get(node)?.isUp('control')) continue;

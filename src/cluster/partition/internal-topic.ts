@@ -1,4 +1,4 @@
-/** The topic under a broker's state machines, which the first node to need it creates. */
+/** Creates the topic that holds a broker's state machines. The first node that needs the topic creates it. */
 import { VarveError } from '../../errors.js';
 import type { CreateTopicOptions } from '../topic-commands.js';
 import type { Cluster, RetryOptions } from './cluster.js';

@@ -9,7 +9,7 @@ import { MUTATING } from '../../rpc/pending-requests.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { LocalPartition } from './local-partition.js';
 
-/** How long the former leader still has to answer. */
+/** How long a replaced leader gets to answer its pending calls before they fail. */
 const GRACE_MS = 250;
 
 interface Call {
@@ -31,7 +31,10 @@ export class LeaderCalls {
     this.#environment = environment;
   }
 
-  /** @throws VarveError as `reply`; if the leader was replaced, OUTCOME_UNKNOWN for a write and NOT_LEADER for anything else */
+  /**
+   * Tracks a call to the leader.
+   * @throws VarveError as `reply`; if the leader was replaced, OUTCOME_UNKNOWN for a write and NOT_LEADER otherwise
+   */
   add<T>(leader: NodeId, type: FrameType, reply: Promise<T>): Promise<T> {
     // A transfer is expected to replace the leader.
     if (type === FrameType.TransferLeadership) return reply;

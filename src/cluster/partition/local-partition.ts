@@ -1,14 +1,14 @@
 /**
- * A `Partition` that is served by this node's replica (the contract is in types.ts). Every protocol reaches the logs through this
- * class, so the rules that make an answer safe stand here once:
+ * A `Partition` that is served by this node's replica (the contract is in types.ts). Every protocol reaches the logs
+ * through this class, so these safety rules are enforced in one place:
  *
  *   - A replica is found by topic id, so nothing meant for a deleted topic reaches a new one of the same name.
  *   - A new leader answers reads only after its first commit: until then it does not know how far the log is committed.
- *   - A leader may have been replaced without knowing it. An answer that a client takes as final (a sequence error, fencing, an
- *     end offset, an offset beyond the end) is given only after a majority has confirmed the leadership.
- *   - A follower serves only what it knows to be committed, and leaves it to the leader to call an offset out of range.
+ *   - A leader may have been replaced without knowing it. An answer that a client takes as final (a sequence error,
+ *     fencing, an end offset, an offset beyond the end) is given only after a majority has confirmed the leadership.
+ *   - A follower serves only what it knows to be committed. Only the leader reports an offset as out of range.
  *   - A leader whose disk is full hands the partition over.
- *   - Raw offsets never leave it.
+ *   - Callers never see raw offsets, which count hidden control batches.
  */
 import { abortable } from '../../abort.js';
 import { checkInteger, checkOptionNames } from '../../arguments.js';
@@ -227,7 +227,7 @@ export class LocalPartition implements Partition, FetchSource {
 
   async whenWritable(): Promise<void> {
     if (this.#queue?.throttled) await this.#queue.whenWritable();
-    // If the store has failed, the next append says so.
+    // Ignore a store failure here, since the next append reports it.
     await this.found?.whenWritable().catch(() => {});
   }
 
@@ -244,7 +244,7 @@ export class LocalPartition implements Partition, FetchSource {
     }
     if (offset > this.start && isRemote(replica, offset)) {
       const { raw, epoch } = await remoteReaderOf(replica, this.host.objectCache)!.locate(offset);
-      // The leadership may have changed meanwhile, but not the offsets of committed records.
+      // The leadership may have changed during the lookup. The offset found stays valid, since its record is committed.
       if (replica.remote === undefined) throw replica.notLeader();
       await replica.changeRemote((latest) => withStart(latest!, { start: raw, denseStart: offset, startEpoch: epoch }));
     } else if (offset > this.start) {
@@ -276,12 +276,12 @@ export class LocalPartition implements Partition, FetchSource {
   available(request: ReadRequest, enough: number): number {
     const replica = this.found;
     if (replica === undefined || this.isDeleted) return Number.POSITIVE_INFINITY;
-    // A new leader can answer shortly; any other replica has an error to report.
+    // A new leader can answer shortly, so wait. Any other replica ends the wait, so that the read reports its error.
     if (!this.#mayRead(replica, request)) return replica.isLeader ? 0 : Number.POSITIVE_INFINITY;
     try {
       return availableBytes(replica, request, enough, this.host.objectCache);
     } catch {
-      // The read will report this error.
+      // End the wait, so that the read reports this error.
       return Number.POSITIVE_INFINITY;
     }
   }
@@ -335,14 +335,14 @@ export class LocalPartition implements Partition, FetchSource {
     const found = await log.offsetForTimestamp(at).catch((error: unknown) => {
       throw replica.readFailure(error);
     });
-    // Records that have moved to the object store meanwhile may have escaped both searches, and offsets below the local log cannot be
-    // translated.
+    // Search the object store again for records that left the local log meanwhile. Both searches may have missed them,
+    // and offsets below the local log cannot be translated.
     const moved = replica.remote && (await searchRemote(replica, objectCache, at, searched));
     if (moved !== undefined) return moved;
     if (found === undefined || found.offset >= limitOf(replica, isolation)) return undefined;
     if (found.offset < Math.max(log.start, replica.wholeStart.start)) {
       await replica.idle();
-      // Retry if the record has been deleted by now. Otherwise the deletion has failed on this disk.
+      // Retry if the record has been deleted by now. If it is still there, the deletion has failed on this disk.
       if (found.offset < log.start) return this.offsetFor(at, isolation);
       throw replica.notLeader();
     }
@@ -395,7 +395,7 @@ export class LocalPartition implements Partition, FetchSource {
   #mayRead(replica: Replica, request: ReadRequest): boolean {
     if (replica.mayRead) return true;
     if (!this.host.hasDiskFailed()) return this.#followerMayRead(replica, request);
-    // The other replicas continue without this one, so its log end may be behind the partition's.
+    // After a disk failure the other replicas continue without this one, so its log end may be behind the partition's.
     const { hidden, end, highWatermark } = replica.log;
     return request.fromFollower
       ? request.offset < hidden.toDense(highWatermark)
@@ -421,7 +421,7 @@ export class LocalPartition implements Partition, FetchSource {
     throw replica.notLeader();
   }
 
-  /** A leader's producer state is complete from its election on. */
+  /** The log, if this replica leads. Unlike reads, producer state is complete as soon as the leader is elected. */
   get #leaderLog(): Log {
     const { replica } = this;
     if (replica.isLeader) return replica.log;
@@ -434,7 +434,10 @@ export class LocalPartition implements Partition, FetchSource {
     throw new VarveError('INVALID_ARGUMENT', `${replica.name} belongs to a state machine: clients can only read it`);
   }
 
-  /** Whether the log is past these batches' sequence. It answers a retry with the original offset, whatever the settings are by now. */
+  /**
+   * Whether the log already has these batches' sequence. A retry gets its original offset, even if the settings have
+   * changed.
+   */
   #isRetry(batches: Buffer): boolean {
     const { producerId, producerEpoch, baseSequence } = readBatchHeader(batches, 0);
     const [known] = producerId < 0 ? [] : this.#leaderLog.producerState.describe(producerId);

@@ -1,6 +1,6 @@
 /**
- * Reads the part of a tiered partition that lies below its replica's log, so that readers see one log. Where the two overlap, the local
- * copy serves. The caller has checked that the replica may be read.
+ * Reads the part of a tiered partition that is only in the object store, so that readers see one log. Where it overlaps
+ * with the local log, the local copy is used. The caller has checked that the replica may be read.
  */
 import type { ReadViewsResult } from '../../log/log.js';
 import { type Cached, type ObjectCache, whenCached } from '../../tier/object-cache.js';
@@ -26,7 +26,7 @@ export function remoteReaderOf({ log, remote }: Replica, cache: ObjectCache): Re
   return remote === undefined || remote.start >= log.start ? undefined : new RemoteReader(cache, log, remote);
 }
 
-/** The object store loads whose completion is reported to a partition's watchers. */
+/** Object store loads that already notify the partition's watchers when they complete. */
 const watched = new WeakSet<Promise<void>>();
 
 /**
@@ -61,7 +61,7 @@ export function blockSource({ log }: Replica, block: RemoteBlock): BatchSource {
     partition: log.partition,
     hidden: block.hidden,
     epochAt: (offset) => block.epochs.epochAt(offset),
-    // A block has passed its CRC, and has no other copy to be repaired from.
+    // Nothing to report: a remote block has passed its CRC check, and has no other copy to be repaired from.
     suspect: () => {},
     viewsFrom: (offset, maxBytes = 1) => {
       const { view, next } = sliceOf(block, offset, maxBytes);
@@ -84,8 +84,8 @@ export async function readRemoteBatches(
 }
 
 /**
- * The first record at or after a timestamp, among those that only the object store has.
- * @param from a raw offset; the records below it have been searched
+ * Finds the first record at or after a timestamp, among the records that only the object store has.
+ * @param from the raw offset at which the search begins
  */
 export async function searchRemote(
   replica: Replica,

@@ -1,6 +1,6 @@
 /**
- * Reads a replica in the offsets that clients see. The log knows raw offsets only; src/journal/hidden-batches.ts explains the
- * difference. The caller has checked that the replica may be read.
+ * Reads a replica using the offsets that clients see. The log's raw offsets also count hidden control batches: see
+ * src/journal/hidden-batches.ts. The caller has checked that the replica may be read.
  */
 import { VarveError } from '../../errors.js';
 import type { Isolation, ReadViewsResult } from '../../log/log.js';
@@ -27,7 +27,7 @@ const NO_TRANSACTIONS: readonly AbortedRange[] = Object.freeze([]);
 /** A read is extended across at most this many batches without records. */
 const MAX_EMPTY_BATCHES = 10_000;
 
-/** The raw offset at which a reader stops. */
+/** The raw offset at which a read stops: the last stable offset or the high watermark, depending on the isolation. */
 export function limitOf({ log, name }: Replica, isolation: Isolation): number {
   if (isolation === 'read_uncommitted') return log.highWatermark;
   if (!log.producerState.hasGaps) return log.lastStableOffset;
@@ -103,7 +103,7 @@ function readLog(
   if (request.isolation === 'read_uncommitted' || stored.length === 0 || !log.producerState.hasAborted) return read;
   const base = baseOffsetAt(stored[0]!, 0);
   return log.producerState.abortedBetween(base, to).then((aborted) => {
-    // A concurrent deletion would also have dropped the range's aborted transactions.
+    // Recheck the log start, since a concurrent deletion would also have dropped the range's aborted transactions.
     if (from < log.start) {
       if (isRemote(replica, at)) return readReplica(replica, request, cache);
       throw outOfRange(replica, request.offset);
@@ -112,7 +112,7 @@ function readLog(
   });
 }
 
-/** Reads within one block. All of its transactions were decided before it was uploaded. */
+/** Reads from one block of the remote log. All its transactions had ended before it was uploaded. */
 function readRemote(replica: Replica, request: ReadRequest, { reader, block, from }: RemotePosition): PartitionRead {
   const source = blockSource(replica, block);
   const { stored, to, batches } = readBatches(source, request, from, block.end);
@@ -124,7 +124,7 @@ function readRemote(replica: Replica, request: ReadRequest, { reader, block, fro
   return { ...read, abortedTransactions: shownAborted(source, aborted, stored, Math.min(base, block.object.base)) };
 }
 
-/** The batches from the raw offset `from` up to `to`, as they are stored and as the client gets them. */
+/** Reads the batches in the raw offsets [from, to), and returns them both as stored and as rewritten for the client. */
 function readBatches(
   source: BatchSource,
   { maxBytes, isolation, skipsGaps = false }: ReadRequest,
@@ -134,7 +134,8 @@ function readBatches(
   const { hidden } = source;
   let { views: added, nextOffset: to } = viewsOf(source, from, maxBytes, isolation);
   const stored = [...added];
-  // Some consumers (kafkajs) never advance over a response that holds only the empty batches which compaction leaves.
+  // Read on until there is a record: kafkajs never advances past a response with only the empty batches that compaction
+  // leaves.
   for (let count = 0; to < limit && count < MAX_EMPTY_BATCHES && !hasRecords(source, added, skipsGaps); count++) {
     ({ views: added, nextOffset: to } = viewsOf(source, to, 1, isolation));
     stored.push(...added);
@@ -166,7 +167,10 @@ function readOf(
   };
 }
 
-/** @param lowest offsets below it cannot be translated, and a consumer does not need them */
+/**
+ * Translates aborted transactions to client offsets. @param lowest earlier first offsets cannot be translated, and are
+ * raised to it
+ */
 function shownAborted(
   { hidden }: BatchSource,
   aborted: readonly (AbortedRange & { readonly lastOffset: number })[],
@@ -182,7 +186,7 @@ function viewsOf(source: BatchSource, from: number, maxBytes: number, isolation:
   return source.viewsFrom(from, maxBytes, isolation === 'read_committed' ? 'stable' : 'committed');
 }
 
-/** Whether the batches hold any record. Also true at a corrupted header, which is for the reader to report. */
+/** Whether the batches hold any record. Also true for a corrupted header, which the consumer then reports. */
 function hasRecords({ hidden }: BatchSource, views: readonly Buffer[], skipsGaps: boolean): boolean {
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {

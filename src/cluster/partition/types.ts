@@ -100,7 +100,10 @@ export interface PartitionRead {
   readonly logStart: number;
   /** With 'read_committed': the transactions whose records the consumer must skip, by first offset. Otherwise empty. */
   readonly abortedTransactions: readonly AbortedRange[];
-  /** The read is empty because its batches are on their way from the object store. Resolves when to read again. @internal */
+  /**
+   * Set if the read is empty because its batches are being loaded from the object store; resolves when to retry.
+   * @internal
+   */
   readonly loading?: Promise<void>;
 }
 
@@ -132,7 +135,8 @@ export interface Partition {
   readonly inSyncReplicas: readonly number[];
   readonly isDeleted: boolean;
   /**
-   * The log offsets of this node's replica, which may be stale; −1 if it has none. For an answer to a client, use `offsetFor`.
+   * The log offsets of this node's replica, which may be stale; −1 without a replica. Use `offsetFor` to answer a
+   * client.
    */
   readonly start: number;
   readonly highWatermark: number;
@@ -157,7 +161,10 @@ export interface Partition {
    * @throws VarveError PRODUCER_FENCED, COORDINATOR_FENCED, NOT_ENOUGH_NODES, OUTCOME_UNKNOWN, DISK_FULL, DISK_FAILED
    */
   endTransaction(marker: EndTransactionOptions): Promise<AppendResult>;
-  /** Resolves when the disk, compression, or the connection to the leader, can take more. Stop reading from producers until then. */
+  /**
+   * Resolves when the disk, the compression queue or the connection to the leader has room. Stop reading from producers
+   * until then.
+   */
   whenWritable(): Promise<void>;
   /** True while `whenWritable` would wait. */
   readonly throttled: boolean;
@@ -180,8 +187,8 @@ export interface Partition {
   offsetFor(at: 'start' | 'end', isolation?: Isolation): Promise<PartitionOffset>;
   offsetFor(at: 'start' | 'end' | number, isolation?: Isolation): Promise<PartitionOffset | undefined>;
   /**
-   * The last leader epoch at or below the given one, and where it ends, at most the high watermark (KIP-320). Epoch −1 and the
-   * start if there is none.
+   * Returns the last leader epoch at or below the given one, and its end offset, capped at the high watermark
+   * (KIP-320). If there is none, returns epoch −1 and the log start.
    */
   endOfEpoch(epoch: number): Promise<{ readonly epoch: number; readonly end: number }>;
   /**
@@ -192,8 +199,9 @@ export interface Partition {
   deleteBefore(offset: number): Promise<number>;
 
   /**
-   * The state of one producer; undefined if it is unknown. Synchronous, so that an `append` can depend on it, and therefore
-   * never forwarded. With the topic setting `compression`, an append shows a moment after its call, and a marker at once.
+   * The state of one producer; undefined if it is unknown. Synchronous, so that an `append` can depend on it, and
+   * therefore never forwarded. With the topic setting `compression`, the state reflects an append only shortly after
+   * the call, but a marker at once.
    */
   producer(producerId: number): ProducerDescription | undefined;
   /** All known producers; those with an open transaction have a `transactionStart`. Never forwarded. */
