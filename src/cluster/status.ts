@@ -51,13 +51,13 @@ export interface NodeStatus {
     /** Why the last attempt to upload or delete objects failed; empty if it did not. */
     readonly error: string;
   };
-  /** Nodes that the cluster's first start still waits for; empty afterwards. */
+  /** The nodes that a new cluster still waits for before it can bootstrap; empty afterwards. */
   readonly missingFounders: readonly number[];
   readonly connections: number;
   /** Bytes received and sent since the start, on the connections that clients and other nodes made to the node's own port. */
   readonly traffic: { readonly bytesIn: number; readonly bytesOut: number };
   readonly peers: readonly LinkStatus[];
-  /** Partitions that are not quiet, and so get ticks. */
+  /** The number of partitions that are not quiesced, and so get Raft ticks. */
   readonly awakePartitions: number;
   readonly partitions: readonly PartitionStatus[];
   /** Partition directories of unknown topics. They are kept, but not served. */
@@ -73,12 +73,15 @@ export interface NodeStatus {
 
 /** Counts of the partitions of the whole cluster, internal logs included, as one node knows them. */
 export interface ReplicationStatus {
-  /** Partitions without a leader that this node is connected to. */
+  /** Partitions that have no leader, or whose leader this node is not connected to. */
   readonly offline: number;
   readonly singleReplica: number;
-  /** Partitions below their target replication factor, or created with one replica for lack of nodes that the cluster now has. */
+  /** Partitions below their target replication factor, or created with one replica when the cluster was smaller. */
   readonly lackingReplicas: number;
-  /** Partitions that would go offline with one rack, which has a majority of their voters. Earlier releases do not report it. */
+  /**
+   * Partitions that would go offline if one rack failed, since it has a majority of their voters. Earlier releases omit
+   * this.
+   */
   readonly atRisk?: number;
   /** The replication of the internal logs. `isGrowing` means that enough nodes are connected for more voters, which are being added. */
   readonly internalLogs: readonly {
@@ -179,15 +182,15 @@ export interface ScrubberStats {
 export interface UncleanRecovery {
   /** The leader epoch that began with the unclean recovery. */
   readonly epoch: number;
-  /** Records from this offset on that had been acknowledged before are lost; what is there now is new. */
+  /** Records that had been acknowledged at or after this offset are lost. Any records there now are new. */
   readonly lostFrom: number;
-  /** Timestamp of the last batch that was kept; −1: none was, or it cannot be read. */
+  /** The timestamp of the last batch that was kept; −1 if none was kept, or it cannot be read. */
   readonly keptUntilMs: number;
   /** The partition has only one replica, which continued without an operator. */
   readonly isAlone: boolean;
 }
 
-/** The memory that stored state takes on one node, as its holders estimate it. */
+/** The memory that stored state takes on one node, as estimated by the components that hold it. */
 export interface MemoryUsage {
   /** The total memory of all `holders`. */
   readonly usedBytes: number;

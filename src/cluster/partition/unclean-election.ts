@@ -1,4 +1,4 @@
-/** One round of an unclean election that a broker asks for. `Admin.recoverUnclean` is the operator's form, with more checks. */
+/** One round of an unclean election that a broker requests. Operators use `Admin.recoverUnclean`, which checks more. */
 import { VarveError } from '../../errors.js';
 import { upToDate } from '../../raft/election.js';
 import { majority } from '../../raft/quorum.js';

@@ -1,13 +1,14 @@
 /**
- * A partition as a log without Raft would show it, for protocols whose clients know nothing of Raft's control batches.
+ * Presents a partition without Raft's control batches, for protocols whose clients cannot handle them.
  *
- * With sparse offsets those batches take offsets, and records keep theirs. So reads leave them out, as gaps like those of
- * compaction, and the end stays just after the last batch of a producer until the next one is committed:
+ * With sparse offsets those batches take offsets, and records keep theirs. So reads skip them, leaving gaps as
+ * compaction does, and the end stays just after the last produced batch until the next one is committed (R is a control
+ * batch):
  *
  *   offset   0   1   2   3   4   5
  *   batch    R   R   a   b   R   R      the end is 4, and a read at 4, 5 or 6 is empty
  *
- * The end never goes backwards, since deleting control batches leaves their number in the log (trailing-gap.ts).
+ * The end never goes backwards, since the log records how many control batches it has deleted (trailing-gap.ts).
  */
 import { VarveError } from '../../errors.js';
 import type { Isolation, Log } from '../../log/log.js';
@@ -52,14 +53,15 @@ class PartitionWithoutRaftBatches extends LocalPartition {
     try {
       return super.available(this.#translated(request), enough);
     } catch {
-      // The read will report this error.
+      // End the wait, so that the read reports this error.
       return Number.POSITIVE_INFINITY;
     }
   }
 
   override readNow(request: ReadRequest): PartitionRead | Promise<PartitionRead> {
     const shown = (read: PartitionRead): PartitionRead => {
-      // A consumer may have a position among the last control batches, from a native client or an older release.
+      // Clamp the position: an offset from a native client or an older release may lie among the trailing control
+      // batches.
       const position = Math.min(request.offset, read.lastStableOffset);
       return {
         ...read,
@@ -86,7 +88,9 @@ class PartitionWithoutRaftBatches extends LocalPartition {
     };
   }
 
-  /** Moves a position over the control batches that were deleted, and over those at the end. */
+  /**
+   * Advances the read offset past control batches that were deleted at the log start, or that trail the last record.
+   */
   #translated(request: ReadRequest): ReadRequest {
     const { replica } = this;
     const { log } = replica;
@@ -100,7 +104,7 @@ class PartitionWithoutRaftBatches extends LocalPartition {
   }
 }
 
-/** Caches `endBelow` by raw offset. Data below the high watermark changes only with the generation. */
+/** Caches `endBelow` by raw offset. Data below the high watermark changes only with the log's truncation generation. */
 const known = new WeakMap<Log, { readonly generation: number; readonly ends: Map<number, number> }>();
 const KNOWN_ENDS = 8;
 

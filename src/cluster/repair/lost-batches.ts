@@ -27,7 +27,7 @@ export async function readLostBatches(log: Log, wanted: WantedBatches): Promise<
   }
   if (views.length > 0 && (form === 'any' || baseOffsetAt(views[0]!, 0) === offset)) {
     const { compactedTo, tombstonesRemovedTo } = log.compaction;
-    // A compaction that finished meanwhile may not be reflected in these views.
+    // Report the lower `compactedTo`, since the views may predate a compaction that finished during the read.
     return { views, compactedTo: Math.min(before, compactedTo), tombstonesRemovedTo };
   }
   throw new VarveError(
@@ -36,7 +36,7 @@ export async function readLostBatches(log: Log, wanted: WantedBatches): Promise<
   );
 }
 
-/** Whether the batches from `offset` on, which a peer found to be bad, check out here. */
+/** Whether the local copy of the batches from `offset` on is intact. A peer has reported a bad CRC for them. */
 export async function isReadable(log: Log, offset: number): Promise<boolean> {
   try {
     await log.warm(offset, DATA_FRAME_BYTES);
@@ -51,7 +51,9 @@ export async function isReadable(log: Log, offset: number): Promise<boolean> {
   }
 }
 
-/** Bytes of the whole batches below `end`. In compacted form, the last may extend beyond it. */
+/**
+ * The length of the whole batches below `end`. If compacted batches are allowed, the last one may extend beyond `end`.
+ */
 function lengthUpTo(view: Buffer, end: number, form: WantedBatches['form']): number {
   const offsetOf = form === 'any' ? baseOffsetAt : lastOffsetAt;
   let position = 0;

@@ -32,7 +32,7 @@ export class Repairer {
   readonly #ration: ByteRation;
   readonly #waiting = new Set<Replica>();
   #running: Promise<void> | undefined;
-  /** Ends the back-off early. */
+  /** Aborted to end the retry back-off early. */
   #wake = new AbortController();
   #pauseMs = PAUSE_MIN_MS;
   #batches = 0;

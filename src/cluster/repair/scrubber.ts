@@ -14,9 +14,9 @@ import type { SideFiles } from '../../store/side-files.js';
 import type { ScrubberStats } from '../status.js';
 
 const POSITION_FILE = 'scrubber.json';
-/** The scrubber's position is saved after the first segment that ends this long after the last save. */
+/** The minimum interval between saves of the scrubber's position, which is saved at the end of a segment. */
 const SAVE_MS = 30_000;
-/** Between passes, the scrubber looks this often for logs that were opened since. */
+/** Between passes, the scrubber checks this often for newly opened logs. */
 const NEW_LOGS_MS = 60_000;
 
 interface Position {

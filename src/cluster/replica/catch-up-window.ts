@@ -1,15 +1,15 @@
 /**
- * Limits the messages with old data that are in flight to one peer.
+ * Limits the catch-up messages (those with old records) in flight to one peer.
  *
- * Old data shares the connection and the peer's disk with new records, also with those of partitions that the peer leads, which this
- * node may know nothing of. So every old message that waits in a queue can delay a producer. The window grows while messages are
- * acknowledged about as fast as a single one is, and shrinks once they queue, as TCP Vegas does. That fills a long link and keeps two or
- * three messages at a slow disk.
+ * Catch-up traffic shares the connection and the peer's disk with new records, including those of partitions that the
+ * peer leads and this node may not know. So every queued catch-up message can delay a producer. As in TCP Vegas, the
+ * window grows while messages are acknowledged about as fast as a single one, and shrinks once they queue. That fills a
+ * high-latency link, but keeps only two or three messages waiting at a slow disk.
  */
 
 /** The smallest window: one message is in transit while the peer fsyncs another. */
 const MIN_MESSAGES = 2;
-/** The window starts again at one message this often, to measure the round trip without a queue of its own. */
+/** The window shrinks to one message this often, to measure the round trip without its own queueing. */
 const PROBE_MS = 10_000;
 /** The baseline round trip is the mean of this many single messages. */
 const PROBE_MESSAGES = 4;

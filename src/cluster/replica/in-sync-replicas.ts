@@ -1,9 +1,10 @@
 /**
- * The in-sync replicas of one leadership, in Kafka's sense: the leader, and every follower that may vote and has reached the
- * leader's log end within the last `lagMs`. Commits do not depend on this set; they need a majority of the voters.
+ * The in-sync replicas of one leadership, in Kafka's sense: the leader, and every follower that may vote and has
+ * reached the leader's log end within the last `lagMs`. Commits do not depend on this set; they need a majority of the
+ * voters.
  *
- * Under load the end keeps moving, so it is sampled: a follower that reaches a sample was caught up when that was taken.
- * Pure: time and the followers' progress come from the caller.
+ * Under load the log end keeps moving, so it is sampled: a follower that reaches a sampled end counts as caught up at
+ * the time of that sample. Pure: time and the followers' progress come from the caller.
  */
 import type { NodeId } from '../../raft/types.js';
 

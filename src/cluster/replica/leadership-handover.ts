@@ -27,7 +27,7 @@ export async function handOverAll(
     return replica.isLeader || replica.role === 'candidate';
   };
   do {
-    // Before its first commit, a leader does not know who could take over.
+    // Skip leaders that have not committed in their term, since they do not know yet which follower could take over.
     const led = partitions.replicas.filter((replica) => replica.mayRead && !tried.has(replica));
     for (const replica of led) tried.add(replica);
     void handOver(led);
@@ -73,7 +73,7 @@ export function isFit({ state, forgetful, next }: PeerStatus, { highWatermark }:
  * full.
  */
 const FULL_DISK_PAUSE_MS = { min: 100, max: 10_000 };
-/** After this long, a refusal counts as a new shortage and the back-off restarts. */
+/** After this long, a refused append counts as a new full-disk episode, and the back-off restarts. */
 const FULL_DISK_FORGOTTEN_MS = 60_000;
 
 const lastHandovers = new WeakMap<Replica, { readonly at: number; readonly attempt: number }>();

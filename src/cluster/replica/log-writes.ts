@@ -40,7 +40,7 @@ export function storeWrite(replica: Replica, deletion: ReplicaDeletion, write: L
       try {
         storeReceived(log, message, write.from, replica.name);
       } catch (error) {
-        // A refused append counts as lost, and the leader sends it again.
+        // Treat a refused append as a lost message, which the leader sends again.
         if (!(error instanceof VarveError) || (error.code !== 'DISK_FULL' && error.code !== 'OVERLOADED')) throw error;
         host.warn(replica, 'append-refused', error);
         break;
@@ -69,7 +69,7 @@ function storeReceived(log: Log, { body, batches, term }: ReceivedAppend, from: 
   const first = batches[at];
   if (first === undefined) return;
   const start = Math.max(first.start, from);
-  // An empty log may end inside the incoming batch.
+  // The append must begin at the log end, unless the log is empty and ends inside the incoming batch.
   invariant(
     start === log.end || (log.start === log.end && start < log.end && first.end > log.end),
     () => `${name}: an append at ${start} does not join the end ${log.end}`,

@@ -1,6 +1,7 @@
 /**
- * A follower that was away in the middle of a transaction may come back after the leader has compacted away its records and its
- * marker. It must not keep those records: they would stay undecided, or count as part of the producer's next transaction.
+ * Detects a follower that missed a transaction marker: it was away in mid-transaction, and the leader has since
+ * compacted away the records and the marker. The follower must not keep those records, which would stay undecided or
+ * count as part of the producer's next transaction.
  */
 import type { Log } from '../../log/log.js';
 import { hasRemovedMarkersAt } from '../../record/empty-batch.js';

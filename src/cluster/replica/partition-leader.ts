@@ -39,9 +39,9 @@ export interface PartitionLeaderParts {
   /** The current Raft core, which may be replaced. */
   core(): Raft;
   appended(): void;
-  /** Wraps actions that call the core or may throw log errors. */
+  /** Runs an action that calls the Raft core or the log, and handles their errors. */
   guard(action: () => void): void;
-  /** Carries out what the Raft core asks for. */
+  /** Processes the Raft core's pending `Ready` output. */
   drain(): void;
 }
 
@@ -66,7 +66,10 @@ export class PartitionLeader {
   #isMembershipRecorded = false;
   /** The in-sync replicas; undefined while this replica does not lead. */
   #inSync: InSyncReplicas | undefined;
-  /** When to check the in-sync replicas next. NEVER while no in-sync follower lacks anything, so that an idle partition costs nothing. */
+  /**
+   * When to check the in-sync replicas next. NEVER while they are all caught up, so that an idle partition costs
+   * nothing.
+   */
   #nextInSyncCheck = NEVER;
 
   constructor(replica: Replica, parts: PartitionLeaderParts) {
@@ -97,7 +100,7 @@ export class PartitionLeader {
     end: number,
     expectedOffset?: number,
   ): void {
-    // A node's own configuration can raise the limit before its peers are upgraded.
+    // Enforce the level 4 batch size limit, since this node's configuration may raise it before its peers are upgraded.
     if (end - start > MAX_LEVEL_4_BATCH_BYTES && this.#replica.policy.isAtLevel5?.() !== true)
       checkSizes(body, start, end, MAX_LEVEL_4_BATCH_BYTES);
     try {
@@ -109,8 +112,8 @@ export class PartitionLeader {
   }
 
   /**
-   * Refuses a conditional append only once the record that took its offset is committed. Until then that record can be truncated, and no
-   * conditional append would have won.
+   * Delays the refusal of a conditional append until the record that took its offset is committed. That record could
+   * still be truncated, and then no append would have got the offset.
    */
   #refuseWhenCommitted(request: ProduceRequest, part: number, { code, message }: VarveError): void {
     const replica = this.#replica;
@@ -144,7 +147,7 @@ export class PartitionLeader {
     this.#refuseWhileTransferring();
     const needsMore = request.acks === -1 && this.#checkInSync();
     const before = log.end;
-    // Otherwise the log would report this to the client as an invalid argument.
+    // Assert this here, or the log would report the violation to the client as an invalid argument.
     invariant(
       replica.term >= log.lastEpoch,
       () => `${replica.name}: leader of term ${replica.term}, epoch ${log.lastEpoch} in the log`,
@@ -155,7 +158,8 @@ export class PartitionLeader {
     } catch (error) {
       if (error instanceof VarveError && error.code === 'DISK_FULL') handOverFromFullDisk(replica);
       if (log.end === before || !(error instanceof VarveError) || error.code !== 'DISK_FAILED') throw error;
-      // The batches are stored but not journalled. After a restart they may or may not be there, so the client must not send them again.
+      // The batches are in the log but not in the journal, so they may or may not survive a restart. The client must
+      // not resend them.
       throw new VarveError('OUTCOME_UNKNOWN', `${replica.name}: the disk failed during the append`, {
         cause: error,
       });
@@ -231,7 +235,7 @@ export class PartitionLeader {
     });
   }
 
-  /** Settles the requests that a `Ready` answers. */
+  /** Settles the membership changes, transfers and reads whose outcome a `Ready` reports. */
   take({ membership, changeFailed, transferFailed, reads }: Ready): void {
     if (membership !== undefined) {
       this.#completeChange(membership);
@@ -250,7 +254,7 @@ export class PartitionLeader {
     }
   }
 
-  /** Acknowledges the produces that waited for the leader's own log. */
+  /** Acknowledges the produce requests that waited for the leader's own log to store them. */
   completeStored(): void {
     this.#produces.completeStored();
     this.#completeReplicated();
@@ -290,7 +294,7 @@ export class PartitionLeader {
       const isSure = replica.host.hasItsSettings(replica);
       const next = (Math.floor(now / RETENTION_CHECK_MS) + 1) * RETENTION_CHECK_MS;
       this.#nextRetentionCheck = isSure ? next : now + SETTINGS_CHECK_MS;
-      // Check outside `guard`, so that a quiet group is not woken needlessly.
+      // Check the retention point before calling `guard`, which would wake a quiesced group.
       if (isSure && this.#parts.deletion.retentionPoint() > this.#log.start)
         this.#parts.guard(() => this.#enforceRetention());
     }
@@ -318,9 +322,9 @@ export class PartitionLeader {
   }
 
   /**
-   * Appends the initial configuration once the first leader has committed, so that the log itself names its replicas, for later
-   * members and without founding.json.
-   * @returns whether the core now has work
+   * Appends the initial configuration once the first leader has committed, so that the log itself names its replicas.
+   * Later members then do not need founding.json.
+   * @returns whether the Raft core now has work
    */
   recordMembership(): boolean {
     if (this.#isMembershipRecorded) return false;
@@ -423,7 +427,7 @@ export class PartitionLeader {
     this.#change = undefined;
   }
 
-  /** The log's settings say how far it may be deleted; the leader alone moves the log start, of all replicas. */
+  /** Applies the topic's retention settings. Only the leader does this, and moves the log start of all replicas. */
   #enforceRetention(): void {
     const replica = this.#replica;
     if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core().isTransferring) return;
@@ -439,7 +443,7 @@ export class PartitionLeader {
     }
   }
 
-  /** The log must not grow while the transfer target catches up. */
+  /** Refuses appends during a leadership transfer, since the log must not grow while the target catches up. */
   #refuseWhileTransferring(): void {
     if (!this.#parts.core().isTransferring) return;
     throw new VarveError('NOT_LEADER', `${this.#replica.name}: a leadership transfer is in progress`);

@@ -1,6 +1,6 @@
 /**
- * The replicas of this node: clients name a partition by topic and number, peers by topic id and number. They come and go
- * while the node runs (node-topics.ts decides which).
+ * This node's replicas. Clients look them up by topic name and partition, peers by topic id and partition. They are
+ * opened and closed while the node runs, as node-topics.ts decides.
  */
 import { CONTROLLER_TOPIC } from '../../topic-name.js';
 import { invariant, type VarveError } from '../../errors.js';
@@ -22,7 +22,7 @@ export interface OpenPartition {
   readonly topicId: string;
   readonly partition: number;
   readonly log: OpenLogOptions;
-  /** The partition's initial voters; undefined for those of the cluster, once they are known. */
+  /** The partition's initial voters; undefined to use the cluster's initial voters, once those are known. */
   readonly initialVoters: readonly Member[] | undefined;
   /** The replica's policy. Default: that of a topic without settings. */
   readonly policy?: ReplicaPolicy;

@@ -11,14 +11,15 @@ export function inTurn(initialVoters: readonly Member[], topicId: string, partit
   return [...initialVoters.slice(first), ...initialVoters.slice(0, first)];
 }
 
-/** A number that differs between topics, and increases by one from each partition to the next. */
+/** A partition's rotation offset, which differs between topics and increases by one from each partition to the next. */
 export function turnOf(topicId: string, partition: number): number {
   return Number.parseInt(topicId.slice(0, 8), 16) + partition;
 }
 
 /**
+ * Reorders each partition's voters to put its preferred leader first.
  * @param partitions each partition's initial voters. Adding partitions does not affect earlier ones
- * @param assigned the partitions that keep their order
+ * @param assigned the partitions whose order the user chose, which is kept
  */
 export function leadersFirst(
   topicId: string,

@@ -1,7 +1,7 @@
 /**
- * A produce request between its arrival and its reply, and the queue in which its parts wait for a cursor of their partition. A
- * queue is sorted by end offset, which is arrival order except for duplicates, so an advancing cursor completes a prefix without
- * scanning the rest.
+ * A produce request between its arrival and its reply, and the queue in which its parts (one per partition) wait for an
+ * offset such as the high watermark to pass them. A queue is sorted by end offset, which is arrival order except for
+ * duplicates, so an advancing offset completes a prefix without scanning the rest.
  */
 import { type ErrorCode, invariant } from '../../errors.js';
 import type { AppendedRange, Log } from '../../log/log.js';
@@ -13,7 +13,7 @@ export class ProduceRequest {
   readonly acks: 0 | 1 | -1;
   /** Bytes of batches, which count against the connection's limit until the reply. */
   readonly bytes: number;
-  /** Time of the monotonic clock after which the producer no longer waits. */
+  /** The monotonic time after which the producer no longer waits. */
   readonly deadline: number;
   readonly #results: (PartResult | undefined)[];
   readonly #onSettled: (request: ProduceRequest, results: PartResult[]) => void;
@@ -42,7 +42,9 @@ export class ProduceRequest {
     this.#settle(part, [code, message, -1, -1]);
   }
 
-  /** The first result for a part is final: a part that timed out may still be committed later, and stays unknown. */
+  /**
+   * Records a part's result. The first result is final: a part that timed out stays unknown even if it commits later.
+   */
   #settle(part: number, result: PartResult): void {
     if (this.#results[part] !== undefined) return;
     invariant(part < this.#results.length, 'a result belongs to a partition of its request');
@@ -60,7 +62,7 @@ interface Waiting {
   readonly part: number;
 }
 
-/** Freed entries are cut off when there are at least this many of them. */
+/** Completed entries are removed from the front of the array once there are this many. */
 const COMPACT_AT = 256;
 
 export class ProduceQueue {
@@ -110,8 +112,9 @@ export class ProduceQueue {
   }
 
   /**
-   * Fails the parts past their deadline. They stay queued until the cursor passes them: order is by offset.
-   * @returns the next deadline; Infinity: there is none
+   * Fails the parts whose deadline has passed. They stay in the queue, which is ordered by offset, until they are
+   * passed.
+   * @returns the next deadline; Infinity if there is none
    */
   expire(now: number, message: string): number {
     let next = Number.POSITIVE_INFINITY;
@@ -125,9 +128,9 @@ export class ProduceQueue {
 }
 
 /**
- * Produced batches of one partition that wait for their acknowledgement: under acks 1 for the leader's own log to have
- * them, under acks all for the high watermark, or for `minInSyncReplicas` replicas where that is more than a majority. Answers
- * have dense offsets.
+ * One partition's produced batches that wait for their acknowledgement. With acks 1 they wait for the leader's own log;
+ * with acks 'all', for the high watermark, or for `minInSyncReplicas` replicas if that is more than a majority. Results
+ * use the offsets that clients see.
  */
 export class WaitingProduces {
   readonly #replica: { readonly log: Log; readonly firstOffset: number };
@@ -164,7 +167,7 @@ export class WaitingProduces {
     if (needsMore) {
       this.#forMore.push(request, part, baseOffset, end);
     } else if (acks === 0 || (duplicate && end <= (acks === 1 ? this.#storedEnd : highWatermark))) {
-      // A duplicate is acknowledged with its original, which may have happened long ago.
+      // Acknowledge at once with acks 0, or for a duplicate whose original already meets the requested acks.
       request.succeed(part, baseOffset, this.#logStart);
     } else {
       (acks === 1 ? this.#forLeader : this.#forAll).push(request, part, baseOffset, end);

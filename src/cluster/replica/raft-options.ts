@@ -55,7 +55,10 @@ export function storedConfiguration({ offset, configuration }: LoggedConfigurati
   return offset < 0 ? undefined : { offset, value: encodeConfiguration(configuration) };
 }
 
-/** The initial configuration comes first: it applies again if the logged ones are truncated before they commit. */
+/**
+ * The log's configuration history. The initial configuration comes first, since it applies again if the logged ones are
+ * truncated.
+ */
 export function configurationsOf(log: Log, founding: Configuration, name: string): LoggedConfiguration[] {
   const logged = log.configurations.map(({ offset, value }) => ({
     offset,
@@ -64,13 +67,16 @@ export function configurationsOf(log: Log, founding: Configuration, name: string
   return [{ offset: -1, configuration: founding }, ...logged];
 }
 
-/** A discarded log restarts from its last known configuration, not from the initial one. */
+/** Like `configurationsOf`, but a discarded log starts from its last known configuration instead of the initial one. */
 function configurationsInEffect(log: Log, founding: Configuration, name: string): LoggedConfiguration[] {
   const [first, ...logged] = configurationsOf(log, founding, name);
   return logged.length > 0 && logged[0]!.offset <= log.physicalStart ? logged : [first!, ...logged];
 }
 
-/** Raft's log start is the physical start, since a conflict search must reach below what readers see. */
+/**
+ * The log as Raft sees it. It starts at the first retained batch, since a conflict search must reach below the visible
+ * log start.
+ */
 class RaftLogView implements LogView {
   readonly #log: Log;
   readonly #readAhead: ReadAhead;
@@ -119,8 +125,8 @@ class RaftLogView implements LogView {
 }
 
 /**
- * A corrupted leader (the only voter, or elected by unclean recovery) sends nothing for the corrupted range. It must not step
- * down, since it would be re-elected.
+ * Returns undefined if the read hits known corruption. A corrupted leader (the only voter, or elected by unclean
+ * recovery) then sends nothing for that range. It must not step down, since it would be re-elected.
  */
 function unlessDamaged<T>(log: Log, read: () => T): T | undefined {
   try {

@@ -8,7 +8,7 @@ import { DATA_FRAME_BYTES } from '../../rpc/protocol.js';
 
 /** One prefetch covers a few messages. */
 const READ_BYTES = 4 * DATA_FRAME_BYTES;
-/** Limit on remembered positions. Followers read at only a few at a time. */
+/** The most prefetched positions to remember. Followers read at only a few positions at a time. */
 const MAX_PLACES = 64;
 
 export class ReadAhead {
@@ -19,7 +19,7 @@ export class ReadAhead {
   readonly #reading = new Set<number>();
   /** Whether anything has been prefetched; false as long as every follower has kept up. */
   #hasRead = false;
-  /** The offset after the last span, if it had to be read first. */
+  /** The end offset of the last span returned, if that span had to be prefetched; otherwise Infinity. */
   coldEnd = Number.POSITIVE_INFINITY;
 
   /** @param onRead called when a span that was cold has been read */
@@ -34,12 +34,13 @@ export class ReadAhead {
     if (left < maxBytes && this.#isCold(start)) return undefined;
     const span = this.#log.span(start, maxBytes);
     this.coldEnd = left > 0 ? span.end : Number.POSITIVE_INFINITY;
-    // A short span stopped at the per-read segment limit, and so did the prefetch.
+    // Carry the remaining prefetched bytes over, unless the span is short: then both it and the prefetch hit the
+    // segment limit.
     if (left > span.bytes && 2 * span.bytes >= maxBytes) this.#note(span.end, left - span.bytes);
     return span;
   }
 
-  /** Whether the data is cold. If so, this also starts to read it in. */
+  /** Whether the data at `start` is not in memory. If so, this also starts to prefetch it. */
   #isCold(start: number): boolean {
     if (this.#hasRead && this.#reading.has(start)) return true;
     const reading = this.#log.warm(start, READ_BYTES);

@@ -2,13 +2,14 @@
 import type { Log } from '../../log/log.js';
 import { gapBefore } from './trailing-gap.js';
 
-/** A record count up to this may consist of transaction markers and log start batches alone, so the tail is read to find out. */
+/** A count up to this may consist of control batches alone, so the log's tail is read to check for real records. */
 const MAYBE_EMPTY = 4;
 
 export function recordCountOf(log: Log): number {
   const { start, highWatermark: end, hidden } = log;
   const offsets = hidden.toDense(end) - hidden.toDense(start);
-  // Raft's batches take offsets until the topic becomes dense. Each leader epoch begins with one.
+  // Raft's control batches take offsets until the topic switches to dense offsets. Each leader epoch begins with such a
+  // batch.
   const sparseEnd = Math.min(end, hidden.nextFrom(start));
   const raftBatches = new Set(log.configurations.map(({ offset }) => offset));
   for (let at = start; at < sparseEnd; at = Math.max(at + 1, log.endForEpoch(log.epochAt(at)).end))

@@ -15,7 +15,10 @@ import type { Replica } from './replica.js';
 
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['CHANGE_FAILED', 'INVALID_ARGUMENT']);
-/** A failure is reported only within this time. Callers poll several times a second, so an older one belongs to an abandoned change. */
+/**
+ * A failed step is reported only within this time. Callers poll several times a second, so an older failure is from an
+ * abandoned move.
+ */
 const TOLD_WITHIN_MS = 5000;
 
 export class ReplicaAssignment {
@@ -29,9 +32,9 @@ export class ReplicaAssignment {
   }
 
   /**
-   * Takes the next step of a reassignment, unless a new member is not connected: as a learner it would only be in the way.
-   * @param bytesPerSecond limit for the copy to new members; 0 for none
-   * @returns whether the reassignment is done, and what it waits for besides the steps themselves
+   * Takes the next step of a reassignment, unless a new member is not connected and so could not catch up.
+   * @param bytesPerSecond the rate limit of the copy to new members; 0 for none
+   * @returns whether the reassignment is done, and what blocks it ('' if nothing does)
    * @throws VarveError as `advance`
    */
   request(wanted: readonly Member[], bytesPerSecond: number): [done: boolean, obstacle: string] {
@@ -45,8 +48,9 @@ export class ReplicaAssignment {
   }
 
   /**
-   * @returns whether the wanted members are the voters, and that is committed; false: ask again
-   * @throws VarveError NOT_LEADER; CHANGE_FAILED: a step was given up; INVALID_ARGUMENT: these can't be the voters
+   * Starts the next membership change towards `wanted`, if one is needed.
+   * @returns true once the wanted members are the committed voters; until then, call it again
+   * @throws VarveError NOT_LEADER; CHANGE_FAILED if a step was aborted; INVALID_ARGUMENT if they cannot be the voters
    */
   advance(wanted: readonly Member[]): boolean {
     const replica = this.#replica;
@@ -75,7 +79,7 @@ export class ReplicaAssignment {
 }
 
 /**
- * The next step towards these voters; undefined: there is none.
+ * The next membership on the way to the wanted voters; undefined if no change is needed.
  * @param keepsLearners true for the controller's log, which every node follows
  */
 export function nextMembership(

@@ -39,7 +39,9 @@ export class ReplicaDeletion {
   #unread: { readonly from: number; readonly to: number } | undefined;
   #waiting: WaitingDelete[] = [];
   #running: Promise<void> = Promise.resolve();
-  /** A committed offset that was found to be a control batch's, so that an idle log is read only once. */
+  /**
+   * The last offset that was found to hold a control batch. Cached so that retention checks do not reread an idle log.
+   */
   #controlOffset = -1;
   #committedStart = 0;
   #decoded: { readonly text: string; readonly remote: RemoteLog } | undefined;
@@ -54,18 +56,21 @@ export class ReplicaDeletion {
     this.readStored();
   }
 
-  /** The committed log start. The log's own start follows an fsync later. */
+  /** The committed log start. `Log.start` catches up with it after the next fsync. */
   get start(): number {
     return Math.max(this.#committedStart, this.#log.start);
   }
 
-  /** The committed remote log. A replica that has been reset has none until it has copied a version that reaches its local start. */
+  /**
+   * The committed description of the remote (tiered) log. After a reset it is undefined until a version that reaches
+   * the local start is replicated.
+   */
   get remote(): RemoteLog | undefined {
     const remote = this.#storedRemote;
     return remote !== undefined && endOf(remote) >= this.start ? remote : undefined;
   }
 
-  /** On the leader: the remote log once everything that it has appended is committed. */
+  /** On the leader: the latest version of the remote log, including uncommitted changes. */
   get latestRemote(): RemoteLog | undefined {
     return this.isWaiting ? this.#waiting.at(-1)!.remote : this.remote;
   }
@@ -94,12 +99,12 @@ export class ReplicaDeletion {
   }
 
   /**
-   * The log's retention point, except that a lone control batch is kept: deleting it would append another one, which would
-   * expire in its turn, and so on for ever.
+   * The offset up to which retention may delete. A lone control batch is kept: deleting it would append another one,
+   * which would expire too, and so on for ever.
    */
   retentionPoint(): number {
     const { start } = this.#log;
-    // Older records are in the object store, and go first (tier-leader.ts).
+    // Delete nothing locally while the object store has older records, which must expire first (tier-leader.ts).
     if ((this.remote?.start ?? start) < start) return start;
     const point = this.#log.retentionPoint();
     return point === start + 1 && this.#isControl(start) ? start : point;
@@ -175,7 +180,7 @@ export class ReplicaDeletion {
       log.advanceHighWatermark(start);
       const offset = Math.min(logStart, start);
       this.#committedStart = Math.max(this.#committedStart, offset);
-      // After a restart or a repair, older batches are applied again.
+      // Do not save an outdated remote log: older batches are applied again after a restart or a repair.
       const isNews = remote !== log.remote && start > (this.#storedRemote?.at ?? -1);
       const saved = isNews ? log.saveRemote(remote) : undefined;
       const done = log.deleteBefore(offset);
@@ -201,7 +206,7 @@ export class ReplicaDeletion {
     for (const { done } of waiting) done(new VarveError('OUTCOME_UNKNOWN', `${this.#name}: ${why}`));
   }
 
-  /** Resolves when deletions that were begun are done. */
+  /** Resolves when all deletions in progress have finished. */
   async idle(): Promise<void> {
     await this.#running;
   }

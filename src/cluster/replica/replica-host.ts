@@ -1,4 +1,4 @@
-/** The node's interface for its replicas. */
+/** The interface that a node provides to its replicas. */
 import type { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
 import type { Raft } from '../../raft/raft.js';

@@ -1,4 +1,4 @@
-/** The log of a state machine, by way of one replica of a partition. */
+/** Adapts a partition's replica to the log interface that a state machine uses. */
 import { type ErrorCode, VarveError } from '../../errors.js';
 import { type CommittedLog, checkMachineLog, type MachineLog } from '../../machine/machine-log.js';
 import { ProduceRequest } from './produce-request.js';
@@ -8,7 +8,7 @@ export class ReplicaMachineLog implements MachineLog {
   readonly isReplicated = true;
   readonly #replica: Replica;
 
-  /** With `isClaimed`, the caller has set the replica's `isMachine` itself. @throws VarveError INVALID_ARGUMENT */
+  /** `isClaimed` means that the caller has already set `replica.isMachine`. @throws VarveError INVALID_ARGUMENT */
   constructor(replica: Replica, { isClaimed = false } = {}) {
     checkMachineLog(replica.log);
     if (replica.isMachine && !isClaimed) {

@@ -1,15 +1,15 @@
 /**
- * One replica: drives one Raft group over one log. The Raft core decides, the log stores, and this class carries out each
- * `Ready` in the order the core asks for. The leader's duties are in partition-leader.ts, and the writes in log-writes.ts.
+ * One replica: drives one Raft group over one log. The Raft core decides, the log stores, and this class executes each
+ * `Ready` in the required order. The leader's duties are in partition-leader.ts, and the writes in log-writes.ts.
  *
- * Two phases in each event-loop turn. Messages are stepped as they arrive, because the core must see each write done
- * before it hears anything else; produced batches are only appended. At the end of the turn the node runs a pass: the
- * core learns once how far the log got, and everything that this completed is answered.
+ * Each event-loop turn has two phases. Messages are stepped as they arrive, because the core must see each write done
+ * before its next input; produced batches are only appended. At the end of the turn the node calls `pass`, which tells
+ * the core once how far the log got, and answers every request that this completed.
  *
- * What can go wrong. Damage in the log: this replica votes and acknowledges, but does not lead until it is repaired
- * (repairer.ts). A full disk: producers are refused, a follower takes the append for lost, and a new leader that
- * can't store its first batch starts again as a follower from what its log holds, as a restarted process would. A failed
- * disk or a broken invariant is the node's matter (`ReplicaHost`).
+ * Failures. With a corrupted log, the replica votes and acknowledges, but does not lead until it is repaired
+ * (repairer.ts). On a full disk, producers are refused, a follower treats the append as lost, and a new leader that
+ * cannot store its first batch restarts as a follower from what its log holds. The node handles a failed disk or a
+ * broken invariant (`ReplicaHost`).
  */
 import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
@@ -48,9 +48,9 @@ import { GroupBudget, LearnerThrottle } from './replication-budget.js';
 import { describeLoss, fenced, uncleanRecoveryOf } from './unclean-recovery.js';
 import type { Watchers } from './watchers.js';
 
-/** Ticks after which a leader that could not even store its first batch takes part again. */
+/** How many ticks a replica pauses after a full disk kept it from storing its first batch as leader. */
 const FULL_DISK_PAUSE_TICKS = 20;
-/** Ticks after which a replica takes part again after its Raft core has requested corrupted data. */
+/** How many ticks a replica pauses after its Raft core has requested corrupted data. */
 const DAMAGE_PAUSE_TICKS = 1;
 
 export class Replica {
@@ -69,7 +69,10 @@ export class Replica {
   isMachine = false;
   /** Until this time of the host's clock, clients may be waiting for records on followers. */
   followerReadsUntil = Number.NEGATIVE_INFINITY;
-  /** Ticks since `followerReadsUntil` was set. The core notices it only at its next heartbeat, so the replica stays awake until then. */
+  /**
+   * Ticks since `followerReadsUntil` was set. The replica is not quiesced until the core has seen that, at its next
+   * heartbeat.
+   */
   ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
   /** Set while a backup copies this log: its state machine does not trim it. */
   trimHold: { readonly ended: Promise<void>; renew(): void; end(): void } | undefined;
@@ -79,7 +82,7 @@ export class Replica {
   #term: number;
   #leader: NodeId = 0;
   #highWatermark: number;
-  /** End of the leader-change batch of this leadership: nothing is read before it is committed. */
+  /** The end offset of this term's leader-change batch. No read is served until it is committed. */
   #leaderChangeEnd = Number.POSITIVE_INFINITY;
   #appended = false;
   #healthChanged = false;
@@ -90,10 +93,10 @@ export class Replica {
   #stopped: VarveError | undefined;
   #isFenced = false;
   #uncleanRecovery: UncleanRecovery | null = null;
-  /** Pending writes of hard state, or of a discarded log. */
+  /** The number of pending writes that save the hard state or discard the log. */
   #unsaved = 0;
   readonly #firstGeneration: number;
-  /** The partition's initial voters; undefined for those of the cluster. */
+  /** The partition's initial voters; undefined to use the cluster's initial voters. */
   readonly #initialVoters: readonly Member[] | undefined;
   readonly #deletion: ReplicaDeletion;
   readonly #leading: PartitionLeader;
@@ -103,8 +106,8 @@ export class Replica {
   readonly learnerThrottle: LearnerThrottle;
 
   /**
-   * @param initialVoters the partition's initial voters, which never change; the first is the preferred leader. Undefined for those of
-   * the cluster
+   * @param initialVoters the partition's initial voters, which never change; the first is the preferred leader.
+   * Undefined to use the cluster's initial voters
    */
   constructor(
     log: Log,
@@ -149,7 +152,7 @@ export class Replica {
       this.#raft.membership.configuration.learners.some(({ id }) => id === peer);
     this.learnerThrottle = new LearnerThrottle(isLearner, host.now);
     this.#budget = new GroupBudget((peer) => host.budgetOf(peer), this.learnerThrottle, lookAgain, {
-      // No producer waits for batches below the high watermark.
+      // Data counts as old (catch-up traffic) if it was read from disk and is committed, so no producer waits for it.
       isOld: () => this.#readAhead.coldEnd <= log.highWatermark,
       now: host.now,
     });
@@ -184,12 +187,12 @@ export class Replica {
     return this.#deletion.start;
   }
 
-  /** What a tiered partition has uploaded, as committed. */
+  /** The committed description of a tiered partition's uploaded segments. */
   get remote(): RemoteLog | undefined {
     return this.#deletion.remote;
   }
 
-  /** The first offset that clients may read, as they see it. It may lie in the remote log. */
+  /** The first readable offset, as clients see it. It may lie in the remote log. */
   get firstOffset(): number {
     return this.remote?.denseStart ?? this.log.hidden.toDense(this.start);
   }
@@ -208,7 +211,10 @@ export class Replica {
     return this.#role === 'leader';
   }
 
-  /** A new leader does not know how far its log is committed, so it serves reads only after its own first commit. */
+  /**
+   * Whether this replica leads and has committed in its term. Before that, it does not know how far the log is
+   * committed.
+   */
   get mayRead(): boolean {
     return this.#role === 'leader' && this.#highWatermark >= this.#leaderChangeEnd;
   }
@@ -303,7 +309,7 @@ export class Replica {
     }
   }
 
-  /** One tick of the clock, which may be left out while the replica rests (group-clock.ts). */
+  /** Advances the Raft clock by one tick. Ticks are skipped while the replica is quiesced (group-clock.ts). */
   tick(): void {
     if (this.#stopped !== undefined) return;
     if (this.#pauseTicks > 0) {
@@ -318,8 +324,8 @@ export class Replica {
   }
 
   /**
-   * Clients create a topic and use it at once, so its preferred leader does not wait for an election timeout. It asks
-   * at ticks 1, 2, 4 …, since the other replicas may not be open yet.
+   * Whether a new partition's preferred leader should campaign now, so that clients need not wait for an election
+   * timeout. It campaigns at ticks 1, 2, 4 …, since the other replicas may not be open yet.
    */
   #isDueToLeadFirst(): boolean {
     if (this.#initialVoters?.[0]?.id !== this.host.self.id) return false;
@@ -365,7 +371,9 @@ export class Replica {
     });
   }
 
-  /** Producers should wait for the disk. Only a leader holds them back: any other replica has to tell them where to go. */
+  /**
+   * Whether producers should wait for the disk. Only a leader throttles them; any other replica must answer NOT_LEADER.
+   */
   get throttled(): boolean {
     return this.isLeader && this.log.throttled;
   }
@@ -459,8 +467,9 @@ export class Replica {
   }
 
   /**
-   * Maps a read error to the client's error. Corruption is the retriable NOT_LEADER, since another replica is about to take over.
-   * It stays CORRUPT_LOG only where this one keeps leading: as the only voter, or after an unclean recovery.
+   * Maps a read error to the client's error. Corruption becomes the retriable NOT_LEADER, since another replica is
+   * about to take over. It stays CORRUPT_LOG only if this replica keeps leading: as the only voter, or after an unclean
+   * recovery.
    */
   readFailure<T>(error: T): T | VarveError {
     if (!(error instanceof VarveError) || error.code !== 'CORRUPT_LOG' || this.log.health === 'sound') return error;
@@ -513,7 +522,7 @@ export class Replica {
     return true;
   }
 
-  /** Resolves when deletions that were begun are done. */
+  /** Resolves when all deletions in progress have finished. */
   idle(): Promise<void> {
     return this.#deletion.idle();
   }
@@ -542,7 +551,7 @@ export class Replica {
         this.name,
         this.#takeProgress(),
         (follower) => host.speaksFor(this, follower),
-        // After a restart, the topic's `uncleanRecovery` setting may have been withdrawn without this node knowing it yet.
+        // Require current settings: after a restart, this node may not know yet that `uncleanRecovery` was turned off.
         () => this.policy.allowsUncleanRecovery() && host.hasItsSettings(this),
       ),
       log,
@@ -551,7 +560,10 @@ export class Replica {
     return raft;
   }
 
-  /** A leader continues until corruption is confirmed, but a suspect replica may not become leader. */
+  /**
+   * Reports the log's health to Raft. Suspected corruption bars a replica from becoming leader; only confirmed
+   * corruption ends a leadership.
+   */
   #judgeHealth(): void {
     this.#healthChanged = false;
     const { health } = this.log;
@@ -567,8 +579,8 @@ export class Replica {
   }
 
   /**
-   * The log's cursors, as the core is told of them. While the disk lags by more than a relaxed flush mode allows, only
-   * what is durable, or was reported before, counts as written: that slows down local producers and a remote leader.
+   * The written and durable offsets to report to the Raft core. While the disk lags by more than a relaxed flush mode
+   * allows, `written` advances only with `durable`, which slows down local producers and a remote leader.
    */
   #takeProgress(): LogProgress {
     const { generation, written, durable, throttled } = this.log;
@@ -578,7 +590,7 @@ export class Replica {
     return { generation, written: this.#reportedWritten, durable };
   }
 
-  /** Carries out what the Raft core asks for, until it asks for nothing. */
+  /** Processes the Raft core's `Ready` output until there is none left. */
   #drain(): void {
     for (;;) {
       const ready = this.#raft.ready();
@@ -614,7 +626,7 @@ export class Replica {
     this.#unsaved++;
     this.log.saveHardState(state, () => {
       this.#unsaved--;
-      // A replacement core has started from the log's hard state, and a failed core is never used again.
+      // Stop if the core was replaced or has failed. A replacement has already started from the log's hard state.
       if (raft !== this.#raft || this.#isOut) return;
       this.#guard(() => {
         raft.hardStateDurable(state);
@@ -662,8 +674,9 @@ export class Replica {
   }
 
   /**
-   * @param isRoutine true for the leader's records and for log progress. These do not wake a quiet follower, which wakes when its
-   * leader's node falls silent.
+   * Wakes a quiesced replica before it takes input.
+   * @param isRoutine true for the leader's records and for log progress, which do not wake a follower. It wakes when
+   * its leader's node falls silent.
    */
   #enter(isRoutine: boolean): void {
     if (isRoutine && this.#role === 'follower' && this.#leader !== 0) return;
@@ -694,8 +707,8 @@ export class Replica {
   }
 
   /**
-   * Handles a leader that lacks records committed here. Truncation cannot remove those, so the whole log must go. That needs an
-   * operator's permission, unless the leader is the only voter.
+   * Handles a leader that lacks records committed here. They cannot be truncated, so the whole log must be discarded.
+   * That needs an operator's permission, unless the leader is the only voter.
    */
   #onOtherHistory(error: OtherHistoryError): void {
     const { leader, committedConfiguration: committed } = this.#raft;
@@ -731,7 +744,7 @@ export class Replica {
     this.#pauseTicks = 1;
     this.#setLeadership({ role: 'follower', term: this.#term, leader: 0 });
     this.#deletion.truncate(0);
-    // Record the loss first: an empty replica that does not abstain would vote for anyone.
+    // Record the data loss first: an empty replica that does not abstain would vote for any candidate.
     this.#save({ ...log.hardState, forgot: log.hardState.term });
     this.#unsaved++;
     log

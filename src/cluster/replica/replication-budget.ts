@@ -15,7 +15,7 @@ export interface BudgetLimits {
 /** The budget for replication data in flight to one peer. */
 export class ReplicationBudget {
   readonly catchUp = new CatchUpWindow();
-  /** Groups that the catch-up window has refused, in the order of their turns. */
+  /** The groups that wait for room in the catch-up window, in order. */
   readonly paced = new Set<BudgetShare>();
   readonly #limits: BudgetLimits;
   #messages = 0;
@@ -42,7 +42,7 @@ export class ReplicationBudget {
     if (messages < 0 && this.#waiting.size > 0) this.#tellWaiting();
   }
 
-  /** Wakes as many groups as could each send a full message. Unused room is picked up at the next heartbeat. */
+  /** Wakes as many waiting groups as have room for a full message. The next heartbeat picks up any room left over. */
   #tellWaiting(): void {
     let room = Math.max(1, Math.floor((this.#limits.bytes - this.#bytes) / DATA_FRAME_BYTES));
     for (const share of this.#waiting) {
@@ -69,7 +69,7 @@ export class ReplicationBudgets {
 }
 
 export interface BudgetGroup {
-  /** Whether the message that the core is about to send holds old data. */
+  /** Whether the message that the core is about to send is catch-up traffic, which no producer waits for. */
   isOld(): boolean;
   /** The monotonic time in milliseconds. */
   now(): number;
@@ -88,9 +88,9 @@ class BudgetShare implements InflightBudget {
   readonly #group: BudgetGroup;
   /** Counts the messages sent. */
   #sent = 0;
-  /** The messages in flight that hold old data, oldest first. */
+  /** The catch-up messages in flight, oldest first. */
   readonly #old: { readonly number: number; readonly sentMs: number }[] = [];
-  /** Whether the next message with old data may exceed the catch-up window. */
+  /** Whether it is this group's turn, so that its next catch-up message may exceed the window. */
   #hasTurn = false;
 
   constructor(
@@ -143,7 +143,10 @@ class BudgetShare implements InflightBudget {
     if (this.#messages > 0) this.add(-this.#messages, -this.#bytes);
   }
 
-  /** An acknowledged group refills the window before others wake up, so the group that has waited longest may send regardless. */
+  /**
+   * Lets the longest-waiting group send one message beyond the window. Otherwise the group just acknowledged would
+   * always refill it first.
+   */
   #passTurn(): void {
     const { paced, catchUp } = this.#budget;
     const [next] = paced;
@@ -153,13 +156,15 @@ class BudgetShare implements InflightBudget {
     next.onRoom();
   }
 
-  /** Only full messages are paced, so that their round trips are comparable. */
+  /**
+   * Whether a message counts against the catch-up window. Only large ones do, so that their round trips are comparable.
+   */
   #isBulk(bytes: number): boolean {
     return 2 * bytes >= DATA_FRAME_BYTES && this.#group.isOld();
   }
 }
 
-/** The shares of one group in the budgets of its peers. */
+/** One Raft group's in-flight data, tracked against the replication budget of each peer. */
 export class GroupBudget {
   readonly #budgetOf: (peer: NodeId) => ReplicationBudget;
   readonly #throttle: LearnerThrottle;

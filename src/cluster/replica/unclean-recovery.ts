@@ -1,7 +1,7 @@
 /**
- * Reports the loss of an unclean recovery, in which an operator lets the longest voter's log lead after a majority lost
- * acknowledged records (docs/guides/troubleshooting.md). All logs agree up to where that one ends, so what is lost is exactly
- * what had been acknowledged from there on.
+ * Reports the data loss of an unclean recovery, in which an operator lets the voter with the longest log lead after a
+ * majority lost acknowledged records (docs/guides/troubleshooting.md). All logs agree up to the end of that log, so
+ * exactly the records acknowledged beyond it are lost.
  */
 import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';

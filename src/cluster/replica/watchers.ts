@@ -1,6 +1,6 @@
 import { checkCallback } from '../../arguments.js';
 
-/** Callbacks that are told of changes. They are called synchronously, possibly from inside Raft, and must only take note. */
+/** Change callbacks. They are called synchronously, possibly from inside Raft, so they must only record the change. */
 export class Watchers {
   /** The callbacks; undefined until the first is added, since most replicas of a node are followers, which nobody watches. */
   #callbacks: Set<() => void> | undefined;
@@ -16,7 +16,7 @@ export class Watchers {
     return () => void this.#callbacks?.delete(onChange);
   }
 
-  /** For callbacks of users, which may do anything: one call in a microtask covers all changes so far. */
+  /** Adds a user's callback, which may do anything. It runs in a microtask, once for all changes so far. */
   addDeferred(onChange: () => void): () => void {
     checkCallback('onChange', onChange);
     let isDue = false;

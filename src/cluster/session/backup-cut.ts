@@ -20,14 +20,16 @@ import { logsOf } from './backup-requests.js';
 
 export const CUT_CHANNEL = '__backup_cut';
 
-/** The longest that a backup's consistent cut holds the logs still, and how long each step waits for a node. */
+/** The longest that a backup may pause commits for its consistent cut, and how long each step waits for a node. */
 const HOLD_MS = 1000;
 /**
- * After holding its logs for a backup, a node refuses another hold for this many times as long, so that repeated backups cannot starve
- * clients.
+ * After pausing commits for a backup, a node refuses another pause for this many times as long, so that backups cannot
+ * starve clients.
  */
 const REST_FACTOR = 3;
-/** A state machine's log is not trimmed until it is copied, or has not been read for this long. */
+/**
+ * A backup blocks the trimming of a state machine's log until it has copied the log, or has not read it for this long.
+ */
 const TRIM_HOLD_MS = 10_000;
 
 export type CutBounds = [start: number, end: number, hiddenBelowStart: number, isMachine: boolean];
@@ -84,7 +86,7 @@ export class BackupCuts {
     let releases: Promise<Released>[];
     try {
       await Promise.all(leaders.map((node) => this.#ask(node, ['hold', id])));
-      // The controller's log is held too, so these are the topics of the cut.
+      // Commits to the controller's log are paused too, so this lists the topics as of the cut.
       const query = controller.queryTopics((topics) => logsOf(clusterId, topics));
       logs = await this.#inTime(query, 'the controller');
     } finally {
@@ -175,7 +177,10 @@ function collect<T>(
   ]);
 }
 
-/** Delays trimming, which follows a snapshot that may be newer than the cut and would force the backup to take a new cut. */
+/**
+ * Delays the trimming of a state machine's log. Trimming to a snapshot newer than the cut would force the backup to
+ * start over.
+ */
 function holdTrimming(replica: Replica, environment: Environment): void {
   if (replica.trimHold === undefined) {
     let timer: Timer | undefined;

@@ -63,8 +63,7 @@ async function logBounds(host: Host, header: Buffer): Promise<LogBoundsReplyHead
   const [topic, partition, topicId] = readLogHeader(header);
   const replica = leaderOf(host, topic, partition, topicId);
   await replica.readIndex();
-  // The start and the end are read together, so that whatever justifies the start, such as a state machine's snapshot, lies below the
-  // end.
+  // Read the start and the end together, so that the snapshot or deletion that moved the start lies below the end.
   const { wholeStart, highWatermark } = replica;
   return [wholeStart.start, highWatermark, wholeStart.hiddenBelow];
 }

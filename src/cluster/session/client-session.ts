@@ -1,12 +1,12 @@
 /**
- * One client's connection: its requests in, the answers out. Answers go out as they are ready, not in the order of the
- * requests; appends of one connection to one partition take effect in the order in which they were sent.
+ * Serves one client's connection. Replies are sent as they become ready, not in request order. Appends of one
+ * connection to one partition take effect in the order in which they were sent.
  *
- * Memory is bounded. Reading stops while too many bytes of produce requests have no answer yet, while a log it wrote to
- * holds producers back, and while the client does not take its answers. Waiting requests are limited in number and size,
- * and so is the work in one turn of the event loop: request-queue.ts.
+ * Memory is bounded. Reading stops while too many bytes of produce requests are unanswered, while a log that the client
+ * wrote to throttles producers, and while the client does not read its replies. Waiting requests are limited in number
+ * and size, and so is the work in one event-loop turn: request-queue.ts.
  *
- * A session checks the ACLs and translates frames. What an append or a read means is up to the `Partition`.
+ * A session checks the ACLs and translates frames. `Partition` implements appends and reads.
  */
 
 import type { Operation } from '../../access/access-rules.js';
@@ -97,7 +97,7 @@ const POSITION_NAMES_MAX = 1000;
 const MAX_WAITING = 1024;
 /** Per-client limit on the header bytes of waiting requests. Decoded, they take many times as much. */
 const MAX_WAITING_BYTES = 2 * 1024 * 1024;
-/** The fixed cost of a produce request, added to its size. */
+/** The overhead that is added to each produce request's size. */
 const REQUEST_BYTES = 1024;
 const DEFAULT_PRODUCE_TIMEOUT_MS = 30_000;
 
@@ -157,7 +157,7 @@ export class ClientSession {
     connection.onFrame = queue === undefined ? serve : (frame) => queue.onFrame(frame);
     connection.onWritable = () => {
       this.#fetches.onWritable();
-      // Defer, since this may be called during the node's writes.
+      // Resume in the next turn, since `onWritable` may be called while the node is flushing its writes.
       if (queue?.isBehind) host.environment.nextTurn(() => queue.proceed());
     };
     connection.onClose = (reason) => {
@@ -257,7 +257,10 @@ export class ClientSession {
     this.#connection.reply(type, frame.correlationId, header);
   }
 
-  /** Turns what a request threw into its answer, except for what ends the connection or the node. */
+  /**
+   * Replies with the error that a request threw. A protocol error closes the connection instead, and a bug stops the
+   * node.
+   */
   #fail(frame: Frame, error: unknown): void {
     if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#host.onFatal(error);
     else if (error.code === 'PROTOCOL_ERROR') this.#connection.close(error);
@@ -267,7 +270,7 @@ export class ClientSession {
     }
   }
 
-  /** @returns what to call when the request has been answered */
+  /** Starts measuring a request's latency. @returns the function to call when the request has been answered */
   #timer({ type }: Frame): () => void {
     const { environment, latencies } = this.#host;
     const receivedAt = environment.monotonic();
@@ -362,15 +365,15 @@ export class ClientSession {
   }
 
   /**
-   * @param topicId undefined: the client names none
-   * @throws VarveError NOT_AUTHORIZED before anything is said of the topic; UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER for
-   *   another topic id: the topic was created again, and either side may be the one that has not heard of it
+   * Authorizes the operation and looks up the partition. @param topicId undefined if the client sent none
+   * @throws VarveError NOT_AUTHORIZED, before revealing whether the topic exists; UNKNOWN_TOPIC, UNKNOWN_PARTITION;
+   *   NOT_LEADER if the topic id differs: the topic was recreated, and either side may have stale metadata
    */
   #partition(operation: Operation, topic: string, index: number, topicId: string | undefined): LocalPartition {
     this.#access.require(operation, topic);
     if (topic === CONTROLLER_TOPIC && operation === 'consume')
       throw new VarveError('INVALID_TOPIC', `topic "${topic}" holds the credentials of users: clients cannot read it`);
-    // A state machine's commands may hold the data of any client of a broker.
+    // Reading a state machine's log needs cluster admin, since its commands may hold the data of any broker's clients.
     if (operation === 'consume' && this.#host.machines.isMachineTopic(topic)) this.#access.require('admin', undefined);
     if (operation !== 'consume' && this.#host.isInternal(topic))
       throw internalRefusal(topic, 'clients cannot write or delete its records');
@@ -454,7 +457,7 @@ export class ClientSession {
 
   async #listOffsets(frame: Frame): Promise<void> {
     const [topic, index, timestamp, topicId, isolation, withRecordsEnd] = listOffsetsHeader(frame.header);
-    // Admin clients wait for a leader by asking for its end offset, which reveals no record.
+    // Exempt the controller log's end offset: admin clients ask for it to wait for a leader, and it reveals no record.
     const isControllerEnd = topic === CONTROLLER_TOPIC && timestamp === -1;
     if (isControllerEnd) this.#access.require('admin', undefined);
     const partition = isControllerEnd

@@ -1,7 +1,7 @@
 /**
- * The fetches of one connection: Fetch, for one partition, and FetchMany (both are drawn in protocol.ts).
+ * Serves one connection's Fetch (one partition) and FetchMany requests, whose formats are in protocol.ts.
  *
- * Memory is bounded: fetches wait side by side, but are read one after the other, and only while the connection takes more.
+ * Memory is bounded: fetches wait concurrently, but are read one at a time, and only while the connection is writable.
  */
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -67,7 +67,7 @@ export class FetchRequests {
   }
 
   async fetch({ header, correlationId }: Frame): Promise<void> {
-    // A waiting fetch retains its header, and nothing else limits that size.
+    // Limit the header's size here, since a waiting fetch retains its header and nothing else limits it.
     if (header.length > MAX_FETCH_HEADER_BYTES) throw new VarveError('INVALID_ARGUMENT', TOO_LONG);
     const [topic, index, offset, wanted, minBytes, maxWaitMs, topicId, isolation, continues] = fetchHeader(header);
     const partition = this.#host.partition(topic, index, topicId);
@@ -86,7 +86,8 @@ export class FetchRequests {
         this.#host.authorize(topic);
         const from = (continues === true ? this.#ends.get(partition) : undefined) ?? offset;
         const read = await partition.readNow({ offset: from, ...limits });
-        // A pipelined fetch keeps its place, and is answered empty. Any other fetch waits for the object store, but outside the queue.
+        // If the data is still in the object store, a pipelined fetch gets an empty reply, to keep the order. Others
+        // wait outside the queue.
         loading = continues === undefined ? read.loading : undefined;
         if (loading !== undefined) return;
         if (continues !== undefined) this.#ends.set(partition, read.nextOffset);

@@ -7,7 +7,7 @@ import { shown } from '../../shown.js';
 import type { GroupOffset, GroupStore } from '../group-store.js';
 import type { SessionAccess } from '../../access/session-access.js';
 
-/** Characters of names in one reply, which must fit the header of a frame. */
+/** The most characters of group names in one reply, which must fit a frame header. */
 const PAGE_LENGTH = 200_000;
 
 export async function serveBrokerGroups(

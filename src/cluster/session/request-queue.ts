@@ -1,6 +1,7 @@
 /**
- * Holds a client's requests back while its pacer is spent, or while it does not take its replies. A single read can hold thousands
- * of small requests that each list the whole cluster: they are copied and wait in order, and the connection is not read.
+ * Defers a client's requests while it has used up its work allowance for this turn (`Pacer`), or does not read its
+ * replies. One socket read can hold thousands of small requests that each list the whole cluster. They are copied and
+ * wait in order, and reading pauses.
  */
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -10,9 +11,9 @@ import { FrameType } from '../../rpc/protocol.js';
 import { Pacer } from '../../scheduler.js';
 
 const FRAME_STEPS = 5;
-/** One pacer step is charged per this many bytes of request header and immediate reply. */
+/** The pacer is charged one unit of work per this many bytes of request header and immediate reply. */
 const BYTES_PER_STEP = 16;
-/** The cost of a refusal, which captures a stack trace. */
+/** The pacer cost of a refused request, whose error captures a stack trace. */
 export const REFUSAL_STEPS = 20;
 /** Requests whose work is asynchronous, and grows with the cluster or a log. */
 const COSTLY: ReadonlySet<number> = new Set([
@@ -76,7 +77,10 @@ export class RequestQueue {
     else this.#awaitSlice();
   }
 
-  /** A producer with acks 0 may hang up as soon as it has sent its records. */
+  /**
+   * Still serves deferred produce requests after a disconnect, since a producer with acks 0 may hang up right after
+   * sending.
+   */
   onClose({ code }: VarveError): void {
     this.#isLost = code === 'CONNECTION_LOST';
     this.#deferred = this.#deferred.filter(({ type }) => this.#isLost && type === FrameType.Produce);
@@ -86,7 +90,7 @@ export class RequestQueue {
   #run(frame: Frame): void {
     const before = this.#connection.outgoingBytes;
     this.#serve(frame);
-    // The reply to a fetch consists of views, which are not encoded.
+    // Do not charge for a fetch reply, whose batches are sent without being encoded.
     const replyBytes = frame.type === FrameType.Fetch ? 0 : Math.max(0, this.#connection.outgoingBytes - before);
     const steps = COSTLY.has(frame.type) ? Pacer.SLICE_STEPS : FRAME_STEPS;
     this.pacer.add(steps + (frame.header.length + replyBytes) / BYTES_PER_STEP);
