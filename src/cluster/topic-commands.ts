@@ -28,7 +28,7 @@ export type TopicChanges = { readonly [Name in keyof TopicSettings]: TopicSettin
   readonly properties?: Readonly<Record<string, string | null>>;
 };
 
-/** The settings that new topics get unless they name their own. */
+/** The default settings of new topics. */
 export type TopicDefaults = Omit<
   TopicSettings,
   'machine' | 'offsets' | 'targetReplicas' | 'localRetentionMs' | 'localRetentionBytes'

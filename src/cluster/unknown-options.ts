@@ -1,7 +1,7 @@
 /**
- * Checks for unknown options of `Node.start`. Earlier releases ignored them, and programs pass their own configuration along, so
- * they only cause a warning. The exception is a misspelled security option: that node would run open while its owner thinks it
- * closed.
+ * Checks for unknown options of `Node.start`. Earlier releases ignored them, and programs pass their own configuration
+ * along, so they only cause a warning. A misspelled security option is an error, since the node would run unprotected
+ * without its owner knowing.
  */
 import { VarveError } from '../errors.js';
 import { didYouMean, isSlipOf } from '../suggestion.js';
@@ -10,9 +10,9 @@ import type { NodeOptions, ResolvedNodeOptions } from './node-options.js';
 interface SecurityOption {
   readonly name: keyof NodeOptions;
   readonly synonyms: readonly string[];
-  /** Checks the value's type. A value of another type belongs to the program, and is not a misspelled option. */
+  /** Whether a value has this option's type. If not, the unknown option is the program's own and not a misspelling. */
   readonly fits: (value: unknown) => boolean;
-  /** The protection that the node would lack; false if another option provides it. */
+  /** Describes the protection that the node would lack without this option; false if another option provides it. */
   readonly lack: (options: NodeOptions) => string | false;
 }
 

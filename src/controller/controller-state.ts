@@ -1,13 +1,13 @@
 /**
- * Cluster metadata, as a state machine (docs/reference/machines.md) on a log of its own that every node follows: which nodes
- * there are, which topics, where each partition began, which producer ids were given out.
+ * The cluster's metadata, as a state machine (docs/reference/machines.md) on its own log, which every node follows: the
+ * nodes, the topics, each partition's initial voters, and the allocated producer ids.
  *
- * A partition's **initial voters** are the first voters of its Raft group, each a node and its data directory. They are decided
- * once, here, and never change: whoever opens the partition's empty log, however late, begins with the same ones. Later
- * membership changes are in the partition's own log.
+ * A partition's **initial voters** are the first voters of its Raft group, each a node and its data directory. They are
+ * decided once, here, and never change, so any node that opens the partition's empty log, however late, begins with the
+ * same ones. Later membership changes are in the partition's own log.
  *
- * Topics are told apart by their ids, never by their names: one that is made again under an old name is another one. The id of a
- * deleted topic is remembered, since only that allows a node to delete anything.
+ * Topics are identified by id, never by name: a topic recreated under an old name is a different topic. The ids of
+ * deleted topics are remembered, since a node deletes a log only if its topic is known to be deleted.
  *
  * `apply` returns the error of a refused command instead of throwing it.
  */
@@ -33,7 +33,7 @@ export const FEATURE_LEVEL = 6;
 /** The feature level from which queues and brokers may store and send what nodes of level 4 cannot read. */
 export const BROKER_SAFETY_LEVEL = 5;
 
-/** The feature level from which nodes may store and send what nodes of level 5 cannot read. */
+/** The feature level (6) from which nodes may store and send what nodes of level 5 cannot read. */
 export const BOUNDED_STATE_LEVEL = 6;
 
 /** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
@@ -84,8 +84,8 @@ export interface TopicRecord {
   /** Partitions whose initial voters the caller chose, with the preferred leader first. */
   readonly assigned?: readonly number[];
   /**
-   * Set once the topic has been tiered: a random name for this cluster's objects of it. Nodes write and delete only under this name.
-   * Empty after a restore or recovery, until the next leader chooses another.
+   * The random name under which this cluster stores the topic's objects, set once the topic has been tiered. Nodes
+   * write and delete only under this name. Empty after a restore or recovery, until the next leader chooses another.
    */
   readonly tierOwner?: string;
 }
@@ -109,7 +109,7 @@ export interface KnownNodes {
 }
 
 export type ControllerCommand =
-  /** Returns the first id of a newly reserved block. */
+  /** Reserves a block of producer ids, and returns its first id. */
   | { readonly type: 'allocate-producer-ids' }
   /** Begins feature level 5 (BROKER_SAFETY_LEVEL) once every node supports it, without waiting for a command that needs it. */
   | { readonly type: 'begin-level-5' }
@@ -124,11 +124,14 @@ export type ControllerCommand =
   | { readonly type: 'remove-node'; readonly node: number }
   /** Replaces all advertised addresses of a node. */
   | { readonly type: 'advertise'; readonly node: number; readonly listeners: Listeners }
-  /** An operator has reduced the replicas of a topic or internal log: see cluster/control/replica-growth.ts. */
+  /**
+   * Suspends automatic replica growth after an operator has reduced a topic's replicas: see
+   * cluster/control/replica-growth.ts.
+   */
   | { readonly type: 'suspend-growth'; readonly topicId: string }
-  /** A node runs a state machine on a partition of this topic. */
+  /** Records that a state machine runs on this topic, which rules out retention and compaction. */
   | { readonly type: 'protect-machine'; readonly topicId: string }
-  /** Sets `tierOwner`, unless the topic has one. */
+  /** Sets the name under which a tiered topic's objects are stored (`tierOwner`), unless the topic has one. */
   | { readonly type: 'begin-tier'; readonly topicId: string; readonly owner: string }
   /** Starts a reassignment, or replaces the target of one. A null target returns to the original replicas. */
   | {
@@ -213,7 +216,7 @@ export interface ControllerSnapshot {
   readonly topicDefaults?: TopicSettings;
 }
 
-/** The feature level that introduced a command; the others have level 2. */
+/** The feature level that introduced each command. Commands that are not listed have level 2. */
 const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'allocate-producer-ids': 1,
   'add-node': 3,
@@ -357,7 +360,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#growthSuspended.has(topicId);
   }
 
-  /** Whether the cluster has continued from one survivor without this data directory, whose logs belong to another history. */
+  /**
+   * Whether this data directory was left out when the cluster was recovered from a single survivor, so that its logs
+   * have diverged.
+   */
   isRetired(directory: string): boolean {
     return this.#retiredDirectories.includes(directory);
   }
@@ -371,7 +377,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#deleted.get(topicId);
   }
 
-  /** False if no topic is tiered, or has objects left. It may stay true after the last one has gone. */
+  /** Whether any topic may be tiered or have objects left. It may stay true after the last such topic is gone. */
   get hasTiers(): boolean {
     return this.#hasTiers;
   }
@@ -513,7 +519,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
   }
 
-  /** Begins feature level 6. A configured topic keeps following the nodes' configuration. */
+  /**
+   * Begins feature level 6, and derives each topic's `compression` from its Kafka property, except for unaltered
+   * configured topics.
+   */
   #beginLevel6(): void {
     this.#hasBegunLevel6 = true;
     for (const topic of this.#topics.values()) {
@@ -531,7 +540,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  /** New partitions may have been placed on the node since it was drained. */
+  /** Removes a node, unless it has replicas: new partitions may have been placed on it since it was drained. */
   #removeNode(node: number): ControllerAnswer {
     for (const { name, topicId, partitions } of this.#topics.values()) {
       const partition = partitions.findIndex((initialVoters, i) => {
@@ -581,7 +590,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (known !== undefined) return new VarveError('TOPIC_EXISTS', `topic "${name}" already exists`);
     if (this.isDeleted(topicId))
       return new VarveError('UNKNOWN_TOPIC', `topic "${name}" was created and has since been deleted`);
-    // Permission to create a topic must not give access to another one through its id.
+    // Refuse an id that is in use, so that permission to create a topic gives no access to another topic.
     if (this.topicOf(topicId) !== undefined)
       return new VarveError('INVALID_ARGUMENT', `topic id ${topicId} is in use by another topic: choose a random one`);
     const replicas =
@@ -612,7 +621,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const count = Math.max(partitions, known?.partitions.length ?? 0);
     const all = Array.from({ length: count }, (_, partition) => known?.partitions[partition] ?? founders);
     const isAltered = known?.isAltered === true;
-    // The stored settings apply once no configuration names the topic.
+    // Store the configured settings, unless the topic was altered. They apply once no node's configuration names the
+    // topic.
     const given = isAltered ? known!.settings : settings;
     const latest = known?.holdsMachine || 'machine' in settings ? withoutCleanup(given) : given;
     const dense = known?.settings['offsets'] === 'dense' && { offsets: 'dense' };
@@ -739,7 +749,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (shards === present) return null;
     if (shards < present)
       return new VarveError('INVALID_ARGUMENT', `the queues have ${present} shards: that number cannot be reduced`);
-    // Earlier releases let clients add partitions that were not shards.
+    // The topic may already have more partitions than shards, since earlier releases let clients add partitions.
     const partitions = Math.max(shards, topic.partitions.length);
     const refusal = this.#addPartitions({ type: 'add-partitions', topicId, partitions, nodes });
     if (refusal !== null) return refusal;
@@ -747,12 +757,12 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#set({ ...this.topicOf(topicId)!, properties });
   }
 
-  /** As many of a topic's target replicas as the registered nodes allow; 0 if it has no target. */
+  /** The topic's `targetReplicas`, capped at the number of registered nodes; 0 if it has no target. */
   #towardsTarget({ targetReplicas = 0 }: TopicSettings, nodes: KnownNodes = NOBODY): number {
     return Math.min(Number(targetReplicas), nodes.all.filter((id) => this.#nodes.has(id)).length);
   }
 
-  /** Initial voters of the partitions [from, to). */
+  /** Chooses the initial voters of the partitions [from, to). */
   #place(from: number, to: number, replicas: number, nodes: KnownNodes = NOBODY): StoredMember[][] | VarveError {
     const records = this.nodes.filter(({ id }) => nodes.all.includes(id));
     const load = this.replicaCounts();
@@ -814,7 +824,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
 
 const NOBODY: KnownNodes = { all: [], up: [] };
 
-/** The settings without those that make a log remove records by itself. */
+/** Returns the settings without those for retention and compaction. */
 export function withoutCleanup<T extends object>(settings: T): T {
   const names = ['retentionMs', 'retentionBytes', 'cleanup'];
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !names.includes(name))) as T;

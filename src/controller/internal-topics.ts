@@ -59,12 +59,16 @@ export function isInternal(name: string, machine: unknown): boolean {
   return machine !== undefined && OWNERS.get(name)?.machine === machine;
 }
 
-/** Every number of shards that the queues have had, the present one last. */
+/** The history of the queues' shard count, with the current count last. */
 export function shardCounts({ shards, addedShards }: TopicProperties): number[] {
   return [shards, ...(addedShards?.split(' ') ?? [])].map(Number);
 }
 
-/** @param from the sender; a node may be the topic's owner, which creates it and keeps properties in it @throws VarveError INVALID_TOPIC */
+/**
+ * Refuses commands that would harm an internal topic.
+ * @param from the sender; a node may own the topic, and so create it and set its properties
+ * @throws VarveError INVALID_TOPIC
+ */
 export function guardInternal(command: ControllerCommand, state: ControllerState, from: 'client' | 'node'): void {
   if (command.type === 'create-topic') {
     const { name, settings } = command;
@@ -101,15 +105,18 @@ export function internalRefusal(name: string, what: string, instead = OWNERS.get
 }
 
 /**
- * Whether a client may make this change to an internal topic. Earlier releases let clients change every setting, so restoring a default
- * is allowed. Owners choose their segment size.
+ * Whether a client may make this change to an internal topic. Restoring a default is allowed, since earlier releases
+ * let clients change every setting. `segmentBytes` is an exception, since the topic's owner sets it.
  */
 function isHarmless(setting: string, value: string | number | null): boolean {
   if (setting === 'targetReplicas') return true;
   return value === null ? setting !== 'segmentBytes' : setting === 'flush' && value === 'sync';
 }
 
-/** Whether a property without which the topic's owner does not start is damaged, as earlier releases allowed clients to do. */
+/**
+ * Whether this is the partition count property that the topic's owner needs to start, and a client of an earlier
+ * release has damaged it.
+ */
 function isLost(property: string, { name, properties, partitions }: TopicRecord): boolean {
   const count = Number(properties?.[property]);
   const isValid = Number.isInteger(count) && count >= 1 && count <= partitions.length;

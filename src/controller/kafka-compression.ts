@@ -13,14 +13,17 @@ interface Changes {
   readonly properties?: Readonly<Record<string, string | null>>;
 }
 
-/** The setting that these properties ask for, if they name one. Null restores the default. */
+/** The `compression` setting that these Kafka properties ask for, if any. Null restores the default. */
 export function compressionIn(properties: Changes['properties']): { readonly compression?: string | null } {
   const value = properties?.[PROPERTY];
   if (value === null || CODECS.includes(value!)) return { compression: value! };
   return value === 'uncompressed' ? { compression: 'none' } : {};
 }
 
-/** A change of the property changes the setting, and a change of the setting removes the property. */
+/**
+ * Keeps both in step: changing the Kafka property changes `compression`, and changing `compression` removes the
+ * property.
+ */
 export function withCompressionInStep(topic: TopicRecord, { settings, properties }: Changes): Changes {
   const isOutdated = 'compression' in settings && topic.properties?.[PROPERTY] !== undefined;
   if (isOutdated) return { settings, properties: { ...properties, [PROPERTY]: null } };

@@ -1,6 +1,6 @@
 /**
- * Which nodes get the replicas of a new partition. A pure function, so that every replica of the controller comes to the same
- * answer: first as many racks as possible, then the least loaded nodes, then each partition begins one node further on.
+ * Chooses the nodes for a new partition's replicas: live nodes first, then as many racks as possible, then the least
+ * loaded, with ties rotating by partition. Pure, so that every replica of the controller computes the same answer.
  */
 import { type RackedNode, rackOf } from './racks.js';
 import { invariant } from '../errors.js';
@@ -11,7 +11,7 @@ export interface Candidate extends RackedNode {
   readonly isUp: boolean;
 }
 
-/** @returns node ids; undefined if too few nodes exist, or too few are up to form a group */
+/** @returns node ids; undefined if too few nodes exist, or too few are up to form a Raft group */
 export function placeReplicas(
   nodes: readonly Candidate[],
   replicas: number,
@@ -46,8 +46,8 @@ export function addReplicas(
 }
 
 /**
- * How many replicas a partition grows to on the way to its target. Even numbers are skipped: two voters lose their quorum if either node
- * fails, a single voter only if its own does.
+ * The replica count that a partition can grow to with this many nodes. Even counts below the target are skipped: two
+ * voters lose their quorum if either node fails, so they are less available than one.
  */
 export function reachableReplicas(target: number, nodes: number): number {
   return nodes >= target ? target : nodes - ((nodes + 1) % 2);

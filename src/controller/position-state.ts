@@ -26,7 +26,10 @@ export type PositionChange = [
   epoch: number,
 ];
 
-/** The state after a change. `accepted` is false if the sender does not own the partition. Offset −1: none. */
+/**
+ * The partition's state after a change. `accepted` is false if the sender does not own it. The offset is −1 if none is
+ * committed.
+ */
 export type PositionAnswer = [accepted: boolean, generation: number, offset: number, epoch: number];
 
 export type PositionsCommand = CommitCommand | ForgetCommand | PruneCommand;
@@ -64,7 +67,7 @@ interface HeldPosition {
 
 type PositionsSnapshot = [name: string, positions: [partition: string, held: HeldPosition][]][];
 
-/** Estimated memory sizes, without the strings. */
+/** The estimated memory of a group and of a committed offset, excluding their strings. */
 const NAME_BYTES = 300;
 const POSITION_BYTES = 250;
 
@@ -132,7 +135,10 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
       .slice(0, count);
   }
 
-  /** A group's committed offsets. @param isThere false for a topic that was deleted or recreated */
+  /**
+   * A group's committed offsets. @param isThere returns false for a topic that was deleted or recreated, which is
+   * skipped
+   */
   positionsOf(
     name: string,
     isThere: (topic: string, topicId: string, partition: number) => boolean = () => true,

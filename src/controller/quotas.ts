@@ -6,7 +6,10 @@ import { VarveError } from '../errors.js';
 const MAX_QUOTAS = 10_000;
 const MAX_NAME_LENGTH = 255;
 
-/** Whom a quota is for: a user, a client id, or both. Null is the default, which applies to each name without a quota of its own. */
+/**
+ * The clients that a quota applies to: a user, a client id, or both. Null is the default for names without their own
+ * quota.
+ */
 export interface QuotaEntity {
   /** The name that a client has logged in with; `ANONYMOUS` without a login. */
   readonly user?: string | null;
@@ -14,7 +17,7 @@ export interface QuotaEntity {
   readonly clientId?: string | null;
 }
 
-/** What the clients of a quota may use together, on each node. */
+/** The limits that all clients of one quota share, on each node. */
 export interface QuotaLimits {
   /** The limit on produced bytes per second: Kafka's `producer_byte_rate`. */
   readonly produceBytesPerSecond?: number;
@@ -27,7 +30,9 @@ export interface QuotaLimits {
 /** A stored quota. It has at least one limit. */
 export interface Quota extends QuotaEntity, QuotaLimits {}
 
-/** A change of a quota, which sets the limits that it names. Null removes a limit, and a quota ends with its last one. */
+/**
+ * A change that sets the named limits of a quota. Null removes a limit, and removing the last limit deletes the quota.
+ */
 export type QuotaChange = QuotaEntity & { readonly [Limit in keyof QuotaLimits]?: number | null };
 
 const MINIMUMS: Required<QuotaLimits> = { produceBytesPerSecond: 1, consumeBytesPerSecond: 1, maxConnections: 0 };
@@ -36,7 +41,7 @@ const LIMITS = Object.keys(MINIMUMS) as (keyof QuotaLimits)[];
 type Name = string | null | undefined;
 
 export class Quotas {
-  /** Counts changes, for caches. Not replicated state. */
+  /** Incremented on every change, to invalidate caches. It is not replicated. */
   revision = 0;
   readonly #byUser = new Map<Name, Map<Name, Quota>>();
   #size = 0;
@@ -53,7 +58,10 @@ export class Quotas {
     return [...this.#byUser.values()].flatMap((byClient) => [...byClient.values()]);
   }
 
-  /** The most specific quota that has this limit, in Kafka's order: the user decides before the client id. */
+  /**
+   * The most specific quota that sets this limit, in Kafka's order: a match on the user takes precedence over the
+   * client id.
+   */
   find(limit: keyof QuotaLimits, user: string, clientId: string): Quota | undefined {
     for (const byClient of [user, null, undefined].map((name) => this.#byUser.get(name))) {
       for (const name of [clientId, null, undefined]) {
@@ -113,7 +121,7 @@ export function checkQuotaChanges(changes: unknown): QuotaChange[] {
   });
 }
 
-/** Half of a surrogate pair would not survive the log's encoding. */
+/** Whether the value is a valid user name or client id. An unpaired surrogate would not survive the log's encoding. */
 function isName(name: unknown): boolean {
   return typeof name === 'string' && name !== '' && name.length <= MAX_NAME_LENGTH && !/\p{Surrogate}/u.test(name);
 }

@@ -30,13 +30,15 @@ export class Racks {
     return nodes.reduce((count, each) => count + Number(this.of(each) === rack), 0);
   }
 
-  /** The rack that has several of the voters, and without which they have no majority. Empty: there is none. */
+  /**
+   * The rack that has several of the voters, and whose failure would cost them their majority; empty if there is none.
+   */
   critical(voters: readonly number[]): string {
     const node = voters.find((id) => this.countIn(id, voters) > mostPerRack(voters.length));
     return node === undefined ? '' : this.of(node);
   }
 
-  /** Whether so many voters can be placed without a critical rack. */
+  /** Whether this many voters can be placed so that they keep a majority when any one rack fails. */
   canSpread(voters: number): boolean {
     return this.#sizes.reduce((sum, size) => sum + Math.min(size, mostPerRack(voters)), 0) >= voters;
   }

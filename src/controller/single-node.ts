@@ -1,4 +1,4 @@
-/** The controller's state after a restore, or after continuing from one survivor. Pure. */
+/** Rewrites the controller's state for a restore, or for recovery from a single surviving node. Pure. */
 import type { Member } from '../raft/types.js';
 import type { ControllerSnapshot, TopicRecord } from './controller-state.js';
 import { Placements } from './placements.js';

@@ -1,25 +1,30 @@
 /**
- * A replica "forgets" when it may have lost data that it acknowledged: in a power cut under a relaxed flush mode, or on a disk
- * that lies about fsync. So such a replica abstains: it still counts towards the group's size and keeps check-quorum alive, but
- * counts for no commit and no read, and does not campaign.
+ * A replica "forgets" when it may have lost data that it acknowledged: in a power cut under a relaxed flush mode, or on
+ * a disk that lies about fsync. Such a replica abstains: it still counts towards the group's size and for check-quorum,
+ * but not for commits or reads, and it does not campaign.
  *
- * - A replica has also forgotten if its log is empty from some offset on and the epoch before that is unknown, as after a reset by a
- *   leader that was restored from a backup. Any log would compare better than its own, also one that lacks what it acknowledged.
- * - The flag is durable, with the term in which it forgot. Another power cut keeps that term.
- * - It votes only for a candidate that led a term ≥ that one and has neither restarted nor forgotten since: such a leader
- *   holds everything that was counted. Its log is not compared: what the voter appended since counted for nothing. The
- *   stored term, not the present one: refused vote requests raise the present one, and would lock a sound leader out.
- * - Abstention ends when the replica holds, durably and verified by the leader's appends, the log end (not the high watermark)
- *   that a leader reported after it had seen this incarnation.
- * - `longest-log` is an operator's override: abstaining replicas vote by their logs, as sound ones do, and campaign if no
- *   leader has come up for some time. What was acknowledged and is in none of the logs that voted is lost. At run time the
- *   override names the longest log, and no shorter log gets a vote. It ends when an abstaining replica has recovered,
- *   or a sound one has a leader. It also expires: that log may be gone for good, and sound replicas may have returned.
+ * - A replica has also forgotten if its log is empty from some offset on and the epoch before that is unknown, as after
+ *   a reset by a leader restored from a backup. Any log would look more up to date, even one that lacks what it
+ *   acknowledged.
+ * - The flag is durable, together with the term in which the replica forgot. Another power cut keeps that term.
+ * - An abstaining replica votes only for a candidate that led that term or a later one, and has neither restarted nor
+ *   forgotten since: such a leader holds everything that was counted. Logs are not compared, since the voter's later
+ *   appends were never counted. The rule uses the stored term because refused vote requests raise the current term,
+ *   which would lock out a healthy leader.
+ * - Abstention ends when the replica holds, durably and verified by the leader's appends, the log end (not the high
+ *   watermark) that a leader reported after it had seen this incarnation.
+ * - `longest-log` is an operator's override: abstaining replicas vote by comparing logs, as healthy ones do, and
+ *   campaign if there has been no leader for some time. Acknowledged records that are in none of the voters' logs are
+ *   lost. When given at run time, the override names the longest log, and no shorter log gets a vote. It ends when an
+ *   abstaining replica has recovered, or a healthy one has a leader. It also expires, since that log may be gone for
+ *   good and healthy replicas may have returned.
  *
- * A replica that never was in a term has acknowledged nothing, and nothing to forget. A sole voter goes on with what it has.
+ * A replica that has never entered a term has acknowledged nothing, so it cannot forget. A sole voter continues with
+ * the log that it has.
  *
- * A replica starts to abstain when a relaxed log stopped uncleanly and cannot prove that it kept its tail, when its log ends
- * below a known high watermark, or when it holds less than the leader has `counted` for it in this term.
+ * A replica starts to abstain when a log with relaxed flush stopped uncleanly and cannot prove that it kept its tail,
+ * when its log ends below a known high watermark, or when it holds less than the leader has `counted` for it in this
+ * term.
  */
 import type { Cursors } from './cursors.js';
 import { upToDate } from './election.js';
@@ -42,13 +47,14 @@ export interface AbstentionParts {
 export class Abstention {
   readonly #parts: AbstentionParts;
   /**
-   * Highest term led since this process started or last lost data; 0: none. Clearing it keeps the rule simple, but is not needed
-   * for safety (docs/internals/spec.md, `led-kept`): a replica that campaigns again holds a later leader's log.
+   * The highest term led since this process started or last lost data; 0 if none. Clearing it on data loss keeps the
+   * rule simple, but is not needed for safety (docs/internals/spec.md, `led-kept`): a replica that campaigns again
+   * holds a later leader's log.
    */
   #led = 0;
-  /** The log end that the leader of this term reported; −1: none yet. */
+  /** The log end that this replica must reach to stop abstaining, as reported by this term's leader; −1 if unknown. */
   #recoverTo = -1;
-  /** The log that `allowUnclean` allowed to lead. */
+  /** The end of the longest log, as named by the operator in `allowUnclean`. */
   #longest: LogEnd | undefined;
   /** Election timeouts since `allowUnclean` was called. */
   #wordTimeouts = 0;
@@ -102,7 +108,7 @@ export class Abstention {
     if (isEpochUnknown(this.#parts.log)) this.mark();
   }
 
-  /** Accepts the local log as it is, because no better one is available. */
+  /** Stops abstaining and accepts the local log as it is, because no better one is available. */
   goOn(isAlone: boolean, highWatermark: number): UncleanStart {
     const { end, lastEpoch } = this.#parts.log;
     this.end();
@@ -131,13 +137,13 @@ export class Abstention {
     this.#recoverTo = recovery.end;
   }
 
-  /** @param verified the offset up to which our log equals the leader's */
+  /** Stops abstaining once the log has caught up. @param verified the offset up to which our log equals the leader's */
   recoverIfWhole(verified: number): void {
     if (!this.isAbstaining || this.#recoverTo < 0 || isEpochUnknown(this.#parts.log)) return;
     if (Math.min(verified, this.#parts.cursors.durable) >= this.#recoverTo) this.end();
   }
 
-  /** Called at each election timeout. */
+  /** Whether this replica may campaign. Called at each election timeout. */
   mayCampaign(): boolean {
     this.#timeouts++;
     if (++this.#wordTimeouts > WORD_TIMEOUTS) this.#longest = undefined;

@@ -1,9 +1,9 @@
 /**
- * The configuration history of this node's log, as far as it can still matter. A configuration is in effect from the
- * moment it is appended, committed or not; cutting the log brings the one before back (Raft dissertation §4.1). Nothing is
- * cut below the high watermark, so one committed configuration is kept, and all above it.
+ * The configurations in this node's log that can still matter. A configuration takes effect when it is appended,
+ * committed or not, and truncating it restores the previous one (Raft dissertation §4.1). Nothing is truncated below
+ * the high watermark, so only the last committed configuration and the later ones are kept.
  *
- * Invariant: offsets grow strictly; the first entry is committed, and always there.
+ * Invariant: offsets grow strictly; the first entry is committed, and always present.
  */
 import { invariant } from './invariant.js';
 import { isVoter } from './membership.js';
@@ -26,8 +26,8 @@ export class Configurations {
   }
 
   /**
-   * Whether this member may ask for votes. A voter that is removed by a configuration which is not committed yet still may:
-   * it can be the only one that holds it, and then nobody else can be elected (dissertation §4.2.2).
+   * Whether this member may campaign. A voter that an uncommitted configuration removes still may: it can be the only
+   * node with that configuration, and then no other could be elected (dissertation §4.2.2).
    */
   mayCampaign(member: Member): boolean {
     return this.#entries.some(({ configuration }) => isVoter(configuration, member));

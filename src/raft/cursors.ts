@@ -1,9 +1,10 @@
 /**
  * This node's own cursors: how much of its log is written and durable.
  *
- * Reports arrive after the fact, so one can describe a history that has been cut since. Offset and epoch do not tell the
- * two apart (cut at 10, append up to 20 again: "20 is durable" may speak of either), the truncation generation does. After
- * a truncation the cursors are what certainly survived it, and reports count again from the next generation on.
+ * Progress reports arrive late, so one can describe records that have since been truncated. Offset and epoch cannot
+ * tell (after truncating at 10 and appending up to 20 again, "20 is durable" is ambiguous), but the truncation
+ * generation can. A truncation lowers the cursors to what certainly survived it, and only reports of later generations
+ * count.
  */
 import { invariant } from './invariant.js';
 import type { LogProgress } from './types.js';
@@ -36,7 +37,7 @@ export class Cursors {
     return this.#durable;
   }
 
-  /** The cursor that counts for a commit. */
+  /** The offset that counts for a commit: `durable` or `written`, depending on the flush mode. */
   get counted(): number {
     return this.#countBy === 'durable' ? this.#durable : this.#written;
   }

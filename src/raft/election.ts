@@ -1,9 +1,9 @@
 /**
  * The election timer and the voting rules. roles.ts exchanges the messages.
  *
- * Randomised timeouts make split votes rare. Pre-votes (Raft dissertation §9.6) ask "would you vote for me?" without raising
- * anybody's term, and a node that hears a leader answers neither kind of request, so a node that was cut off cannot depose a live
- * leader by coming back.
+ * Randomised timeouts make split votes rare. Pre-votes (Raft dissertation §9.6) ask for support without raising any
+ * term, and a node that hears a leader grants neither votes nor pre-votes. So a partitioned node cannot depose a live
+ * leader when it returns.
  */
 import type { LogEnd } from './types.js';
 
@@ -47,12 +47,16 @@ export class ElectionTimer {
   }
 }
 
-/** Ticks between the early elections of successive voters. More than one, since the next tick may come at once. */
+/**
+ * The ticks between the early elections of successive voters. It is more than one, since the next tick may come at
+ * once.
+ */
 const HEAD_START_TICKS = 3;
 
 /**
- * When a follower asks for pre-votes ahead of its election clock, because the group seems to have no leader. Voters take turns.
- * Each asks again after 1, 2, 4 … ticks, since the others may not have noticed yet, and stops after an election timeout.
+ * Schedules a follower's pre-votes before its election timeout, when the group seems to have no leader. Voters start in
+ * turn. Each retries after 1, 2, 4 … ticks, since the others may not have noticed yet, and stops after an election
+ * timeout.
  */
 export class EarlyElection {
   readonly #electionTicks: number;
@@ -75,8 +79,8 @@ export class EarlyElection {
 }
 
 /**
- * The candidate's log holds everything that may be committed in ours: a later last epoch wins, then the longer log
- * (Raft paper §5.4.1). This is what keeps committed records, so it compares whole accepted logs, never high watermarks.
+ * Whether the candidate's log is at least as up to date as ours: a later last epoch wins, then the longer log (Raft
+ * paper §5.4.1). This rule protects committed records, so it compares whole logs, never high watermarks.
  */
 export function upToDate(candidate: LogEnd, log: LogEnd): boolean {
   if (candidate.lastEpoch !== log.lastEpoch) return candidate.lastEpoch > log.lastEpoch;

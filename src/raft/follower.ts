@@ -1,6 +1,6 @@
 /**
- * The follower role: checks appends, truncates and stores, learns how far the log is committed, and acknowledges. The rules for
- * one append are in `planAppend`; what was learned from a leader ends with its term.
+ * The follower role: checks appends, truncates and stores, learns the high watermark, and acknowledges. The rules for
+ * one append are in `planAppend`. State learned from a leader is discarded when its term ends.
  */
 import type { Abstention } from './abstention.js';
 import type { Configurations } from './configurations.js';
@@ -50,7 +50,7 @@ export class Follower {
     this.#host.abstention.newTerm();
   }
 
-  /** The fast path for this leader's next appends, if nothing else is going on. */
+  /** Returns the fast path for this leader's next appends (steady.ts); undefined if the general path is needed. */
   steady(parts: SteadyParts, leader: Member, timer: ElectionTimer): SteadyFollower | undefined {
     const { log, configurations, abstention } = this.#host;
     if (this.#following.verified < log.end || log.lastEpoch !== this.#host.term()) return undefined;
@@ -90,7 +90,8 @@ export class Follower {
     }
     this.#following.verify(message.end);
     this.#following.learnCommitted(message.highWatermark);
-    // New batches are acknowledged when the log reports progress, any other append at once: the leader may be waiting for it.
+    // New batches are acknowledged when the log reports progress. Acknowledge any other append now, since the leader
+    // may be waiting.
     if (plan.from >= 0) return;
     this.advance();
     this.#recover(undefined);
@@ -119,19 +120,22 @@ export class Follower {
     this.#host.send({ type: 'heartbeat-reply', from: self, to, term, round, highWatermark, abstaining });
   }
 
-  /** The leader has deleted the records that we need next. A log that already reaches the leader's log start is kept. */
+  /**
+   * Handles a reset: the leader has deleted the records that we need next. A log that already reaches its log start is
+   * kept.
+   */
   #onReset(message: ResetRequest): void {
     const { log, cursors, configurations } = this.#host;
     const { from, logStart, prevEpoch, configuration, hiddenBelow } = message;
     const isHeld = fits(log, this.#host.highWatermark(), { start: logStart, prevEpoch });
     if (!isHeld) {
-      // Our records above the high watermark have diverged, and the leader has deleted those below it.
+      // Discard the whole log: our uncommitted records have diverged, and the leader has deleted the committed ones.
       cursors.truncate(logStart);
       configurations.reset(configuration);
       this.#host.write({ type: 'reset', logStart, prevEpoch, configuration, hiddenBelow });
     }
     this.#following.verify(logStart);
-    // The log start may lie inside a batch, a high watermark does not.
+    // The leader's log start may lie inside a batch. Round it down, since a high watermark must be a batch boundary.
     const isInside = isHeld && logStart > log.start && logStart < log.end;
     this.#following.learnCommitted((isInside ? log.baseOf(logStart) : logStart) ?? 0);
     if (!isHeld) return;
@@ -143,14 +147,18 @@ export class Follower {
     this.#host.abstention.markIfEpochUnknown();
     this.advance();
     this.#recover(leader);
-    // Configurations commit by durable cursors, whatever the flush mode.
+    // Report durable progress while a configuration is uncommitted, since it commits only when durable, in any flush
+    // mode.
     const { configurations, abstention } = this.#host;
     const isUncommitted = configurations.last.offset >= this.#host.highWatermark();
     const durableCounts = isUncommitted || abstention.isAbstaining;
     if (leader !== undefined && this.#following.hasNews(durableCounts)) this.#acknowledge(leader);
   }
 
-  /** If the leader has counted more than our log holds, the disk lost data that it had reported durable. */
+  /**
+   * Starts abstaining if the leader has counted more than our log holds, which means that the disk lost acknowledged
+   * data.
+   */
   #checkMemory(counted: number): void {
     if (counted > this.#host.log.end) this.#host.abstention.mark();
   }
@@ -163,7 +171,7 @@ export class Follower {
     if (!abstention.isAbstaining && leader !== undefined) this.#acknowledge(leader);
   }
 
-  /** The high watermark is capped at the log end, because `verified` includes batches that the log refused. */
+  /** Advances the high watermark, capped at the log end, since `verified` includes batches that the log refused. */
   advance(): void {
     const { log } = this.#host;
     this.#host.advanceHighWatermark(Math.max(this.#host.highWatermark(), Math.min(this.#following.committed, log.end)));
@@ -192,7 +200,7 @@ export class Follower {
 const NOT_REJECTED = -1;
 const NO_HINT: EpochEnd = { epoch: -1, end: 0 };
 
-/** What a follower has learned from the leader of one term, and told it. */
+/** A follower's state for one term: what it has learned from the leader, and what it has reported back. */
 export class Following {
   readonly #cursors: Cursors;
   /** Our log equals the leader's up to here; 0 before its first append. */
@@ -212,17 +220,23 @@ export class Following {
     this.verified = Math.max(this.verified, end);
   }
 
-  /** The leader's high watermark says something about our log only as far as ours is known to equal the leader's. */
+  /** Takes the leader's high watermark, but only as far as our log is known to equal the leader's. */
   learnCommitted(leadersHighWatermark: number): void {
     this.committed = Math.max(this.committed, Math.min(leadersHighWatermark, this.verified));
   }
 
-  /** How far this log counts for a commit. Records beyond `verified` may have diverged. */
+  /**
+   * The offset that this follower may report for commits. It is capped at `verified`, since later records may have
+   * diverged.
+   */
   get counted(): number {
     return Math.min(this.#cursors.counted, this.verified);
   }
 
-  /** Under the relaxed flush modes, durable progress is reported only while the leader needs it. */
+  /**
+   * Whether there is progress to report. Under the relaxed flush modes, durable progress counts only while the leader
+   * needs it.
+   */
   hasNews(durableCounts: boolean): boolean {
     if (this.counted > this.#reportedCounted) return true;
     return durableCounts && Math.min(this.#cursors.durable, this.verified) > this.#reportedDurable;
@@ -242,8 +256,8 @@ export class Following {
       term,
       rejectedStart: NOT_REJECTED,
       hint: NO_HINT,
-      // During a change of flush mode the leader may still count `written`, whose loss in a power cut this replica would not
-      // detect.
+      // Report only the counted offset. While the flush mode changes, the leader may still count `written`, and this
+      // replica would not detect its loss in a power cut.
       written: this.counted,
       durable: Math.min(durable, this.verified),
       generation,
@@ -259,12 +273,12 @@ type AppendPlan =
   | { readonly fits: true; readonly truncateTo: number; readonly from: number };
 
 /**
- * The follower's side of replication: does an append fit our log, and what has to change so that it does?
+ * Decides whether an append matches our log, and what must be truncated and stored.
  *
- * Two logs that hold a record of the same (offset, epoch) are equal up to it (log matching, Raft paper §5.3). So it is
- * enough to compare the record before the append, and then to look for the first batch that differs. Messages may be
- * late, doubled or out of order: an append that says nothing new changes nothing, and nothing is cut that does not
- * contradict the leader.
+ * Two logs that hold a record with the same offset and epoch are equal up to it (log matching, Raft paper §5.3). So it
+ * is enough to compare the record before the append, and then to find the first batch that differs. Messages may be
+ * late, duplicated or reordered: an append without new batches changes nothing, and only records that conflict with the
+ * leader's are truncated.
  */
 export function planAppend(log: LogView, highWatermark: number, message: AppendRequest): AppendPlan {
   if (!fits(log, highWatermark, message)) return { fits: false, hint: log.endForEpoch(message.prevEpoch) };
@@ -288,13 +302,15 @@ export function planAppend(log: LogView, highWatermark: number, message: AppendR
   return { fits: true, truncateTo: -1, from: -1 };
 }
 
-/** The log ends among the batches that the leader has compacted into this one: only the rest is missing. */
+/**
+ * Whether our log ends among the batches that the leader has compacted into this one, so that only the rest is missing.
+ */
 function holdsPartOf(log: LogView, { start, end, epoch, isEmpty = false }: BatchSpan): boolean {
   if (!isEmpty || start >= log.end || end <= log.end) return false;
   return log.epochAt(Math.max(start, log.start)) === epoch && log.epochAt(log.end - 1) === epoch;
 }
 
-/** Our log holds the record before `start`, and it is the leader's. */
+/** Whether our log holds the record before `start`, with the same epoch as the leader's. */
 export function fits(
   log: LogView,
   highWatermark: number,
@@ -302,7 +318,7 @@ export function fits(
 ): boolean {
   if (start > log.end) return false;
   if (start > highWatermark) return log.epochAt(start - 1) === prevEpoch;
-  // Every leader holds what is committed (leader completeness), so this fits; the epochs can only confirm it.
+  // The record is committed, so every leader has it (leader completeness). Comparing the epochs is only a safety check.
   const epoch = start > log.start ? log.epochAt(start - 1) : -1;
   if (epoch === -1 || prevEpoch === -1 || epoch === prevEpoch) return true;
   throw new OtherHistoryError(`committed record ${start - 1} has epoch ${epoch} here and ${prevEpoch} on the leader`);

@@ -1,6 +1,6 @@
 /**
- * What a node does as leader of one term: replication, heartbeats, check-quorum, reads, changes of membership and the
- * transfer to another leader. It ends with the term; nothing of it is kept.
+ * A node's duties as leader of one term: replication, heartbeats, check-quorum, reads, membership changes and
+ * leadership transfer. All its state is discarded when the term ends.
  */
 import type { Configurations } from './configurations.js';
 import type { Cursors } from './cursors.js';
@@ -30,7 +30,7 @@ export interface LeadershipHost {
   highWatermark(): number;
   advanceHighWatermark(to: number): void;
   send(message: Message): void;
-  /** Writes a configuration into the log, from where on it is in effect. */
+  /** Appends a configuration to the log. It takes effect at once. */
   appendConfiguration(configuration: Configuration): void;
   changeFailed(reason: string): void;
   transferFailed(reason: string): void;
@@ -44,10 +44,12 @@ export interface LeadershipOptions extends ReplicationOptions {
 }
 
 /**
- * Leadership transfer (Raft dissertation §3.10): the leader takes no more records, waits until the target has the whole log,
- * and tells it to campaign at once. The target's vote request says so, and nobody refuses it for hearing a leader.
+ * A leadership transfer (Raft dissertation §3.10): the leader stops accepting records, waits until the target has the
+ * whole log, and tells it to campaign at once. The target's vote request is marked as a transfer, so voters grant it
+ * even while they hear the leader.
  *
- * Aborted after an election timeout, or when the target is gone: the leader goes on. A `timeout-now` that arrives later than that costs one election.
+ * The transfer is aborted after an election timeout, or when the target is gone, and the leader continues. A
+ * `timeout-now` that arrives after that costs one election.
  */
 interface Transfer {
   readonly target: Member;
@@ -65,7 +67,7 @@ export class Leadership {
   #resigned = false;
   #holdsCommits = false;
   #isOver = false;
-  /** Ticks since the last heartbeat, and since check-quorum last looked. */
+  /** Ticks since the last heartbeat, and since the last quorum check. */
   #heartbeatElapsed = 0;
   #quorumElapsed = 0;
 
@@ -103,13 +105,16 @@ export class Leadership {
     return this.#replication.status;
   }
 
-  /** A batch of this term is committed, and so is all before it. */
+  /** Whether a batch of this term is committed, and with it all earlier batches. */
   get hasCommitted(): boolean {
     const { log, term } = this.#host;
     return log.epochAt(this.#host.highWatermark() - 1) === term;
   }
 
-  /** The fast path for the next appends and acknowledgements, if nothing else is going on. */
+  /**
+   * Returns the fast path for the next appends and acknowledgements (steady.ts); undefined if the general path is
+   * needed.
+   */
   steady(parts: SteadyParts): SteadyLeader | undefined {
     if (this.#holdsCommits) return undefined;
     const peers = this.#replication.steadyPeers;
@@ -141,7 +146,7 @@ export class Leadership {
     }
     if (++this.#heartbeatElapsed >= this.#options.heartbeatTicks) {
       this.#heartbeatElapsed = 0;
-      // Repeat any request that still awaits an answer.
+      // Send every follower a heartbeat while a read, a membership change or a transfer waits for replies.
       this.#replication.beat(this.#reads.isAsked || this.#change.isWaiting || this.#transfer !== undefined);
       this.#advanceTransfer(true);
       if (this.#isOver) return;
@@ -150,8 +155,9 @@ export class Leadership {
   }
 
   /**
-   * The followers that are caught up and know it, if the group is idle and needs no ticks.
-   * @param isAbsent whether nothing can be sent to this member at present
+   * If the group is idle and needs no ticks, the followers that are caught up and know the high watermark; otherwise
+   * undefined.
+   * @param isAbsent whether this member is unreachable at present
    */
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
     const isCommitted = this.#host.highWatermark() === this.#host.log.end;
@@ -180,7 +186,7 @@ export class Leadership {
     this.#replication.replicate();
   }
 
-  /** Called when this node's cursors or a follower's progress change. */
+  /** Commits and completes what it can. Called when this node's log or a follower has made progress. */
   advance(): void {
     const { cursors } = this.#host;
     if (!this.#holdsCommits) this.#host.advanceHighWatermark(this.#replication.committed(cursors));
@@ -246,7 +252,7 @@ export class Leadership {
     transfer.sentTimeoutNow = true;
     const { id, directory } = transfer.target;
     this.#host.send({ type: 'timeout-now', from, to: { id, directory }, term });
-    // A removed node would never hear from the next leader.
+    // A removed leader steps down now, since it would never hear from the next leader.
     if (this.#isRemoved) this.#host.stepDown();
   }
 

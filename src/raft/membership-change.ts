@@ -1,17 +1,17 @@
 /**
- * The leader's side of a change of membership, for one term.
+ * The leader's side of a membership change, for one term.
  *
  *   present voters ──request──> (learners catch up) ──> joint: old and new ──committed──> new ──committed──> done
  *
- * A change of learners alone is one step. The rules that keep two majorities from deciding apart:
- * - nothing before a batch of this term is committed: an earlier leader's unfinished change may be unknown to the group,
- *   and this one's would not share a majority with it (Ongaro 2015, "bug in single-server membership changes")
- * - one change at a time: the configuration in effect is committed, and not joint
- * - a new leader that finds a joint configuration leaves the joint phase, whoever began it
- * - voters come from the voters and learners there are; a learner must have caught up (`CatchUp`)
+ * A change of learners alone is one step. These rules prevent two disjoint majorities:
+ * - No change begins before a batch of this term is committed. An earlier leader's unfinished change may be unknown to
+ *   the group, and might share no majority with this one (Ongaro 2015, "bug in single-server membership changes").
+ * - Only one change runs at a time: the configuration in effect must be committed, and not joint.
+ * - A new leader that finds a joint configuration completes the change, whoever began it.
+ * - New voters must already be voters or learners, and a learner must have caught up (`CatchUp`).
  *
- * What can go wrong: a change that waits for its learners ends with the leadership or when they are too slow; nothing was
- * changed then. One that is joint is finished by this leader or the next, or undone by a truncation.
+ * A change that waits for its learners is abandoned, without effect, if the leadership ends or they are too slow. A
+ * change in its joint phase is finished by this leader or the next, or undone by a truncation.
  */
 import type { Configurations } from './configurations.js';
 import { describeMembers, impossible, includes, isJoint, isMember, sameMembers } from './membership.js';
@@ -24,11 +24,11 @@ export interface MembershipHost {
   readonly log: LogView;
   readonly configurations: Configurations;
   readonly electionTicks: number;
-  /** A batch of this term is committed. */
+  /** Whether a batch of this term is committed. */
   mayDecide(): boolean;
   highWatermark(): number;
   matchOf(member: Member): number;
-  /** Like `matchOf`, but 0 while the member abstains. */
+  /** The member's match offset, or 0 while it abstains because it may have lost data. */
   countedOf(member: Member): number;
   append(configuration: Configuration): void;
   failed(reason: string): void;
@@ -121,16 +121,16 @@ export class MembershipChange {
 }
 
 const ROUNDS_MAX = 10;
-/** The longest silence that is tolerated, in election timeouts. */
+/** How many election timeouts a learner may go without progress before the change fails. */
 const SILENCE_MAX = 10;
 
 /**
- * When may a learner vote? If it were far behind, the group would be short of one voter until it has caught up. So it is
- * given rounds (Raft dissertation §4.2.1): a round replicates what the leader's log held when it began. Each is shorter
- * than the one before as long as the learner is faster than the load; once one took less than an election timeout, the
- * learner is close enough. After ten rounds it is too slow. One that makes no progress at all ends the attempt, too.
+ * Decides when a learner may become a voter. One that is far behind would leave the group a voter short, so it catches
+ * up in rounds (Raft dissertation §4.2.1). A round replicates what the leader's log held when the round began, so
+ * rounds get shorter if the learner is faster than the load. The learner is close enough once a round takes less than
+ * an election timeout. The attempt fails after ten rounds, or if the learner makes no progress at all.
  *
- * Time is counted in ticks. Several learners make their rounds together: the slowest one counts.
+ * Time is counted in ticks. Several learners share their rounds, and the slowest one counts.
  */
 export class CatchUp {
   readonly #electionTicks: number;

@@ -1,4 +1,4 @@
-/** What a configuration says about a member. Pure functions. */
+/** Pure functions that look up a member's role in a configuration. */
 import type { Configuration, Member } from './types.js';
 
 export const NOBODY: Configuration = { voters: [], outgoing: [], learners: [] };

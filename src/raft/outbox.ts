@@ -1,10 +1,9 @@
 /**
- * The gate between a decision and the network: nothing leaves while the hard state it was decided under is not durable.
+ * Holds outgoing messages until the hard state under which they were created is durable.
  *
- * A message is tagged with the hard state of the moment it was made and waits until that state, or a later one, is
- * durable. Order is kept: a message never overtakes an earlier one. What is held is dropped when the term moves on (to
- * drop a message is always safe: networks do it), and a held message is replaced by a later one that says the same and
- * more, so a stuck disk cannot make the queue grow without bound.
+ * A message is tagged with the current hard state, and waits until that state or a later one is durable. Messages stay
+ * in order. Held messages are dropped when the term changes, which is always safe in Raft. A held message is also
+ * replaced by a later one that supersedes it, so a stuck disk cannot make the queue grow without bound.
  */
 import { invariant } from './invariant.js';
 import { sameMember } from './membership.js';
@@ -43,7 +42,7 @@ export class Outbox {
     return this.#state.vote;
   }
 
-  /** Everything decided so far is durable. */
+  /** Whether every hard state change so far is durable. */
   get settled(): boolean {
     return this.#durable === this.#version;
   }

@@ -17,7 +17,7 @@ export interface Standing {
 
 type Outcomes = Pick<Ready, 'changeFailed' | 'transferFailed' | 'unclean' | 'reads'>;
 
-/** A `Standing` that is updated in place. */
+/** The state that was last reported to the driver, updated in place. */
 interface Told {
   role: Role;
   term: number;
@@ -97,7 +97,7 @@ export class Output {
     return ready;
   }
 
-  /** As `take`, when there can be nothing but writes, messages and a high watermark (steady.ts). */
+  /** Like `take`, for the fast path (steady.ts), which produces only writes, messages and a high watermark. */
   takeSteady(highWatermark: number): Ready | undefined {
     const isCommitted = highWatermark !== this.#highWatermark;
     if (this.#writes === undefined && !this.#outbox.hasOutput && !isCommitted) return undefined;

@@ -1,15 +1,15 @@
 /**
  * What a leader knows of one follower, and how much it may send it.
  *
- *   probe      the point where the logs agree is not known: one empty append at a time, at `next`
- *   replicate  it is: appends are pipelined, `next` runs ahead of the acknowledgements
- *   reset      it lacks what retention has deleted here: told to go on at our log start
+ *   probe      the point where the logs agree is unknown: one empty append at a time, at `next`
+ *   replicate  that point is known: appends are pipelined, and `next` runs ahead of the acknowledgements
+ *   reset      the follower needs records that retention has deleted here: it is told to continue at our log start
  *
  *        match ≤ … in flight … ≤ next ≤ log end
  *
- * A rejection or a lost connection goes back to probe; any acknowledgement goes to replicate, where a mistake only costs
- * another rejection. `match` is the cursor that counts for a commit (written or durable). It never goes back while the
- * follower's truncation generation and this leader's term last, because a follower only cuts above what it has verified.
+ * A rejection or a lost connection returns to probe. Any acknowledgement leads to replicate, where a mistake only costs
+ * another rejection. `match` is the offset that counts for a commit (written or durable). It never decreases within one
+ * term and one truncation generation of the follower, which truncates only above what it has verified.
  */
 import { invariant } from './invariant.js';
 import type { AppendReply, InflightBudget, Member, PeerStatus } from './types.js';
@@ -23,7 +23,9 @@ export interface InflightLimits {
   readonly budgetOf?: (follower: Member) => InflightBudget;
 }
 
-/** A message this small need not wait for other groups. */
+/**
+ * A message up to this size bypasses the in-flight budget that all groups share, if its group has nothing in flight.
+ */
 const SMALL_BYTES = 64 * 1024;
 
 /** The appends sent and not yet acknowledged, oldest first. */
@@ -50,7 +52,10 @@ export class Inflight {
     return this.#bytes;
   }
 
-  /** One message may always go, however large: a batch larger than the limit must not block for ever. */
+  /**
+   * Whether a message may be sent. A single one is always allowed, so that a batch above the limit does not block for
+   * ever.
+   */
   hasRoomFor(bytes: number): boolean {
     if (this.#messages === 0) return bytes <= SMALL_BYTES || this.#isGranted(bytes);
     const { maxInflightMessages, maxInflightBytes } = this.#limits;
@@ -94,15 +99,15 @@ export class Progress {
   readonly #countBy: 'durable' | 'written';
   state: PeerStatus['state'] = 'probe';
   next: number;
-  /** The follower's incarnation that the fields below describe; '' while unknown. */
+  /** The id of the follower's process (new at each start) that the fields below describe; '' while unknown. */
   incarnation = '';
   /** The follower's past incarnations. */
   #retired: string[] = [];
   written = 0;
   durable = 0;
   /**
-   * The follower does not count for commits. A reply from before its data loss may arrive late (docs/internals/spec.md,
-   * forgot-now).
+   * Whether the follower may have lost data, and so does not count for commits. A reply sent before the loss may still
+   * arrive later (docs/internals/spec.md, forgot-now).
    */
   abstaining = false;
   /** The highest offset counted for this follower in this term, over all incarnations. */
@@ -117,7 +122,10 @@ export class Progress {
   active = false;
   /** The follower acknowledged an append since its last heartbeat reply, so no check for lost messages is needed. */
   acknowledged = false;
-  /** Whether, as of the last heartbeat interval, node-level heartbeats replace this group's heartbeats while the follower owes no reply. */
+  /**
+   * Whether node-level heartbeats replace this group's heartbeats to the follower while no reply is due. Updated every
+   * heartbeat interval.
+   */
   isSpokenFor = false;
   /** Heartbeat intervals for which an acknowledgement has been outstanding. */
   owedBeats = 0;
@@ -136,7 +144,7 @@ export class Progress {
     this.#countBy = countBy;
   }
 
-  /** The cursor that the flush mode counts for a commit. */
+  /** The follower's offset that counts for a commit: `durable` or `written`, depending on the flush mode. */
   get match(): number {
     return this.#countBy === 'durable' ? this.durable : this.written;
   }
@@ -157,7 +165,7 @@ export class Progress {
 
   becomeProbe(next: number): void {
     this.state = 'probe';
-    // Node heartbeats covered the follower until now, so it gets a full election timeout.
+    // Node-level heartbeats covered the follower until now, so count it as active in the next quorum check.
     this.active ||= this.isSpokenFor;
     this.isSpokenFor = false;
     this.next = next;
@@ -209,7 +217,9 @@ export class Progress {
     this.inflight.add(end, bytes);
   }
 
-  /** Takes the cursors of a reply of this term; false if it comes from before a truncation we already know of. */
+  /**
+   * Updates the follower's offsets from a reply of this term. Returns false if the reply predates a known truncation.
+   */
   update(reply: AppendReply): boolean {
     if (reply.generation < this.generation) return false;
     const { match } = this;

@@ -44,8 +44,8 @@ export function logStartControlAt(bytes: Buffer, position: number): LogStartCont
 }
 
 /**
- * Rewrites the log start batches of a tiered log as a log that is all local would have them. A cluster that is restored from such
- * batches neither deletes its own copy nor learns of the original's objects.
+ * Strips the remote log from a tiered log's log start batches, as if the log were all local. A cluster restored from
+ * them then neither deletes its own copy nor learns of the original's objects.
  */
 export function withoutRemote(views: readonly Buffer[]): Buffer[] {
   const parts: Buffer[] = [];

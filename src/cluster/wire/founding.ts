@@ -50,7 +50,7 @@ export class Founding {
   #saving = false;
   /** Peers that reported on their current connection that they know of no initial voters. */
   readonly #without = new Map<NodeId, Member>();
-  /** The nodes last passed to `onWaiting`. */
+  /** The missing nodes that were last reported through `onWaiting`. */
   #waitingFor: readonly NodeId[] = [];
 
   constructor(options: FoundingOptions) {
@@ -63,7 +63,7 @@ export class Founding {
     return this.#members;
   }
 
-  /** Whether this node was an initial voter with a different data directory. */
+  /** Whether this node's data directory has been replaced since it was recorded as an initial voter. */
   get isNonMember(): boolean {
     const { self } = this.#options;
     const same = this.#members?.find(({ id }) => id === self.id);

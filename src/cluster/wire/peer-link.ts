@@ -43,8 +43,8 @@ export type PeerChannel = 'control' | 'data';
 export interface PeerLinkOptions {
   readonly peer: PeerOptions;
   /**
-   * The peer's entry in this node's configuration. Where it differs from the address that the controller has, either may be the
-   * newer one, and the controller cannot say so before its nodes are connected: the link tries them in turn.
+   * The peer's address in this node's configuration. If it differs from the controller's, either may be newer, and the
+   * controller cannot tell until its nodes are connected. So the link tries both in turn.
    */
   readonly configured?: Address | undefined;
   readonly self: Identity;
@@ -72,11 +72,13 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'AUTHENTICATION_FAILED',
   'UNSUPPORTED_VERSION',
 ]);
-/** The feature level assumed for nodes that announce none. */
+/** The feature level assumed for a node whose handshake announces none. */
 const FIRST_TOLD_LEVEL = 2;
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 1000;
-/** The delay before each probe. A process that is ending may close its port a moment after its connections. */
+/**
+ * The delay before each probe of the peer's port. An exiting process may close its port a moment after its connections.
+ */
 const PROBE_DELAYS_MS = [0, 10, 40, 150];
 const PROBE_TIMEOUT_MS = 500;
 /** The limit on Raft messages in one frame, which keeps its header far below the size limit. */
@@ -91,19 +93,19 @@ export class PeerLink {
   };
   readonly #aborter = new AbortController();
   #address: Address;
-  /** The address of the next attempt. */
+  /** The address that the next connection attempt dials. */
   #dialAddress: Address;
   #peer: Sender | undefined;
   #featureLevel = FIRST_TOLD_LEVEL;
   #closed = false;
-  /** Counts the control connections. */
+  /** The number of control connections attached so far. */
   #attached = 0;
   #control: RaftFrameBuilder = new RaftListBuilder();
   #data: RaftFrameBuilder = new RaftListBuilder();
   #dataBodies: Buffer[] = [];
   #dataBytes = 0;
   #lastError: VarveError | undefined;
-  /** The last refusal that was reported; empty once connected. */
+  /** The last handshake refusal that was reported; empty once connected. */
   #refusal = '';
   #heardAt: number;
 
@@ -131,7 +133,7 @@ export class PeerLink {
     return this.#options.environment.monotonic() - this.#heardAt;
   }
 
-  /** The process at the other end, as its last handshake said; undefined before the first one. */
+  /** The identity of the peer's process, from its last handshake; undefined before the first one. */
   get peer(): Sender | undefined {
     return this.#peer;
   }
@@ -162,7 +164,7 @@ export class PeerLink {
     return this.#lastError;
   }
 
-  /** Bytes that wait for the kernel. */
+  /** Bytes queued for the peer that the kernel has not taken yet. */
   get outgoingBytes(): number {
     return (this.#connections.control?.outgoingBytes ?? 0) + (this.#connections.data?.outgoingBytes ?? 0);
   }
@@ -188,7 +190,7 @@ export class PeerLink {
     this.#dataBytes += bytes;
   }
 
-  /** Hands what was collected to the connections. */
+  /** Sends the queued messages over the connections. */
   flush(): void {
     if (this.#control.length > 0) this.#flushControl();
     if (this.#data.length > 0) this.#flushData();
@@ -211,7 +213,7 @@ export class PeerLink {
     this.#connections.control?.destroy(new VarveError('TIMEOUT', `node ${this.id} has stopped sending heartbeats`));
   }
 
-  /** Takes over a connection whose handshake is through, dialled by either side. */
+  /** Takes over a connection, dialled by either side, whose handshake is complete. */
   attach(channel: PeerChannel, connection: Connection, peer: Identity): void {
     if (this.#closed) {
       connection.destroy();
@@ -260,7 +262,7 @@ export class PeerLink {
     return (await control.request(type, header, undefined, { timeoutMs })).header;
   }
 
-  /** Asks for batches that were lost here. */
+  /** Asks the peer for batches that are corrupted or missing on this node. */
   askForLost(header: LostBatchesHeader, timeoutMs: number, done: ReplyCallback): void {
     const { data } = this.#connections;
     if (data !== undefined) data.requestWith(FrameType.LostBatches, header, undefined, timeoutMs, done);
@@ -283,7 +285,7 @@ export class PeerLink {
     this.#connections.data?.destroy(reason);
   }
 
-  /** Starts new frames for a new peer process, which may run another release. Queued messages are dropped. */
+  /** Resets the frame builders for a new peer process, which may run another release. Queued messages are dropped. */
   #beginFrames(featureLevel: number): void {
     const Builder = featureLevel >= PARTITION_API_LEVEL ? RaftTableBuilder : RaftListBuilder;
     this.#control = new Builder();
@@ -315,13 +317,13 @@ export class PeerLink {
     this.#connections[channel] = undefined;
     if (this.#closed) return;
     this.#options.onDown(this, channel, error);
-    // Without heartbeats nothing is known of the peer; a data connection may be half open for minutes.
+    // Close the data connection too: without heartbeats, it could stay half open for minutes unnoticed.
     if (channel === 'control') {
       this.#connections.data?.destroy(error);
       void this.#probe();
     }
     if (this.#options.self.nodeId > this.id) {
-      // A connection that ends as soon as it begins must not become a busy loop.
+      // Pause before redialling, so that a connection that closes at once does not cause a busy loop.
       void this.#sleep(BACKOFF_MIN_MS).then(() => this.#dial(channel));
     }
   }
@@ -368,10 +370,10 @@ export class PeerLink {
       } catch (error) {
         if (this.#closed) return;
         this.#onDialFailed(error as VarveError);
-        // The other channel may have switched already.
+        // Try the peer's other address, unless the other connection's dial loop has already switched to it.
         if (address === this.#dialAddress) this.#switchAddress();
       }
-      // Full jitter: peers that lost the same node must not all come back in the same moment.
+      // Add jitter, so that peers that lost the same node do not all reconnect at the same moment.
       await this.#sleep(backoffMs * (0.5 + environment.random() / 2));
       backoffMs = Math.min(backoffMs * 2, BACKOFF_MAX_MS);
     }

@@ -1,4 +1,4 @@
-/** Finds out whether anybody listens at an address, by a connection that ends before its handshake. */
+/** Checks whether a process listens at an address, by connecting and disconnecting before the handshake. */
 import type { Environment } from '../../environment.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address } from '../node-options.js';

@@ -42,7 +42,7 @@ const TYPES = [
   'reset',
 ] as const satisfies readonly (Message['type'] | '')[];
 
-/** An append as it arrived: the message for the core, and the bytes behind it for the log. */
+/** A received append: the message for the Raft core, and its batch bytes for the log. */
 export interface ReceivedAppend extends AppendRequest {
   readonly body: Buffer;
   readonly batches: readonly ReceivedBatch[];
@@ -118,7 +118,10 @@ export function appendStart(packed: unknown): number | undefined {
   return typeOf(packed) === 'append' ? ((packed as unknown[])[2] as number) : undefined;
 }
 
-/** Whether only a leader sends this message. Heartbeats count, since the appends may have ended before the replica could open. */
+/**
+ * Whether only a leader sends this message. Heartbeats are included, since the last append may precede the replica's
+ * opening.
+ */
 export function isFromLeader(packed: unknown): boolean {
   return ['append', 'reset', 'heartbeat'].includes(typeOf(packed) ?? '');
 }
@@ -139,7 +142,7 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
   const f = fields as number[];
   if (name !== 'append' && name !== 'reset' && body.length > 0) throw refused(`a ${name} carries ${body.length} bytes`);
   const term = f[1]!;
-  // `base` is spread last, and not at all in per-record messages, because V8 adds the properties one by one.
+  // Spread `base` last, and not at all in appends and their replies, because V8 copies the properties one by one.
   const base = { from, to, term };
   switch (name) {
     case 'pre-vote':

@@ -13,7 +13,7 @@ import { invariant, VarveError } from '../../errors.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType, type RaftHeader, type RaftTableHeader } from '../../rpc/protocol.js';
 
-/** Builds the headers of Raft frames, one after another. */
+/** A reusable builder for the headers of Raft frames. */
 export interface RaftFrameBuilder {
   readonly type: FrameType;
   /** Messages since the last `take`. */

@@ -219,7 +219,7 @@ export function commitPositionsHeader(bytes: Buffer): CommitPositionsHeader {
 
 export function listPositionsHeader(bytes: Buffer): ListPositionsHeader {
   const [name, after, from] = unpackHeader(bytes);
-  // Older clients say only the name.
+  // Older clients send only the group name, without `after`.
   const isPlace = after === undefined || (typeof after === 'string' && after.length <= MAX_NAME_LENGTH);
   if (name === '' ? !isPlace : !isName(name)) throw wrongShape('list-positions');
   return [name as string, after as string, readPlace(from)];
