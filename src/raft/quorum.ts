@@ -1,8 +1,8 @@
 /**
- * Majorities. Pure.
+ * Majority arithmetic. Pure.
  *
- * Two majorities of one set share a member, and in a joint phase a decision needs a majority of both sets: everything Raft
- * promises rests on that, so there is exactly one definition of a majority and it is here.
+ * Raft's safety rests on any two majorities of a set sharing a member, and on a joint configuration needing a majority
+ * of both its sets. So a majority is defined only here.
  */
 import { includes, sameMember } from './membership.js';
 import type { Configuration, Member } from './types.js';
@@ -11,14 +11,14 @@ export function majority(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-/** The sets of which each must have a majority: one, or two in a joint phase. An empty set has no majority. */
+/** The voter sets that each need a majority: one, or two in a joint configuration. An empty set has no majority. */
 export function votingSets({ voters, outgoing }: Configuration): readonly (readonly Member[])[] {
   return outgoing.length > 0 ? [voters, outgoing] : [voters];
 }
 
 /**
- * The greatest end that a majority has reached, given one cursor per voter (0 for a voter of which nothing is known).
- * Sorts `cursors` in place: it is called for every acknowledgement.
+ * The highest offset that a majority has reached, given one offset per voter (0 if unknown). Sorts `cursors` in place,
+ * since it is called for every acknowledgement.
  */
 export function majorityCursor(cursors: number[]): number {
   // Voter sets are tiny; an insertion sort makes no garbage and no comparator calls.
@@ -33,7 +33,7 @@ export function majorityCursor(cursors: number[]): number {
 
 export type BallotResult = 'pending' | 'won' | 'lost';
 
-/** The answers to one request for votes. A voter's first answer stands; a repeated one changes nothing. */
+/** Tallies the votes of one election round. A voter's first answer counts, and repeats are ignored. */
 export class Ballot {
   readonly #sets: readonly (readonly Member[])[];
   readonly #granted: Member[] = [];

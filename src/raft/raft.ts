@@ -1,6 +1,6 @@
 /**
- * One voter of one Raft group, as a pure state machine: messages, ticks and reports of the log go in, a `Ready` comes out. It has
- * no clock, no timers, no IO and no randomness of its own; the same calls in the same order give the same output.
+ * One voter of one Raft group, as a pure state machine: messages, ticks and log progress go in, and a `Ready` comes
+ * out. It has no clock, timers, IO or randomness of its own, so the same calls in the same order give the same output.
  *
  * THE DRIVER
  *
@@ -14,16 +14,15 @@
  *     a connection broke                 raft.peerUnreachable(id)    (sends nothing by itself; heartbeats will)
  *     a connection was made              raft.peerReset(sender)      (the peer may be a new incarnation)
  *     a connection was refused           raft.leaderGone(id, turn)   (a hint: it may be wrong)
- *     the membership is to change       raft.changeMembership(…)    (leader only; a sentence says why not)
- *     another node shall lead            raft.transferTo(member)     (leader only; append nothing while isTransferring)
- *     an operator says longest-log       raft.allowUnclean(longest)  (to all voters: a majority of them forgot)
- *     a linearizable read startsraft.readIndex(id)          (answered by ready.reads)
+ *     the membership is to change        raft.changeMembership(…)    (leader only; returns the reason if refused)
+ *     another node is to lead            raft.transferTo(member)     (leader only; append nothing while isTransferring)
+ *     an operator allows longest-log     raft.allowUnclean(longest)  (to all voters, after a majority lost data)
+ *     a linearizable read starts         raft.readIndex(id)          (answered by ready.reads)
  *     the log is corrupted, or repaired  raft.setDamaged(…)          (a leader hands over)
  *
- *   Ticks may be left out while nothing is going on, and heartbeats that node heartbeats replace (docs/internals/raft.md, Quiet
- *   groups):
- *     a leader                           while `quietFollowers` names those who need no heartbeat of its own
- *     a follower                         while its leader's process is heard; before anything else: raft.leaderHeard(ago)
+ *   An idle group may skip ticks, and node heartbeats then replace its own (docs/internals/raft.md, Quiet groups):
+ *     a leader                           while `quietFollowers` returns the followers that need no heartbeat from it
+ *     a follower                         while its leader's process is heard; on waking, first: raft.leaderHeard(ago)
  *
  *   function drain(raft) {
  *     for (let ready = raft.ready(); ready !== undefined; ready = raft.ready()) {
@@ -34,25 +33,26 @@
  *       if (ready.leadership) announce(ready.leadership);
  *       if (ready.membership) connect(ready.membership);
  *       if (ready.writes.some(ofItsOwn)) raft.accepted();      // leader-change, configuration
- *       if (ready.writes.length > 0) raft.logProgress({ generation, written, durable });   // the log's, as they are now
+ *       if (ready.writes.length > 0) raft.logProgress({ generation, written, durable });   // the log's current values
  *     }
  *   }
  *
  * - Writes are *issued* before the next call, not awaited: the log's end moves at once, `written` and `durable` follow.
- * - A truncation must succeed or the node stops. An append may be refused (disk full): to the core it is a lost message.
- * - Who sent a message is known from its connection: node id, directory id and incarnation id, as the handshake said. A
- *   message goes out only to the directory it is addressed to, and only over a connection to the present incarnation.
- * - The messages of one peer's connection must not be delivered once `peerReset` was called for a later one.
- * - Batches that hold a configuration come with it decoded, and leader-change and configuration batches take one offset.
- * - `append` messages to one follower, empty ones too, travel in order (on one connection): one that overtakes another is
- *   rejected, and what was on the way is sent again.
- * - A late tick counts once; an overdue tick should first let waiting messages in, or a busy node deposes its leader.
+ * - A truncation must succeed or the node stops. An append may be refused (disk full): to the core it is a lost
+ * message.
+ * - A message's sender is known from its connection's handshake: node id, directory id and incarnation id. A message is
+ *   sent only to the directory that it is addressed to, and only over a connection to the current incarnation.
+ * - The messages of one peer's connection must not be delivered once `peerReset` was called for a later connection.
+ * - Configuration batches arrive with the configuration decoded. They and leader-change batches take one offset each.
+ * - `append` messages to one follower, empty ones too, travel in order (on one connection). One that overtakes another
+ *   is rejected, and the messages in flight are sent again.
+ * - A late tick counts once. Deliver waiting messages before an overdue tick, or a busy node deposes its leader.
  *
- * WHAT IT PROMISES (asserted; `RaftInvariantError` means stop the node)
+ * GUARANTEES (asserted; on `RaftInvariantError`, stop the node)
  * - at most one leader in a term; one vote per node and term, durable before it is given
- * - no message leaves while the term and vote it was decided under are not durable
- * - the high watermark never goes back, never passes the log's end, and nothing below it is ever cut
- * - a leader counts records of its own epoch only, held by a majority up to their counted cursor
+ * - no message is sent until the term and vote under which it was created are durable
+ * - the high watermark never decreases, never passes the log's end, and nothing below it is ever truncated
+ * - a leader commits by count only records of its own epoch, which a majority holds (written or durable, by flush mode)
  * - only voters of the configuration in effect are counted, by node and directory id: a replaced disk is not a member
  */
 import { Abstention } from './abstention.js';
@@ -98,7 +98,10 @@ export class Raft {
   readonly #roles: Roles;
   #highWatermark: number;
   readonly #output: Output;
-  /** The fast path. Set by an empty `ready()`, and cleared by the next input that takes the general path. */
+  /**
+   * The fast path (steady.ts). Set when `ready()` has no output, and cleared by the next input that takes the general
+   * path.
+   */
   #steady: SteadyLeader | SteadyFollower | undefined;
 
   /** @throws RangeError for options that cannot work, RaftInvariantError for a start state that contradicts itself. */
@@ -109,8 +112,9 @@ export class Raft {
     this.#log = options.log;
     this.#configurations = new Configurations(options.configurations);
     this.#outbox = new Outbox(options.hardState);
-    // A follower gets batches of a term only after persisting that term. If the term was lost, its vote may be too. That term
-    // already has a leader, so record a vote for ourselves, which prevents a second one.
+    // A follower gets batches of a term only after persisting that term. If the log has a later epoch than the hard
+    // state, the vote may be lost too. That term already has a leader, so record a vote for ourselves to prevent a
+    // second vote.
     const { lastEpoch } = options.log;
     const { id: vote } = options.self;
     if (lastEpoch > options.hardState.term) this.#outbox.setState({ ...options.hardState, term: lastEpoch, vote });
@@ -118,7 +122,7 @@ export class Raft {
     const { self, log, uncleanRecovery } = options;
     const allowsUnclean = (): boolean => uncleanRecovery === 'longest-log' || options.allowsUnclean?.() === true;
     this.#abstention = new Abstention({ self, log, allowsUnclean, outbox: this.#outbox, cursors: this.#cursors });
-    // Retention deletes committed records only.
+    // The high watermark is at least the log start, since retention deletes only committed records.
     this.#highWatermark = Math.max(options.highWatermark, options.log.start);
     this.#follower = new Follower(this.#followerHost());
     this.#roles = new Roles(this.#rolesHost(), options);
@@ -192,25 +196,25 @@ export class Raft {
   }
 
   /**
-   * Leader: the caught-up followers if the group is idle, otherwise undefined. Ticks may be left out while their processes answer
-   * this one, and as long as nothing else is called.
-   * @param isAbsent whether nothing can be sent to this member at present: it is not waited for
+   * On the leader: the caught-up followers if the group is idle, otherwise undefined. The driver may skip ticks while
+   * their nodes answer heartbeats, until it makes any other call.
+   * @param isAbsent whether this member is unreachable at present, in which case it is not waited for
    */
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
     if (this.#steady?.leads && this.#steady.isBusy) return undefined;
     return this.#leadership?.quietFollowers(isAbsent);
   }
 
-  /** Follower: a node heartbeat from the leader arrived `ticksAgo`. */
+  /** On a follower: reports that the leader's last node-level heartbeat arrived `ticksAgo`. */
   leaderHeard(ticksAgo: number): void {
     this.#roles.leaderHeard(ticksAgo);
   }
 
   /**
-   * Node `id` seems to be gone. If it is the leader, or the candidate that has our vote, this follower grants pre-votes from now
-   * on, and asks for them without waiting for its clock. If it is the target of a transfer, this leader aborts the transfer. A
-   * wrong hint costs at most an election: nothing else depends on it.
-   * @param turn the same on all replicas of a group: decides which voter asks first
+   * Reports that node `id` seems to be down. If it is the leader, or the candidate that has our vote, this follower
+   * starts to grant pre-votes, and requests them without waiting for its election timeout. If it is the target of a
+   * transfer, this leader aborts the transfer. A wrong hint costs at most an election.
+   * @param turn decides which voter campaigns first; it must be the same on all replicas of a group
    */
   leaderGone(id: NodeId, turn: number): void {
     this.#enter();
@@ -272,7 +276,7 @@ export class Raft {
     this.#roles.onHardStateDurable();
   }
 
-  /** Messages in flight to node `id` may be lost. */
+  /** Reports that messages in flight to node `id` may be lost. */
   peerUnreachable(id: NodeId): void {
     this.#steady = undefined;
     this.#leadership?.unreachable(id);
@@ -295,14 +299,17 @@ export class Raft {
     return this.#leadership.changeMembership(proposed);
   }
 
-  /** Leader: asks this voter to lead. @returns the reason if it is refused */
+  /** On the leader: starts a leadership transfer to this voter. @returns the reason if it is refused */
   transferTo(target: Member): string | undefined {
     this.#enter();
     if (this.#leadership === undefined) return 'this node is not the leader';
     return this.#leadership.transferTo(target);
   }
 
-  /** Leader: another node is about to lead, and must have the whole log for that. Append nothing meanwhile. */
+  /**
+   * Whether a leadership transfer is in progress. The driver must append nothing meanwhile, since the target needs the
+   * whole log.
+   */
   get isTransferring(): boolean {
     return this.#steady === undefined && this.#leadership?.isTransferring === true;
   }
@@ -315,8 +322,8 @@ export class Raft {
   }
 
   /**
-   * While held, a leader replicates and confirms reads, but its high watermark stays where it is. The hold ends with the leadership.
-   * Safety is not affected: to commit later is always allowed.
+   * Pauses or resumes commits. While paused, a leader replicates and confirms reads, but does not advance its high
+   * watermark. The pause ends with the leadership. It is safe, since committing later is always allowed.
    */
   holdCommits(isHeld: boolean): void {
     this.#enter();
@@ -359,7 +366,7 @@ export class Raft {
     this.#steady = undefined;
   }
 
-  /** @returns whether to take the message */
+  /** Handles a message with a higher term. @returns whether the message should still be processed */
   #onHigherTerm(message: Message): boolean {
     const what = higherTerm(message, this.#roles.hearsLeader);
     if (what === 'follow') this.#roles.becomeFollower(message.term, message.from);
@@ -369,7 +376,7 @@ export class Raft {
     return what !== 'ignore';
   }
 
-  /** A stale leader or candidate learns the term it missed; stale answers are dropped. */
+  /** Tells a stale leader or candidate the current term, and drops stale replies. */
   #onLowerTerm(message: Message): void {
     switch (message.type) {
       case 'pre-vote':

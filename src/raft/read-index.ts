@@ -1,23 +1,23 @@
 /**
- * Linearizable reads without writing to the log (Raft dissertation §6.4): the leader notes its high watermark, and then finds out
- * from a majority that it was still the leader, by an answer to a heartbeat that was sent after the question came. A reader that
- * sees everything below that high watermark sees all that was acknowledged before it asked.
+ * Linearizable reads without writing to the log (Raft dissertation §6.4). The leader notes its high watermark, and then
+ * confirms its leadership: a majority must answer a heartbeat sent after the read was requested. A reader that sees
+ * everything below that high watermark sees all that was acknowledged before it asked.
  *
- * One round of heartbeats answers all reads requested before it began; later reads wait for the next one. Rounds are numbered,
- * every heartbeat names the last one, so a lost heartbeat is made up for by the next. There are no leases: a process that was
- * paused would serve stale reads.
+ * One round of heartbeats answers all reads requested before it began; later reads wait for the next round. Rounds are
+ * numbered, and every heartbeat carries the latest number, so the next heartbeat makes up for a lost one. There are no
+ * leases, since a paused process would serve stale reads.
  *
- * Never before a batch of the leader's term is committed: until then it does not know how far its predecessors had come.
+ * No read is answered before a batch of the leader's term is committed: until then its high watermark may be too low.
  */
 import type { Read } from './types.js';
 
 export interface ReadIndexHost {
   highWatermark(): number;
-  /** A batch of this term is committed. */
+  /** Whether a batch of this term is committed. */
   mayDecide(): boolean;
-  /** The greatest round that a majority has answered. */
+  /** The latest heartbeat round that a majority has answered. */
   confirmed(): number;
-  /** Sends heartbeats that name `round`. */
+  /** Sends heartbeats that carry the current `round`. */
   heartbeat(): void;
   answer(read: Read): void;
 }

@@ -30,7 +30,10 @@ import type {
   Sender,
 } from './types.js';
 
-/** The fraction of an election timeout that a follower covered by node heartbeats may owe a reply before it gets a heartbeat. */
+/**
+ * A follower covered by node-level heartbeats gets the group's own once a reply is overdue by this fraction of an
+ * election timeout.
+ */
 const PATIENCE = 1 / 2;
 const NO_BATCHES: readonly BatchSpan[] = [];
 
@@ -99,7 +102,7 @@ export class Replication {
     return this.#peers.length > 0 ? this.#peers : undefined;
   }
 
-  /** The member's offset that counts for a commit; 0 if it is not a follower. */
+  /** The member's offset that counts for a commit; 0 if it is not a follower of this leader. */
   countedOf(member: Member): number {
     return this.#find(member)?.counted ?? 0;
   }
@@ -127,7 +130,7 @@ export class Replication {
       const isSteady = peer.state === 'replicate' && !peer.abstaining;
       peer.isSpokenFor = isSteady && this.#options.speaksFor?.(peer.member) === true;
       peer.owedBeats = this.#lacksAnswer(peer) ? peer.owedBeats + 1 : 0;
-      // While records keep coming, there will be an append that carries the high watermark.
+      // A busy follower needs no heartbeat to learn the high watermark, since the next append will carry it.
       const isBusy = peer.inflight.messages > 0 || peer.nextAtBeat !== peer.next;
       peer.nextAtBeat = peer.next;
       const isTold = isBusy || peer.knownHighWatermark >= Math.min(this.#host.highWatermark(), peer.match);
@@ -145,7 +148,7 @@ export class Replication {
     for (const peer of this.#peers) peer.inflight.clear();
   }
 
-  /** Whether a majority of each set spoke since the last call (check-quorum, Raft dissertation §6.2). */
+  /** Whether a majority of each voter set was heard since the last call (check-quorum, Raft dissertation §6.2). */
   quorumActive(): boolean {
     const active = this.#sets.every(
       (voters) =>
@@ -172,9 +175,9 @@ export class Replication {
   }
 
   /**
-   * The high watermark that majorities allow, given our own cursors. Only records of our own epoch are counted; the
-   * earlier ones become committed with them, never by count alone (Raft paper §5.4.2, figure 8). A configuration counts by
-   * durable cursors whatever the flush mode: who the voters are must not depend on what memory keeps.
+   * Computes the high watermark from the followers' offsets and our own. Only records of our own epoch commit by count;
+   * earlier ones commit with them (Raft paper §5.4.2, figure 8). A configuration commits only when durable, in any
+   * flush mode, so that membership never depends on unflushed data.
    */
   committed(own: { readonly counted: number; readonly durable: number }): number {
     const { log, term, configurations } = this.#host;
@@ -191,14 +194,14 @@ export class Replication {
     return log.epochAt(end - 1) === term ? end : highWatermark;
   }
 
-  /** The greatest round of read index that a majority of each set has answered. */
+  /** The latest read-index round that a majority of each voter set has answered. */
   get confirmedRound(): number {
     return this.#reached((voter) =>
       voter === 'self' ? Number.POSITIVE_INFINITY : voter.abstaining ? 0 : voter.readRound,
     );
   }
 
-  /** The end that a majority of each set has reached. */
+  /** The highest value of `cursorOf` that a majority of each voter set has reached. */
   #reached(cursorOf: (voter: Counted) => number): number {
     let end = Number.POSITIVE_INFINITY;
     for (const voters of this.#sets) {
@@ -232,7 +235,8 @@ export class Replication {
     const peer = this.#heard(reply.from);
     if (peer === undefined) return;
     peer.active = true;
-    // The stored cursors date from the follower's abstention, so it counts only from its next acknowledgement.
+    // A follower that has stopped abstaining counts only from its next acknowledgement, since its stored offsets are
+    // older.
     const hasRecovered = peer.abstaining && !reply.abstaining;
     peer.abstaining ||= reply.abstaining;
     peer.readRound = Math.max(peer.readRound, reply.round);
@@ -268,7 +272,8 @@ export class Replication {
   /** Discards the progress of a peer that has reconnected, and probes it. */
   reset(from: Sender): void {
     const peer = this.#find(from);
-    // The peer's previous directory will never answer, and its in-flight messages use the budget that all groups share.
+    // Release the in-flight messages to the peer's previous data directory: it will never answer, and they use the
+    // shared budget.
     for (const former of this.#peers) {
       if (former !== peer && former.member.id === from.id && former.state === 'replicate')
         former.becomeProbe(former.next);
@@ -337,7 +342,10 @@ export class Replication {
     if (peer.inflight.messages === 0 && peer.sentHighWatermark < told) this.#heartbeat(peer);
   }
 
-  /** A follower that was emptied at its log start ends inside a batch: that batch goes out as a whole. */
+  /**
+   * Rounds an offset down to a batch boundary. A follower that was reset may end inside a batch, which is then sent
+   * whole.
+   */
   #boundary(offset: number): number {
     const { log } = this.#host;
     return offset > log.start && offset < log.end ? (log.baseOf(offset) ?? offset) : offset;

@@ -6,8 +6,8 @@
  *      ^                        │                        │                     │
  *      └── hears a leader of its term, or of a higher term; a majority refuses ┘
  *
- * The steps up are candidacies (`Candidacy`), by the clock of election.ts; how votes are given is in `Voter`, what a leader does
- * in leadership.ts.
+ * `Candidacy` runs each campaign, on the timer of election.ts. `Voter` decides votes, and leadership.ts has the
+ * leader's duties.
  */
 import type { Abstention } from './abstention.js';
 import type { Configurations } from './configurations.js';
@@ -40,7 +40,7 @@ export interface RolesHost {
   readonly outbox: Outbox;
   readonly abstention: Abstention;
   readonly follower: Follower;
-  /** This node has been elected in the present term. */
+  /** Called when this node has won the election of the current term. */
   lead(): Leadership;
   /** Reports an unclean start: this node, or one of its voters, may have lost data. */
   goOn(isAlone: boolean): void;
@@ -53,8 +53,8 @@ export class Roles {
   readonly #electionTicks: number;
   #leader: Member | undefined;
   /**
-   * The early election in progress. Set from `leaderGone` or `onOutdated` until a leader is heard, the term ends, or this node gives way
-   * to another one.
+   * The election that was started before the timeout. Set from `leaderGone` or `onOutdated` until a leader is heard,
+   * the term ends, or this node yields to another candidate.
    */
   #early: EarlyElection | undefined;
   /** At most one of the candidacy and the leadership is set; a follower has neither. */
@@ -90,14 +90,16 @@ export class Roles {
     if (this.#leadership === undefined && this.#leader !== undefined) this.#timer.heard(ticksAgo);
   }
 
-  /** The fast path, if this node leads or follows a leader and nothing else is going on. */
+  /**
+   * Returns the fast path (steady.ts) if this node leads or follows a leader; undefined if the general path is needed.
+   */
   steady(parts: SteadyParts): SteadyLeader | SteadyFollower | undefined {
     if (this.#leadership !== undefined) return this.#leadership.steady(parts);
     if (this.#leader === undefined || this.#candidacy !== undefined || this.#early !== undefined) return undefined;
     return this.#host.follower.steady(parts, this.#leader, this.#timer);
   }
 
-  /** A sole voter leads at once. */
+  /** Called at start-up, when a sole voter becomes leader at once. */
   start(): void {
     if (this.#isAlone) this.#leadAlone();
   }
@@ -123,8 +125,8 @@ export class Roles {
   }
 
   /**
-   * Called when a follower's reply has a higher term. The follower may have been a candidate that nobody heard before it was killed: then
-   * no election is going on, and this node is the first to know that the group has no leader.
+   * Steps down because a follower's reply has a higher term, and campaigns early. That follower may have been killed as
+   * a candidate before anyone heard it. Then no election is running, and only this node knows that there is no leader.
    */
   onOutdated(term: number): void {
     const { self, configurations } = this.#host;
@@ -199,7 +201,7 @@ export class Roles {
 
   onVoteRequest(request: VoteRequest): void {
     const { self, outbox } = this.#host;
-    // A leader that asks for a later term has stepped down.
+    // If our own leader requests votes for a later term, it has stepped down.
     if (this.#leader !== undefined && sameMember(this.#leader, request.from) && request.term > outbox.term) {
       this.#leader = undefined;
     }
@@ -211,7 +213,7 @@ export class Roles {
     if (granted && this.role === 'follower') this.#early = undefined;
   }
 
-  /** A granted pre-vote answers for the term that was asked for, which we have not entered. */
+  /** Replies to a vote request. A granted pre-vote carries the requested term, which we have not entered. */
   answer(request: VoteRequest, granted: boolean): void {
     const { self, outbox, abstention } = this.#host;
     const { type, from: to } = request;
@@ -240,7 +242,7 @@ export class Roles {
     this.#campaign();
   }
 
-  /** Asks whether an election could be won, in the term it would have, without raising our own. */
+  /** Requests pre-votes for the next term, without raising our own. */
   #campaignForPreVotes(): void {
     this.#loseLeader();
     this.#askForPreVotes();
@@ -306,7 +308,7 @@ export class Roles {
     if (isUnclean) this.#host.goOn(false);
     abstention.noteLed(term);
     this.#leadership = this.#host.lead();
-    // Tells everybody who leads, and starts the conflict search beside the write of the leader-change batch.
+    // Announce the new leader and start probing the followers, in parallel with writing the leader-change batch.
     this.#leadership.replicate();
   }
 }
@@ -317,7 +319,7 @@ interface CandidacyParts {
   readonly log: LogView;
   /** The term being campaigned for. */
   readonly term: number;
-  /** Highest term led; abstaining voters check it. */
+  /** The highest term that this node has led, which abstaining voters check. */
   readonly led: number;
   /** The campaign is part of a leadership transfer. */
   readonly transfer: boolean;
@@ -325,9 +327,9 @@ interface CandidacyParts {
 }
 
 /**
- * A campaign has two steps: the node asks who would vote for it, in the term that it would have, without raising anybody's
- * (pre-candidate; dissertation §9.6), and then it asks for the votes of its new term (candidate). Each step is a candidacy of its
- * own, and ends when a majority has granted or refused, when a leader speaks, or when the clock runs out.
+ * One step of a campaign. A node first requests pre-votes for the next term, without raising any term (pre-candidate;
+ * dissertation §9.6), and then requests votes in its new term (candidate). Each step ends when a majority has granted
+ * or refused, a leader is heard, or the election timer expires.
  */
 class Candidacy {
   readonly role: 'pre-candidate' | 'candidate';
@@ -364,8 +366,8 @@ class Candidacy {
 }
 
 /**
- * Decides this node's vote. One vote per term, durable before it is sent (outbox.ts), for a candidate that holds everything that
- * may be committed, as far as this node can know (abstention.ts).
+ * Decides this node's vote: one per term, durable before it is sent (outbox.ts), and only for a candidate that holds
+ * everything that may be committed, as far as this node can know (abstention.ts).
  */
 export class Voter {
   readonly #outbox: Outbox;
@@ -394,7 +396,7 @@ export class Voter {
     this.#votedFor = self;
   }
 
-  /** Decides a pre-vote, which binds nothing. Its term may be the current one. */
+  /** Decides a pre-vote, which is not binding. The requested term may equal the current one. */
   wouldVote(request: VoteRequest, hasLeader: boolean): boolean {
     if (!this.#abstention.approves(request)) return false;
     return request.term > this.#outbox.term || this.#isFreeFor(request.from, hasLeader);

@@ -43,8 +43,8 @@ const IDLE_BEATS = 2;
 const IDLE_SHARE = 1 / 4;
 
 /**
- * The leader's fast path: all members vote, the leader has committed in its term, and every follower is sent records of that
- * term.
+ * The leader's fast path. It applies if all members are voters, the leader has committed in its term, and every
+ * follower is being sent records of that term.
  */
 export class SteadyLeader {
   readonly leads = true;
@@ -81,7 +81,10 @@ export class SteadyLeader {
     this.#ticksToSkip--;
   }
 
-  /** Retention may delete what is committed. A follower that has not been sent all of that needs the general path. */
+  /**
+   * Whether every follower has been sent all committed records. If not, retention may delete what one needs, which
+   * takes the general path.
+   */
   covers(highWatermark: number): boolean {
     for (const peer of this.#peers) if (peer.next < highWatermark) return false;
     return true;
@@ -102,7 +105,7 @@ export class SteadyLeader {
     return this.#commit(highWatermark);
   }
 
-  /** The log has reported progress. @returns undefined if the general path is needed */
+  /** Handles the log's progress. @returns the new high watermark; undefined if the general path is needed */
   advance(highWatermark: number): number | undefined {
     return this.covers(highWatermark) ? this.#commit(highWatermark) : undefined;
   }
@@ -118,7 +121,10 @@ export class SteadyLeader {
     return undefined;
   }
 
-  /** Whatever lies above the high watermark is of this term, so a majority commits it. */
+  /**
+   * Advances the high watermark to what a majority holds. All uncommitted records are of this term, so no epoch check
+   * is needed.
+   */
   #commit(highWatermark: number): number {
     const cursors = [this.#cursors.counted];
     for (const { match } of this.#peers) cursors.push(match);
@@ -205,7 +211,7 @@ export class SteadyFollower {
     return true;
   }
 
-  /** The log has reported progress. */
+  /** Handles the log's progress, and returns the new high watermark. */
   advance(highWatermark: number): number {
     const following = this.#following;
     if (following.hasNews(false)) {

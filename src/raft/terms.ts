@@ -24,10 +24,10 @@ export function isHeard(message: Message, configuration: Configuration): boolean
 
 /** How to handle a message of a higher term. */
 export type HigherTerm =
-  /** Enters the term, and knows its leader: the sender. */
+  /** Enter the term, and follow the sender as its leader. */
   | 'follow'
   | 'enter'
-  /** Handles the message in the current term. */
+  /** Handle the message without changing our term. */
   | 'stay'
   | 'ignore';
 
@@ -41,7 +41,8 @@ export function higherTerm(message: Message, hearsLeader: boolean): HigherTerm {
     case 'pre-vote':
       return 'stay';
     case 'pre-vote-reply':
-      // A grant names the term that was asked for; a refusal names the term of the one who refuses.
+      // A granted pre-vote carries the requested term, so stay. A refusal carries the refusing node's own term, so
+      // enter it.
       return message.granted ? 'stay' : 'enter';
     case 'vote':
       // A node that cannot hear our leader must not depose it (dissertation §4.2.3), except in a transfer.

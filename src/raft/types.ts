@@ -1,9 +1,9 @@
 /**
- * The vocabulary of the Raft core: plain data in, plain data out. Nothing here (or in this folder) imports from outside it.
+ * The types of the Raft core, which are all plain data. Nothing in this folder imports from outside it.
  *
- * Raft's log is the partition's log: an index is a record offset, a term is a leader epoch. Log positions are always
- * *ends*: `end` is the offset after the last record, so an empty log that starts at 0 has end 0, and "prev" of an append
- * that starts at offset s is the record s − 1.
+ * Raft's log is the partition's log: an index is a record offset, and a term is a leader epoch. Log positions are
+ * always *ends*: `end` is the offset after the last record, so an empty log that starts at 0 has end 0, and "prev" of
+ * an append that starts at offset s is the record s − 1.
  */
 export type NodeId = number;
 /** The id of a data directory, generated at random when it is formatted. */
@@ -33,7 +33,7 @@ export interface Configuration {
   readonly learners: readonly Member[];
 }
 
-/** Where a configuration stands in the log: the offset of its control batch, which takes one offset. */
+/** A configuration and its position in the log. Its control batch takes one offset. */
 export interface LoggedConfiguration {
   /** The offset of the configuration's control batch; −1 for the initial configuration, which is not in the log. */
   readonly offset: number;
@@ -53,8 +53,8 @@ export interface HardState {
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
 /**
- * The last epoch ≤ the one asked for that the log holds, and where it ends (KIP-101, KIP-279). Epoch −1, end = log start:
- * none.
+ * The log's last epoch at or below a requested one, and its end offset (KIP-101, KIP-279). If there is none, the epoch
+ * is −1 and the end is the log start.
  */
 export interface EpochEnd {
   /** The epoch; −1 if the log has none that is low enough. */
@@ -70,16 +70,16 @@ export interface LogEnd {
   readonly end: number;
 }
 
-/** Whole batches: where they end, and how long they are. */
+/** A run of whole batches: its end offset and its size in bytes. */
 export interface LogSpan {
   readonly end: number;
   readonly bytes: number;
 }
 
 /**
- * The core's read-only view of the log it replicates. Reads are of memory (the epoch index, the sparse index and batch
- * headers), never of a cold disk, but for `baseOf`: one header, when the place of a follower was found. All of it describes *accepted* bytes; what is written and durable is told by
- * `Raft.logProgress`.
+ * The core's read-only view of the log that it replicates. Reads use memory (the epoch index, the sparse index and
+ * batch headers). Only `baseOf` may read the disk: one header, once a follower's position is found. The view covers all
+ * appended batches; `Raft.logProgress` reports what is written and durable.
  */
 export interface LogView {
   /**
@@ -95,33 +95,38 @@ export interface LogView {
   readonly lastEpoch: number;
   /** Epoch of the record at `offset` (start − 1 ≤ offset < end); −1 if unknown. */
   epochAt(offset: number): number;
-  /** Where an epoch ended. */
+  /** The last epoch at or below `epoch`, and its end offset. */
   endForEpoch(epoch: number): EpochEnd;
   /** The base of the batch that holds `offset` (start ≤ offset < end); undefined if the batch is corrupted. */
   baseOf(offset: number): number | undefined;
   /**
-   * Whole batches from `start` (a batch boundary), at most `maxBytes` of them but at least one if there is one. Undefined:
-   * they have to be read from the disk first, and `Raft.accepted` follows when they are there; or they are damaged.
+   * Whole batches from `start` (a batch boundary): at most `maxBytes`, but at least one if there is any. Undefined if
+   * they are corrupted, or must first be read from disk; the driver then calls `Raft.accepted` when they are in memory.
    */
   span(start: number, maxBytes: number): LogSpan | undefined;
-  /** How many batches below an offset are hidden from clients; a reset tells the follower. Default: none. */
+  /**
+   * How many control batches below an offset are hidden from clients, which a reset passes on to the follower. Default:
+   * none.
+   */
   hiddenBelow?(offset: number): number;
 }
 
-/** A batch as an append message names it, in offset order without gaps. */
+/** One batch of an append message. A message's batches are in offset order, without gaps. */
 export interface BatchSpan {
   readonly start: number;
   readonly end: number;
   readonly epoch: number;
   /** Set for a configuration control batch. */
   readonly configuration?: Configuration | undefined;
-  /** An empty batch that replaces several compacted ones. A follower may hold the first of those. */
+  /**
+   * Set for an empty batch that replaces several compacted ones. A follower may hold the first few of the originals.
+   */
   readonly isEmpty?: boolean | undefined;
 }
 
 interface MessageBase {
   readonly from: Sender;
-  /** A receiver with another directory id must ignore the message. */
+  /** The recipient. A node that now has another directory id must ignore the message. */
   readonly to: Member;
   readonly term: number;
 }
@@ -167,27 +172,27 @@ export interface AppendRequest extends MessageBase {
 
 export interface AppendReply extends MessageBase {
   readonly type: 'append-reply';
-  /** `start` of the request this rejects; −1: not a rejection. */
+  /** The `start` of the rejected append; −1 if this is not a rejection. */
   readonly rejectedStart: number;
   /** For a rejection: the follower's last epoch ≤ prevEpoch and its end. Otherwise { epoch: −1, end: 0 }. */
   readonly hint: EpochEnd;
   /**
-   * The follower's cursor, capped at the end verified by this term's appends, and 0 before the first of them. It never decreases within a
-   * (term, generation).
+   * The follower's written offset, capped at the end that this term's appends have verified (0 before the first). It
+   * never decreases within one term and truncation generation.
    */
   readonly written: number;
   readonly durable: number;
   /** The follower's truncation generation. */
   readonly generation: number;
-  /** An abstaining follower's cursors do not count for a commit. */
+  /** Whether the follower may have lost data, in which case its offsets do not count for a commit. */
   readonly abstaining: boolean;
 }
 
 export interface Heartbeat extends MessageBase {
   readonly type: 'heartbeat';
-  /** min(leader's high watermark, what this follower is known to match). */
+  /** The leader's high watermark, capped at this follower's match offset. */
   readonly highWatermark: number;
-  /** The last round of read index that the leader has begun (read-index.ts). */
+  /** The latest read-index round that the leader has begun (read-index.ts). */
   readonly round: number;
   /** The highest offset that the leader has counted for this follower in this term, over all incarnations. */
   readonly counted: number;
@@ -197,9 +202,9 @@ export interface Heartbeat extends MessageBase {
 
 /** Tells an abstaining follower how much of the leader's log it must hold durably to stop abstaining. */
 export interface Recovery {
-  /** The follower's incarnation, as the leader knows it. */
+  /** The id of the follower's current process, as the leader knows it. */
   readonly incarnation: string;
-  /** The leader's log end after it learned of that incarnation. */
+  /** The leader's log end after it first heard from that process. */
   readonly end: number;
 }
 
@@ -214,17 +219,20 @@ export interface HeartbeatReply extends MessageBase {
 }
 
 /**
- * Tells a follower that needs records which retention has deleted to empty its log and continue at the leader's log start. It
- * carries no records.
+ * Tells a follower to empty its log and continue at the leader's log start, because retention has deleted the records
+ * that it needs. The message carries no records.
  */
 export interface ResetRequest extends MessageBase {
   readonly type: 'reset';
   readonly logStart: number;
   /** Epoch of the record logStart − 1; −1 if unknown. */
   readonly prevEpoch: number;
-  /** The last committed configuration; its offset is below logStart here, wherever it stands in the leader's log. */
+  /**
+   * The last committed configuration. Its offset in this message is below `logStart`, whatever it is in the leader's
+   * log.
+   */
   readonly configuration: LoggedConfiguration;
-  /** Hidden batches below logStart. Missing: none. */
+  /** The number of control batches below `logStart` that are hidden from clients. Default 0. */
   readonly hiddenBelow?: number;
 }
 
@@ -243,7 +251,7 @@ export type Message =
   | HeartbeatReply
   | TimeoutNow;
 
-/** A change to the log that the driver makes at once, in order, before it gives the core anything else. */
+/** A change to the log. The driver must apply these at once and in order, before it gives the core any other input. */
 export type LogWrite =
   /** Remove everything from `to` on (a batch boundary, never below the high watermark). */
   | { readonly type: 'truncate'; readonly to: number }
@@ -266,13 +274,15 @@ export type LogWrite =
   | { readonly type: 'configuration'; readonly epoch: number; readonly configuration: Configuration };
 
 /**
- * What the driver must do after each call into the core. Order: 1. issue `writes`, 2. issue the write of `hardState`
- * (call `hardStateDurable` when it is durable, never from inside the same turn), 3. send `messages`, 4. publish
- * what else it says, 5. if there were writes, call `accepted` (when this node wrote a control batch of its own)
- * and `logProgress` with the log's cursors of now. The manual with the loop is at the top of raft.ts.
+ * What the driver must do after each call into the core, in this order (see the loop at the top of raft.ts):
+ * 1. Issue `writes`.
+ * 2. Issue the write of `hardState`. Call `hardStateDurable` when it is durable, never within the same turn.
+ * 3. Send `messages`.
+ * 4. Publish the other fields.
+ * 5. If there were writes, call `accepted` (if this node wrote its own control batch), then `logProgress`.
  *
- * The core itself holds back every message that needs a hard state that is not durable yet, so `messages` may always be
- * sent at once, and should be: a span may be truncated by the next call.
+ * The core holds back every message that depends on a hard state that is not durable yet. So `messages` can always be
+ * sent at once, and should be, since the next call may truncate their batches.
  */
 export interface Ready {
   readonly writes: readonly LogWrite[];
@@ -320,7 +330,10 @@ export interface UncleanStart {
   readonly isAlone: boolean;
 }
 
-/** What the log reports: a gap-free prefix is `written` (page cache) and `durable` (disk); durable ≤ written ≤ end. */
+/**
+ * The log's progress: the offsets up to which it is `written` (page cache) and `durable` (disk); durable ≤ written ≤
+ * end.
+ */
 export interface LogProgress {
   readonly generation: number;
   readonly written: number;
@@ -335,7 +348,7 @@ export interface PeerStatus {
   readonly state: 'probe' | 'replicate' | 'reset';
   /** Where the next append begins. */
   readonly next: number;
-  /** The follower's cursors as it last told them, 0 while unknown. */
+  /** The follower's written and durable offsets, as it last reported them; 0 while unknown. */
   readonly written: number;
   readonly durable: number;
   readonly inflightMessages: number;
@@ -355,8 +368,8 @@ export interface InflightBudget {
 export interface RaftOptions {
   readonly self: Sender;
   /**
-   * The log's configuration history, in offset order, at least one. The first may be the initial one (offset −1); an empty
-   * initial configuration is that of a replica which does not know yet who the voters are: it only follows.
+   * The log's configurations in offset order; at least one. The first may be the initial configuration (offset −1).
+   * That is empty if the replica does not know the voters yet, and the replica then only follows.
    */
   readonly configurations: readonly LoggedConfiguration[];
   /** The hard state recovered at start-up. */
@@ -365,7 +378,10 @@ export interface RaftOptions {
   readonly highWatermark: number;
   readonly progress: LogProgress;
   readonly log: LogView;
-  /** 'durable' under flush: sync, 'written' under the relaxed modes: which cursor makes a replica count for a commit. */
+  /**
+   * Which offset of a replica counts for a commit: 'durable' with `flush: sync`, 'written' with the relaxed flush
+   * modes.
+   */
   readonly countBy: 'durable' | 'written';
   /** 'longest-log' always lets abstaining replicas vote by log length, which may lose records. */
   readonly uncleanRecovery: 'never' | 'longest-log';
@@ -378,14 +394,14 @@ export interface RaftOptions {
   /** Limits of what is in flight to one follower. */
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
-  /** A limit that this group shares with others. Default: none. */
+  /** The in-flight limit for a follower that this group shares with other groups. Default: none. */
   readonly budgetOf?: (follower: Member) => InflightBudget;
   /**
    * Whether node heartbeats cover this follower, in both directions: then the group sends it no heartbeats as long as it answers
    * (docs/internals/raft.md, Quiet groups). Default: false.
    */
   readonly speaksFor?: (follower: Member) => boolean;
-  /** Bytes of one append message, unless one batch is larger. */
+  /** The size limit of one append message, which a single larger batch may exceed. */
   readonly maxAppendBytes: number;
   /** Returns a uniform random number in [0, 1). The core's only source of randomness. */
   readonly random: () => number;

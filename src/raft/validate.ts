@@ -67,8 +67,8 @@ export function validate(options: RaftOptions): void {
 }
 
 /**
- * Why this message cannot have been made by a correct peer, or undefined. The driver asks before `step`, so that a peer's
- * mistake closes a connection; `step` itself treats it as a broken invariant.
+ * Returns why no correct peer could have sent this message, or undefined. The driver checks this before `step`, so that
+ * a peer's mistake only closes its connection; `step` would treat it as a broken invariant.
  */
 export function malformed(message: Message): string | undefined {
   const problem = isPlainlyWhole(message) ? undefined : notWhole(message);
@@ -92,7 +92,7 @@ function notWhole(message: Message): string | undefined {
   return undefined;
 }
 
-/** A shortcut past `notWhole`, for the messages that every record causes. */
+/** A fast check that all numbers in an append or its reply are integers, which saves the general `notWhole` check. */
 function isPlainlyWhole(message: Message): boolean {
   const { isSafeInteger: is } = Number;
   switch (message.type) {

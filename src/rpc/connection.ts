@@ -25,18 +25,21 @@ import { inNextTurn, sharedWriteScheduler, WriteScheduler } from './write-schedu
 export interface ConnectionOptions {
   /** Largest frame in either direction. Default 8 MiB. */
   readonly maxFrameBytes?: number;
-  /** Bytes waiting for the kernel at which `writable` turns false. Default 4 MiB. */
+  /** `writable` turns false when this many bytes are queued for the kernel. Default 4 MiB. */
   readonly outgoingHighBytes?: number;
-  /** Bytes waiting for the kernel at which nothing more is taken (OVERLOADED). Default 64 MiB. */
+  /** Further frames are refused with OVERLOADED when this many bytes are queued for the kernel. Default 64 MiB. */
   readonly outgoingMaxBytes?: number;
-  /** Requests waiting for a reply. Default 1024. */
+  /** The most requests that may wait for a reply. Default 1024. */
   readonly maxInFlight?: number;
   /** The connection is closed when nothing was sent or received for so long. 0 (default): never. */
   readonly idleMs?: number;
   readonly scheduler?: WriteScheduler;
   /** The source of time and timers. Default: `systemEnvironment`. */
   readonly environment?: Environment;
-  /** When given, header and body of a frame are only valid until `onFrame` returns. Not for a side that awaits replies. */
+  /**
+   * A buffer pool for incoming frames, which are then valid only until `onFrame` returns. Not for a side that awaits
+   * replies.
+   */
   readonly frameMemory?: FrameMemory;
   /** The memory budget that all clients' incomplete frames share. Default: unlimited. */
   readonly clientFrameRoom?: FrameRoom;
@@ -50,9 +53,9 @@ export const Hold = {
   InFlight: 2,
   /** Reading pauses because the store is throttling appends. */
   Throttled: 4,
-  /** Other clients' frames have used up the memory for the incoming frame. */
+  /** Reading pauses because other clients' partial frames have used up the shared frame memory. */
   FrameRoom: 8,
-  /** Requests that were read wait for their turn. */
+  /** Reading pauses because requests that were already read are still queued. */
   Paced: 16,
 } as const;
 export type Hold = (typeof Hold)[keyof typeof Hold];
@@ -62,37 +65,34 @@ export interface Reply {
   readonly body: Buffer;
 }
 
-/** A frame without a reply whose sender wants to know when the kernel has taken it. */
+/** A one-way frame whose sender waits for the kernel to take it. */
 interface Unwritten {
-  /** The frame's number, counted from 1: it left once `#framesWritten` has reached it. */
+  /** The frame's number, counted from 1. The frame has been written once `#framesWritten` reaches it. */
   readonly frame: number;
   readonly done: (error: VarveError | undefined) => void;
 }
 
 const NO_BODIES: readonly Buffer[] = [];
 
-/**
- * Frames smaller than this are copied together before they are written: cheaper than one entry each in the gathered
- * write.
- */
+/** Buffers smaller than this are merged before writing, which is cheaper than one entry each in the gathered write. */
 const MERGE_BELOW_BYTES = 2048;
 
 /** How long a closing connection waits for the peer to read the reason and close its side. */
 const LINGER_MS = 1000;
 
 export class Connection {
-  /** Called for the peer's requests and one-way frames. Must not throw; a VarveError that it throws closes the connection. */
+  /** Called for the peer's requests and one-way frames. It may throw only a VarveError, which closes the connection. */
   onFrame: ((frame: Frame) => void) | undefined;
   /** Called once, when the connection has ended. `error` says why; it is CLOSED when this side asked for it. */
   onClose: ((error: VarveError) => void) | undefined;
   /** Called when `writable` becomes true again. */
   onWritable: (() => void) | undefined;
   /**
-   * Set by a side that only answers: it stops reading while it is not `writable`, so that replies to somebody who doesn't
-   * read them stay bounded. Two sides that both did so could wait for each other for ever.
+   * Stops reading while the connection is not `writable`, which bounds the replies to a peer that does not read them.
+   * Only a side that just answers requests may set it: if both sides did, they could deadlock.
    */
   holdWhenBlocked = false;
-  /** "host:port" of the other side, for messages. */
+  /** The peer's "host:port", for error messages. */
   readonly remote: string;
 
   readonly #socket: ByteStream;
@@ -116,15 +116,15 @@ export class Connection {
   readonly #pending: PendingRequests;
   #unwritten: Unwritten[] = [];
   #linger: Timer | undefined;
-  /** When the frame that is coming in was seen first, by the monotonic clock; undefined between frames. */
+  /** The monotonic time at which the partly received frame began; undefined between frames. */
   #frameBegan: number | undefined;
   #bytesIn = 0;
   #bytesOut = 0;
 
   /**
    * Takes over a connected socket.
-   * @param firstFrameBytes the limit until `handshaken` is called
-   * @param dialled the address as it was dialled, for messages
+   * @param firstFrameBytes the frame size limit until `handshaken` is called
+   * @param dialled the address as it was dialled, for error messages
    */
   constructor(socket: ByteStream, options: ConnectionOptions = {}, firstFrameBytes?: number, dialled?: string) {
     this.#socket = socket;
@@ -172,7 +172,7 @@ export class Connection {
     return this.#state === 'open';
   }
 
-  /** False while so much waits for the kernel that the caller should hold back; `onWritable` says when that is over. */
+  /** False while so many bytes are queued that the caller should stop sending, until `onWritable` is called. */
   get writable(): boolean {
     return this.#state === 'open' && !this.#blocked;
   }
@@ -314,7 +314,7 @@ export class Connection {
     if (this.#holds === 0 && this.#state === 'open') this.#socket.resume();
   }
 
-  /** Writes what was queued in this turn. The scheduler calls it; an owner that can't wait may, too. */
+  /** Writes the frames queued in this turn. The write scheduler calls this, and an owner may call it to send sooner. */
   flush(): void {
     const queue = this.#queue;
     if (queue.length === 0) return;
@@ -334,7 +334,7 @@ export class Connection {
     if (this.#blocked && socket.writableLength < this.#outgoingHighBytes / 2) this.#unblock();
   }
 
-  /** Ends the connection after what was queued and, if there is one, an Error frame that tells the peer why. */
+  /** Closes the connection after sending the queued frames and, if there is an `error`, an Error frame. */
   close(error?: VarveError): void {
     if (this.#state !== 'open') return;
     if (error !== undefined) this.#enqueue(FrameType.Error, 0, errorHeader(error), NO_BODIES);
@@ -343,8 +343,8 @@ export class Connection {
     this.#state = 'closing';
     this.#decoder.stop();
     this.#failPending(this.#reason);
-    // What the peer still sends is read and dropped: closing with unread bytes would reset the connection and could take
-    // the Error frame with it.
+    // Keep reading and discard the data: closing with unread bytes would reset the connection, and could lose the Error
+    // frame.
     this.#socket.resume();
     this.#socket.end();
     this.#linger = this.#environment.after(LINGER_MS, () => this.#socket.destroy());
@@ -387,7 +387,7 @@ export class Connection {
     return undefined;
   }
 
-  /** Writes the last buffer of a turn; tells those who wait for the kernel to have taken it. */
+  /** Writes the last buffer of a turn, and notifies the senders that wait for the kernel to take their frames. */
   #writeAndTell(buffer: Buffer, framesWritten: number): void {
     this.#socket.write(buffer, (failed) => {
       // A failed write closes the connection, which notifies the waiters.
@@ -406,7 +406,7 @@ export class Connection {
     if (this.#decoder.isWaiting) this.hold(Hold.FrameRoom);
   }
 
-  /** Called when memory is available for the waiting frame. */
+  /** Resumes reading once memory is available for the incoming frame. */
   #proceed(): void {
     if (this.#state !== 'open') return;
     this.#decode(() => this.#decoder.proceed());
@@ -444,7 +444,7 @@ export class Connection {
       this.#pending.delete(frame.correlationId);
       pending.done(undefined, header, frame.body);
     } else if (REPLIES.has(frame.type)) {
-      // This is the reply to a request that has already timed out.
+      // Ignore the reply to a request that has already timed out.
     } else if (this.onFrame !== undefined) {
       this.onFrame(frame);
     } else {
@@ -462,7 +462,7 @@ export class Connection {
     this.onWritable?.();
   }
 
-  /** The peer closed its side: nobody reads our replies any more. */
+  /** Handles the peer closing its side, after which no reply would be read. */
   #onEnd(): void {
     if (this.#state === 'open' && !this.#decoder.atBoundary) {
       this.#finish(new VarveError('CONNECTION_LOST', `${this.remote} closed the connection in the middle of a frame`));

@@ -96,14 +96,17 @@ export function dial(options: DialOptions): Promise<Dialled> {
   });
 }
 
-/** A TLS-only node closes a plaintext connection without a reply. */
+/**
+ * Adds likely causes to the error for a connection closed without a reply, as a TLS-only node does to a plaintext
+ * client.
+ */
 function withoutAnswer(address: string, reason: VarveError): VarveError {
   if (reason.code !== 'CONNECTION_LOST') return reason;
   const message = `${address} closed the connection without a response. Does it require TLS? Is it a Kafka listener, or a port mapping to a node that is down?`;
   return new VarveError(reason.code, message, { cause: reason });
 }
 
-/** The first bytes of another protocol, such as "AMQP" or "HTTP", read as a huge frame length. */
+/** Explains a reply in another protocol, whose first bytes (such as "AMQP" or "HTTP") read as a huge frame length. */
 function otherProtocol(address: string, reason: VarveError): VarveError {
   const message = `${address} answered in another protocol (${reason.message}). Is it an AMQP listener or a metrics port?`;
   return new VarveError(reason.code, message, { cause: reason });

@@ -1,6 +1,6 @@
 /**
- * A certificate's subject as Kafka names its owner: RFC 2253, as Java's X500Principal writes it. OpenSSL's text differs in its order,
- * its keywords and its escapes, so the name is read from the DER encoding, which TLS has already parsed.
+ * Formats a certificate's subject as Kafka does: RFC 2253, as Java's X500Principal writes it. OpenSSL's text differs in
+ * order, keywords and escapes, so the name is read from the DER encoding, which TLS has already parsed.
  */
 
 /** Attribute keywords, by the hexadecimal contents of their OID. Other attributes are written as `OID=#DER`. */

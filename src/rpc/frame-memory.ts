@@ -1,9 +1,9 @@
 /**
- * Memory for frames that span chunks, used again as soon as each frame was handled.
+ * Pooled memory for frames that span several socket reads, reused as soon as each frame is handled.
  *
- * V8 counts buffers against a limit that grows with the JavaScript heap, which is small here: with a fresh buffer for each
- * frame a node that receives 50 MB/s collects its whole heap ten times a second, some 10 ms each. Sizes are powers of
- * two; what is kept is bounded, so idle connections hold nothing.
+ * V8 counts buffers against a limit that grows with the JavaScript heap, which is small here. With a fresh buffer for
+ * each frame, a node that receives 50 MB/s would run ten full collections a second, of about 10 ms each. Sizes are
+ * powers of two. The pool is bounded, and idle connections hold nothing.
  */
 export const SMALLEST_BYTES = 64 * 1024;
 const KEPT_BYTES = 32 * 1024 * 1024;
@@ -45,17 +45,17 @@ interface Waiting {
 }
 
 /**
- * How much memory the unfinished frames of all clients of a node may take together. A frame that spans chunks needs memory for
- * all of it as soon as it begins; when there is none left, its connection is not read until others have finished theirs, in the
- * order of asking. Connections between nodes are exempt.
+ * Limits the total memory of partially received frames from a node's clients. Connections between nodes are exempt. A
+ * frame that spans several reads reserves its full size when it begins. If no memory is left, its connection is not
+ * read until others release theirs, first come, first served.
  *
- * What can go wrong: clients that begin large frames and do not go on keep others waiting until they are disconnected
+ * Clients that stall in the middle of large frames keep others waiting until they are disconnected
  * (`ListenerOptions.frameTimeoutMs`).
  */
 export class FrameRoom {
   readonly #maxBytes: number;
   #takenBytes = 0;
-  /** Reserved bytes by owner, which has one frame at a time. */
+  /** The bytes reserved by each connection, which receives one frame at a time. */
   readonly #taken = new Map<object, number>();
   readonly #waiting = new Map<object, Waiting>();
 

@@ -1,18 +1,18 @@
 /**
- * Frames on the wire (protocol.ts draws them): encoding into the buffers of one gathered write, decoding from whatever chunks TCP
- * delivers.
+ * Encodes frames (format in protocol.ts) into the buffers of one gathered write, and decodes them from the chunks that
+ * TCP delivers.
  *
- * Contract of the decoder. Lengths are checked before anything is allocated. A frame that lies whole inside one chunk is handed
- * out as views of it; a frame that spans chunks gets memory of its size, into which the rest is read (`missing`) or copied.
- * Either way nobody else uses the bytes of `header` and `body`: the receiver may write to them, and hold them; but with a
- * `FrameMemory` only until `onFrame` returns.
+ * The decoder checks lengths before it allocates anything. A frame that lies within one chunk is returned as views of
+ * that chunk. A frame that spans chunks gets its own buffer, into which the rest is read (`missing`) or copied. Either
+ * way the receiver owns the bytes of `header` and `body`, and may modify and keep them; with a `FrameMemory`, only
+ * until `onFrame` returns.
  *
- * Handshakes, and all frames between nodes, are sealed: their header begins with a checksum over itself and the prefix. Batches
- * have one of their own, but a flipped bit in a term or an offset would go unnoticed. The seal is checked as soon as the header
- * is there: a length that grew on its way is not waited for.
+ * Handshakes, and all frames between nodes, are *sealed*: their header begins with a checksum of the prefix and header.
+ * Batches have their own CRC, but a flipped bit in a term or an offset would go unnoticed. The checksum is verified as
+ * soon as the header has arrived, so the decoder does not wait for the rest of a corrupted length.
  *
- * What can go wrong: FRAME_TOO_LARGE and PROTOCOL_ERROR. The stream cannot be resynchronised after either, so the decoder refuses
- * everything that follows.
+ * After FRAME_TOO_LARGE or PROTOCOL_ERROR the stream cannot be resynchronised, so the decoder refuses everything that
+ * follows.
  */
 import { Packr, Unpackr } from 'msgpackr';
 import { crc32c } from '../disk/addon.js';
@@ -34,8 +34,8 @@ export interface Frame {
   readonly body: Buffer;
 }
 
-// Plain arrays and objects only: a peer's record definitions would be compiled into readers, and references would let a
-// few bytes stand for a long string many times over.
+// Allow only plain arrays and objects. msgpackr would compile a peer's record definitions into code, and references
+// would let a few bytes expand into many copies of a long string.
 const packr = new Packr({ useRecords: false });
 const unpackr = new Unpackr({ useRecords: false, structuredClone: false, int64AsType: 'number' });
 
@@ -97,7 +97,9 @@ export function unpackHeader(header: Buffer): unknown[] {
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** Cuts a byte stream into frames. Holds at most one incomplete frame, and no memory for it while there is no `room`. */
+/**
+ * Splits a byte stream into frames. It holds at most one incomplete frame, and allocates it only when `room` allows.
+ */
 export class FrameDecoder {
   /** Largest frame accepted, by its length field. May be changed between frames. */
   maxFrameBytes: number;
@@ -105,7 +107,7 @@ export class FrameDecoder {
   isSealed = false;
   /** The memory budget for frames that span chunks. Default: unlimited. */
   room: FrameRoom | undefined;
-  /** Called when the waiting frame has memory. The owner must then call `proceed`. */
+  /** Called when memory has become available for the frame that waited. The owner must then call `proceed`. */
   onRoom: (() => void) | undefined;
   /** The number of frames decoded so far. */
   frames = 0;
@@ -131,7 +133,8 @@ export class FrameDecoder {
   }
 
   /**
-   * Takes the next chunk, whose memory becomes the frames'. Calls `onFrame` for each frame it completes.
+   * Decodes the next chunk, and calls `onFrame` for each completed frame. Frames may be views of the chunk, so do not
+   * reuse it.
    * @throws VarveError FRAME_TOO_LARGE, PROTOCOL_ERROR
    */
   push(chunk: Buffer): void {
@@ -157,17 +160,17 @@ export class FrameDecoder {
     }
   }
 
-  /** Where the rest of the incomplete frame belongs. A chunk that was read into its start is not copied. */
+  /** The unfilled part of the incomplete frame's buffer. A socket can read directly into it, which saves a copy. */
   get missing(): Buffer | undefined {
     return this.#partial?.subarray(this.#partialBytes);
   }
 
-  /** A frame waits for room: the stream should not be read. */
+  /** Whether a frame is waiting for memory, in which case the stream should not be read. */
   get isWaiting(): boolean {
     return this.#unread !== undefined;
   }
 
-  /** Goes on with the frame that waited. @throws VarveError as `push` */
+  /** Continues decoding the frame that waited for memory. @throws VarveError as `push` */
   proceed(): void {
     const unread = this.#unread;
     if (unread === undefined) return;
@@ -201,7 +204,10 @@ export class FrameDecoder {
     }
   }
 
-  /** Prefix complete: takes the frame out of the chunk if it is whole, else allocates it. Returns the position reached. */
+  /**
+   * Starts a frame whose prefix is complete: emits it if the chunk holds all of it, else allocates it. Returns the new
+   * chunk position.
+   */
   #begin(prefix: Buffer, prefixAt: number, chunk: Buffer, at: number): number {
     const length = prefix.readUInt32BE(prefixAt);
     this.#checkLength(length);

@@ -1,6 +1,6 @@
 /**
- * The first frame in each direction: who speaks, for which cluster, in which protocol version. Everything is checked on
- * both sides, and a refusal is an Error frame with a sentence, so that a wrong address in a configuration explains itself.
+ * The first frame in each direction, with the sender's identity, cluster and protocol version. Both sides check it, and
+ * refuse with an Error frame that gives the reason, so that a misconfigured address is easy to diagnose.
  */
 import { VarveError } from '../errors.js';
 import { unpackHeader } from './frame.js';
@@ -8,7 +8,7 @@ import { type HandshakeHeader, type HandshakeReplyHeader, PROTOCOL_VERSION } fro
 
 export type Channel = 'control' | 'data' | 'forward' | 'client';
 
-/** What either side says about itself. */
+/** The identity that each side sends in the handshake. */
 export interface Identity {
   /** The cluster's id; empty for a client that accepts any cluster. */
   readonly clusterId: string;

@@ -10,16 +10,16 @@
 import { Socket, type SocketConstructorOpts } from 'node:net';
 import { Duplex } from 'node:stream';
 
-/** A socket whose owner can say where the next bytes belong. */
+/** A socket that reads directly into a buffer that its owner supplies. */
 export interface InPlaceSocket extends Socket {
   /**
-   * Called after each read, if all data so far have been emitted. The next chunk may then be a view of the start of the returned
-   * buffer, which nobody else may use until that chunk has come. Any other chunk has memory of its own.
+   * Returns the buffer for the next read. Called after each read, once all data has been emitted. The next chunk may be
+   * a view of the start of that buffer, so nothing else may use it until then. Any other chunk has its own memory.
    */
   nextRead?: () => Buffer | undefined;
 }
 
-/** The shared read buffer for small frames. */
+/** The shared read buffer that is used while frames are small. */
 const LARGE = Buffer.allocUnsafeSlow(64 * 1024);
 /**
  * The read buffer after a large frame. It is small because the head of the next frame is copied twice, and Node.js takes copies below 4
@@ -36,7 +36,7 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
   let shared = SMALL;
   let wasInPlace = false;
   const onread = {
-    // The Socket constructor calls this before `socket` is assigned.
+    // The Socket constructor calls this function before `socket` is assigned.
     buffer(): Buffer {
       const wanted = socket?.readableLength === 0 ? socket.nextRead?.() : undefined;
       return wanted !== undefined && (wasInPlace || wanted.length >= IN_PLACE_BYTES) ? wanted : shared;
@@ -55,7 +55,7 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
   };
   let socket: InPlaceSocket | undefined;
   socket = new Socket({ ...options, onread } as SocketConstructorOpts);
-  // With `onread`, a socket's own `pause` stops reading at once, so it would not notice that the other side has gone.
+  // Use Duplex's `pause`: with `onread`, the socket's own stops reading at once, and would not notice the peer closing.
   socket.pause = Duplex.prototype.pause as Socket['pause'];
   return socket;
 }
@@ -65,7 +65,8 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
  * @param accepted from a server with `pauseOnConnect`, before anything else has been done with it
  */
 export function readInPlace(accepted: Socket): InPlaceSocket {
-  // Servers do not take `onread`, so the connection moves to a new socket. Where a runtime has no such handle, reads are copied.
+  // Servers do not support `onread`, so move the handle to a new socket. If the runtime has no such handle, reads are
+  // copied.
   const internals = accepted as unknown as { _handle?: { useUserBuffer?: unknown } | null };
   const handle = internals._handle;
   if (typeof handle?.useUserBuffer !== 'function') return accepted.resume();
@@ -76,8 +77,8 @@ export function readInPlace(accepted: Socket): InPlaceSocket {
 }
 
 /**
- * A server counts a connection until its accepted socket is destroyed. Where possible, this keeps the count right without holding on to
- * that 1.5 KiB object.
+ * Returns a function that removes a connection from its server's count. Destroying the accepted socket would do that
+ * too, but is only the fallback, since it means retaining that 1.5 KiB object.
  */
 function uncount(accepted: Socket): () => void {
   const server = (accepted as { _server?: { _connections?: number; _emitCloseIfDrained?(): void } })._server;

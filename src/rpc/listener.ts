@@ -17,11 +17,14 @@ export interface ListenerOptions {
   readonly host: string;
   /** The port to listen on; 0 picks any free port, see `Listener.port`. */
   readonly port: number;
-  /** What the handshake reply says about this side. */
+  /** This side's identity, which is sent in the handshake reply. */
   readonly identity: Identity;
   /** Decides whether to admit a peer, and throws a VarveError to refuse it. A foreign cluster id is refused before this is called. */
   readonly admit?: (handshake: Handshake) => void;
-  /** The owner sets `onFrame` and `onClose` here, before any frame is delivered. `certificate`: undefined without TLS. */
+  /**
+   * Called before any frame is delivered, so that the owner can set `onFrame` and `onClose`. `certificate` is undefined
+   * without TLS.
+   */
   readonly onConnection: (connection: Connection, handshake: Handshake, certificate?: PeerCertificate) => void;
   readonly connection?: ConnectionOptions;
   /** How long a peer has to complete the handshake. Default 5,000 ms. */
@@ -40,7 +43,7 @@ export class Listener {
   readonly #connections = new Set<Connection>();
   readonly #newcomers = new Newcomers();
   readonly #clients = new Set<Connection>();
-  /** Connections that this side ended, by reason. */
+  /** Counts the connections that this side closed, by error code. */
   readonly refusals = new Refusals();
   /** Traffic of closed connections. */
   #bytesIn = 0;
@@ -98,7 +101,7 @@ export class Listener {
     return { bytesIn, bytesOut };
   }
 
-  /** Stops accepting, and closes every connection that came in after what was sent on it; resolves when all have ended. */
+  /** Stops accepting, and closes every accepted connection after its queued frames; resolves when all have ended. */
   async close(): Promise<void> {
     this.#environment.cancel(this.#watch);
     const closed = this.#server?.close();
@@ -108,7 +111,7 @@ export class Listener {
     await closed;
   }
 
-  /** Serves a stream, wherever it came from. */
+  /** Serves a connection from the network or from this process. */
   accept(stream: ByteStream, certificate?: PeerCertificate): Connection {
     const options = this.#options;
     const connection = new Connection(stream, options.connection, MAX_HANDSHAKE_BYTES);
@@ -154,7 +157,7 @@ export class Listener {
     }
     const handshake = unpackHandshake(frame.header);
     const { clusterId } = this.#options.identity;
-    // A client may leave the cluster id open; a node never.
+    // A client may send an empty cluster id to accept any cluster, but a node may not.
     if (handshake.clusterId !== clusterId && (handshake.kind === 'node' || handshake.clusterId !== '')) {
       throw new VarveError(
         'WRONG_CLUSTER',
@@ -189,7 +192,7 @@ function adviceFor(code: string): string {
   }
 }
 
-/** Counts what was refused, by the code of the error. */
+/** Counts refused connections or requests by error code. */
 export class Refusals {
   readonly #counts = new Map<string, number>();
 

@@ -1,8 +1,9 @@
 /**
- * Listings that may not fit one frame header. A request names the place where its page begins, and the reply the place of the next page.
- * An older client names none and gets everything, if that fits; an older node ignores the place and names no next one.
+ * Pages listings that may not fit one frame header. A request gives the *place* (topic and partition) where its page
+ * begins, and the reply gives the place of the next page. An older client gives none and gets everything, if that fits;
+ * an older node ignores the place and returns no next one.
  *
- * A place is a key, not an index, so whatever exists throughout a listing appears in it exactly once.
+ * A place is a key, not an index, so an item that exists throughout a listing appears in it exactly once.
  */
 import { VarveError } from '../errors.js';
 import { MAX_HEADER_BYTES, type Place } from './protocol.js';
@@ -10,14 +11,17 @@ import { MAX_HEADER_BYTES, type Place } from './protocol.js';
 export const FIRST_PLACE: Place = ['', 0];
 /** The size limit of a page. Rows are measured as JSON, which is longer than what is sent. */
 const PAGE_BYTES = MAX_HEADER_BYTES / 2;
-/** This many of the longest topic names fit a request. */
+/** The most topic names in one request. This many fit even if all have the maximum length. */
 const MAX_NAMES = 4000;
 
 export type Page<Row> = [rows: Row[], next?: Place];
 
 export const rowPlace = ([topic, partition]: readonly [string, number, ...unknown[]]): Place => [topic, partition];
 
-/** A listing that fits one page keeps its order; a longer one is sorted by place. A page has at least one row. */
+/**
+ * Builds one page, with at least one row. A listing that fits one page keeps its order; a longer one is sorted by topic
+ * and partition.
+ */
 export function pageOf<Item, Row>(
   items: readonly Item[],
   from: Place | undefined,

@@ -1,8 +1,8 @@
 /**
  * The peer's identity from its certificate, whose CA signature has been verified.
  *
- * A node proves its id with the DNS name `node-<id>.<cluster id>` among the subject alternative names. The address at which it is
- * reached proves nothing, and needs no name: whoever dials node 3 wants node 3, wherever it runs.
+ * A node proves its id with the DNS name `node-<id>.<cluster id>` among the subject alternative names. Its network
+ * address is not checked and need not be in the certificate: a caller that dials node 3 wants node 3, wherever it runs.
  */
 import type { X509Certificate } from 'node:crypto';
 import { VarveError } from '../errors.js';
@@ -58,8 +58,8 @@ export function checkNodeCertificate(certificate: PeerCertificate, nodeId: numbe
 }
 
 /**
- * Node.js prints the names as `DNS:a, URI:b`, and as a JSON string what could be mistaken for that (CVE-2021-44532). Such a name
- * is ignored; a text that is not of this form has no names at all.
+ * Parses Node.js's list of alternative names, `DNS:a, URI:b`. A name that Node.js has quoted because it could be
+ * mistaken for that syntax (CVE-2021-44532) is ignored. A malformed list yields no names.
  */
 function alternativeNames(text: string): string[] {
   const names: string[] = [];

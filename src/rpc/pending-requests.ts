@@ -11,7 +11,7 @@ export type ReplyCallback = (error: VarveError | undefined, header: unknown[], b
 
 export interface PendingRequest {
   readonly type: number;
-  /** Number of its frame on the connection, counted from 1. */
+  /** The number of the request's frame on the connection, counted from 1. */
   readonly frame: number;
   /** The deadline on the environment's monotonic clock; Infinity if there is none. */
   readonly deadline: number;
@@ -22,13 +22,13 @@ export interface PendingRequest {
 export const NO_HEADER: unknown[] = [];
 export const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** Deadlines are looked at no more often than this. */
+/** The minimum interval between checks for expired requests. */
 const SWEEP_MS = 100;
-/** A longer timeout would fire at once. */
+/** The longest timer delay. Node.js fires longer timers at once. */
 const MAX_TIMER_MS = 0x7fff_ffff;
 const MAX_ID = 0xffff_ffff;
 
-/** Requests that may have changed something although no reply came. */
+/** The request types that may have taken effect even if no reply arrived. */
 export const MUTATING: ReadonlySet<number> = new Set<number>([
   FrameType.Produce,
   FrameType.EndTransaction,
@@ -40,7 +40,7 @@ export const MUTATING: ReadonlySet<number> = new Set<number>([
 
 export class PendingRequests {
   readonly #environment: Environment;
-  /** The peer's address, for messages. */
+  /** The peer's address, for error messages. */
   readonly #remote: string;
   readonly #pending = new Map<number, PendingRequest>();
   #lastId = 0;
@@ -57,7 +57,7 @@ export class PendingRequests {
     return this.#pending.size;
   }
 
-  /** A correlation id that no request has. 0 is none. */
+  /** Returns an unused correlation id, never 0, which marks frames without a reply. */
   nextId(): number {
     do {
       this.#lastId = this.#lastId === MAX_ID ? 1 : this.#lastId + 1;
@@ -93,7 +93,10 @@ export class PendingRequests {
     }
   }
 
-  /** A reply does not cancel the timer: the next request reuses it, or it fires with nothing to do. */
+  /**
+   * Schedules a deadline check. A reply does not cancel the timer: the next request reuses it, or it fires with nothing
+   * to do.
+   */
   #sweepBy(deadline: number, now: number): void {
     const waitMs = Math.min(Math.max(SWEEP_MS, deadline - now), MAX_TIMER_MS);
     if (now + waitMs >= this.#sweepAt) return;
