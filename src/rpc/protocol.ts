@@ -25,7 +25,7 @@ export const PROTOCOL_VERSION = 2;
 export const MAX_FRAME_BYTES = 24 * 1024 * 1024;
 /** Hard limit of the header inside a frame. */
 export const MAX_HEADER_BYTES = 1024 * 1024;
-/** Nothing longer is read before the handshake. */
+/** The frame size limit until the handshake is complete. */
 export const MAX_HANDSHAKE_BYTES = 4096;
 /** Data frames between nodes are at most this long, unless one batch is longer. */
 export const DATA_FRAME_BYTES = 1024 * 1024;
@@ -33,19 +33,22 @@ export const DATA_FRAME_BYTES = 1024 * 1024;
 export const MAX_BATCH_BYTES = 4 * 1024 * 1024;
 /** The feature level of FetchMany, EndTransaction, RaftTable, read-committed, forwarding and in-sync replicas. */
 export const PARTITION_API_LEVEL = 4;
-/** The feature level of a Fetch that continues the one before. */
+/** The feature level of pipelined fetches, which continue where the previous Fetch ended. */
 export const CONTINUED_FETCH_LEVEL = 6;
 /** The feature level of `expectedOffset` in a produce request. */
 export const CONDITIONAL_APPEND_LEVEL = 6;
-/** Reads that one FetchMany may add. */
+/** The most reads that one FetchMany request may add. */
 export const MAX_NEW_READS = 2048;
-/** Requests that a node may have forwarded to another one without a reply. */
+/** The most unanswered requests that a node may forward to one other node. */
 export const FORWARDED_MAX = 65_536;
 
 export const FrameType = {
   Handshake: 1,
   HandshakeReply: 2,
-  /** Reply to any request: [code, message]. With correlation id 0: about the connection, which then closes. */
+  /**
+   * An error reply to any request: [code, message]. With correlation id 0 it concerns the connection, which then
+   * closes.
+   */
   Error: 3,
   Produce: 10,
   ProduceReply: 11,
@@ -68,21 +71,24 @@ export const FrameType = {
   Raft: 30,
   /** Between nodes: the cluster's initial voters, as far as the sender knows. No reply. */
   Founding: 31,
-  /** Between nodes, once per heartbeat interval: the sender is there, on behalf of many groups. No reply. */
+  /** Between nodes, once per heartbeat interval: one heartbeat on behalf of many Raft groups. No reply. */
   Heartbeat: 32,
   /** Between nodes: partitions that the sender leads, and their replicas. No reply. */
   Leaderships: 33,
-  /** As Raft, in a binary table: cluster/wire/raft-frames.ts. Feature level 4. */
+  /** Like a Raft frame, but encoded as a binary table: cluster/wire/raft-frames.ts. Feature level 4. */
   RaftTable: 34,
-  /** Between nodes: the sender is about to stop, and is not to be handed back its partitions. No reply. Feature level 4. */
+  /**
+   * Between nodes: the sender is about to stop, so no leadership should be transferred to it. No reply. Feature level
+   * 4.
+   */
   Stopping: 35,
-  /** Between nodes: asks what the receiver's clocks show. Feature level 5. */
+  /** Between nodes: asks for the receiver's wall clock and its view of the cluster's time. Feature level 5. */
   Clock: 36,
   ClockReply: 37,
   /** Between nodes: asks how long writes wait for the receiver's disk. Feature level 6. */
   DiskDelay: 38,
   DiskDelayReply: 39,
-  /** What one node's replica of a partition says about itself; any node answers. */
+  /** To any node: the status of its replica of a partition. */
   DescribeReplica: 40,
   DescribeReplicaReply: 41,
   AssignReplicas: 42,
@@ -105,7 +111,7 @@ export const FrameType = {
   DescribeTopicsReply: 65,
   DescribeCluster: 66,
   DescribeClusterReply: 67,
-  /** Where a leader epoch ended. */
+  /** Asks for the end offset of a leader epoch (KIP-320). */
   EndOfEpoch: 70,
   EndOfEpochReply: 71,
   /** To the leader of `__positions`: commits a consumer's offsets, or claims partitions. */
@@ -134,7 +140,10 @@ export const FrameType = {
   /** A call on a named channel, to any node: see cluster/machine/channels.ts. */
   ChannelCall: 106,
   ChannelCallReply: 107,
-  /** For backups. To any node: all logs. To a leader: where its committed log starts and ends, and its batches as stored. */
+  /**
+   * For backups. ListLogs, to any node, lists all logs. LogBounds and ReadLog, to a leader, give its committed range
+   * and stored batches.
+   */
   ListLogs: 110,
   ListLogsReply: 111,
   LogBounds: 112,
@@ -162,13 +171,13 @@ export type HandshakeHeader = [
 /** [protocol version, cluster id, node id, directory id, incarnation id, feature level] */
 export type HandshakeReplyHeader = [number, string, number, string, string, number];
 
-/** Error code ('' = none) as in errors.ts; message. */
+/** An error code from errors.ts ('' for success), and a message. */
 export type Outcome = [string, string];
 
 /**
- * acks: 0, 1 or −1 (all). Each part is a run of whole batches of one partition: all of it is appended or nothing. The
- * body holds the parts' bytes in order. With a topic id only that topic takes them, not a later one of the same name
- * (KIP-516), and with an epoch only the leader of that epoch; NOT_LEADER otherwise.
+ * A produce request; acks is 0, 1 or −1 (all). Each part is a run of whole batches of one partition, and is appended
+ * atomically. The body holds the parts' bytes in order. A part that names a topic id (KIP-516) or a leader epoch is
+ * refused with NOT_LEADER if that does not match.
  */
 export type ProduceHeader = [
   acks: 0 | 1 | -1,
@@ -204,8 +213,8 @@ export type FetchHeader = [
   continues?: boolean,
 ];
 /**
- * The body holds whole batches; the first may begin below the offset asked for. `nextOffset` is where to go on. The last two
- * fields are there if the request had an isolation.
+ * A fetch reply. The body holds whole batches, and the first may begin below the requested offset. `nextOffset` is the
+ * offset to fetch next. The last two fields are present only if the request had an isolation level.
  */
 export type FetchReplyHeader = [
   highWatermark: number,
@@ -216,9 +225,9 @@ export type FetchReplyHeader = [
 ];
 
 /**
- * Adds reads to those that the connection has open, and waits for `minBytes` of all of them together. Each read is answered once,
- * in the reply to this or a later request: when it has batches (at most `maxBytes`) or an error, or else after `maxWaitMs`. A
- * request ends the wait of the one before it.
+ * Adds reads to those that the connection has open, and waits for `minBytes` across all of them. Each read is answered
+ * once, in the reply to this or a later request: when it has batches (at most `maxBytes`) or an error, or else after
+ * `maxWaitMs`. A new request ends the wait of the previous one.
  */
 export type FetchManyHeader = [
   isolation: WireIsolation,
@@ -283,9 +292,9 @@ export type ListOffsetsHeader = [
   withRecordsEnd?: boolean,
 ];
 /**
- * offset −1: no record at or after the timestamp. The leader epoch is there if the request had an isolation. From `recordsEnd` up
- * to the offset there are no records, and have been none unless compaction removed them; nodes below feature level 4 leave it
- * out.
+ * The offset is −1 if no record is at or after the timestamp. `epoch` is present if the request had an isolation level.
+ * The offsets from `recordsEnd` up to `offset` never held records, unless compaction removed them; nodes below feature
+ * level 4 omit `recordsEnd`.
  */
 export type ListOffsetsReplyHeader = [offset: number, timestamp: number, epoch?: number, recordsEnd?: number];
 
@@ -304,7 +313,7 @@ export type CommandReplyHeader = [answer: number | null];
 /** The reply to ControllerIndex, whose request is empty. */
 export type ControllerIndexReplyHeader = [offset: number];
 
-/** A request to describe topics, in which null stands for all topics. */
+/** A request to describe the named topics; null means all topics. */
 export type DescribeTopicsHeader = MetadataHeader;
 export type DescribeTopicsReplyHeader = [
   topics: [
@@ -318,7 +327,7 @@ export type DescribeTopicsReplyHeader = [
   next?: Place,
 ];
 
-/** The reply to DescribeCluster, whose request is empty. `leader` is that of the controller's log. */
+/** The reply to DescribeCluster, whose request is empty. `leader` is the leader of the controller's log. */
 export type DescribeClusterReplyHeader = [
   clusterId: string,
   leader: number,
@@ -338,7 +347,9 @@ export type DescribeClusterReplyHeader = [
 ];
 
 export type EndOfEpochHeader = [topic: string, partition: number, epoch: number, topicId?: string];
-/** The last epoch ≤ the one asked for that the log holds, −1: none; and where it ends, at most the high watermark. */
+/**
+ * The log's last epoch at or below the requested one (−1 if none), and its end offset, capped at the high watermark.
+ */
 export type EndOfEpochReplyHeader = [epoch: number, end: number];
 
 /** The request of CommitPositions: see controller/position-state.ts. */
@@ -353,7 +364,7 @@ export type CommitPositionsReplyHeader = [
   answers: [accepted: boolean, generation: number, offset: number, epoch: number][],
 ];
 
-/** Without a name, lists a page of the consumer groups that sort after `after`. */
+/** Lists a group's committed offsets. With an empty name, lists a page of the group names that sort after `after`. */
 export type ListPositionsHeader = [name: string, after?: string, from?: Place | undefined];
 /** Either group names or one group's offsets. */
 export type ListPositionsReplyHeader = [
@@ -366,7 +377,10 @@ export type ListPositionsReplyHeader = [
 export type ForgetPositionsHeader = [name: string];
 
 type OffsetRow = readonly [topic: string, partition: number, offset: number];
-/** A key is a protocol, a space and a group's name. 'list' gives the next keys in order; an empty reply is the last. */
+/**
+ * A key is "<protocol> <group name>". 'list' returns the keys after the given one, in order; an empty reply ends the
+ * listing.
+ */
 export type BrokerGroupsHeader =
   | [operation: 'list' | 'delete', key: string]
   | [operation: 'offsets', key: string, from?: Place]
@@ -377,21 +391,30 @@ export type BrokerGroupsReplyHeader = [keys: string[], offsets: OffsetRow[], nex
 export type ListLogsHeader = [after: string];
 export type ListLogsReplyHeader = [topics: [name: string, topicId: string, partitions: number, isCompacted: boolean][]];
 
-/** The request is [topic, partition, topicId]. Offsets here and in ReadLog are raw: hidden batches count. */
+/**
+ * The reply to LogBounds [topic, partition, topicId]. Offsets here and in ReadLog are raw: they count hidden control
+ * batches.
+ */
 export type LogBoundsReplyHeader = [start: number, end: number, hiddenBelowStart: number];
 
-/** `previousEpoch` is that of the batch read last, or -1. The body of the reply holds whole batches. */
+/**
+ * Reads stored batches. `previousEpoch` is the epoch of the last batch read, or -1. The reply's body holds whole
+ * batches.
+ */
 export type ReadLogHeader = [topic: string, partition: number, topicId: string, offset: number, previousEpoch: number];
 export type ReadLogReplyHeader = [highWatermark: number];
 
-/** The place where the previous page ended; empty for the first page. */
+/** Requests a page of a node's status: empty for the first page, otherwise the `next` of the previous reply. */
 export type StatusHeader = [] | [next: StatusPlace];
 export type StatusPlace = Place;
-/** One JSON-like object: see NodeStatus in cluster/status.ts. It has the partitions up to `next`; null: there are no more. */
+/** A NodeStatus (cluster/status.ts) with the partitions up to `next`, which is null on the last page. */
 export type StatusReplyHeader = [status: unknown, next: StatusPlace | null];
 
 export type DescribeReplicaHeader = [topic: string, partition: number];
-/** One JSON-like object: see PartitionStatus in cluster/status.ts. Null: the node has no replica of this partition. */
+/**
+ * The reply to DescribeReplica, with a PartitionStatus (cluster/status.ts) that is null if the node has no such
+ * replica.
+ */
 export type DescribeReplicaReplyHeader = [
   directoryId: string,
   status: unknown,
@@ -399,7 +422,10 @@ export type DescribeReplicaReplyHeader = [
   expected?: [replicas: number, isAutomatic: boolean],
   /** Why the node refuses appends, such as a full disk; empty if it does not. Older nodes do not send it. */
   shortage?: string,
-  /** The rack that has a majority of the voters, or empty; and whether there are racks enough. Older nodes do not send it. */
+  /**
+   * The rack with a majority of the voters ('' if none), and whether there are enough racks to avoid that. Older nodes
+   * omit it.
+   */
   risk?: [rack: string, isAvoidable: boolean],
 ];
 
@@ -413,12 +439,12 @@ export type AssignReplicasHeader = [
   members: [id: number, directoryId: string][],
   bytesPerSecond?: number,
 ];
-/** obstacle: a sentence on what blocks the reassignment, or ''. */
+/** The reply to AssignReplicas. `obstacle` describes what blocks the reassignment, or is ''. */
 export type AssignReplicasReplyHeader = [done: boolean, obstacle: string];
 
 /**
- * A request to transfer leadership, sent to the leader or to the node that is to lead. It is answered when the receiver has stopped
- * leading, or leads as was asked.
+ * A request to transfer leadership, sent to the leader or to the target. The leader replies when it has stepped down,
+ * and the target if it already leads.
  */
 export type TransferLeadershipHeader = [topic: string, partition: number, node: number];
 export type TransferLeadershipReplyHeader = [];
@@ -448,12 +474,15 @@ export type LeadershipsHeader = [
 
 /** Requests the batches in [offset, end); both are batch boundaries. isAny: compacted batches are accepted too. */
 export type LostBatchesHeader = [topicId: string, partition: number, offset: number, end: number, isAny: boolean];
-/** The fields describe the replying replica. The body holds whole batches, the first of which begins at `offset`, or holds it. */
+/**
+ * The reply to LostBatches, with the replying replica's offsets. The body holds whole batches, the first of which
+ * contains `offset`.
+ */
 export type LostBatchesReplyHeader = [highWatermark: number, compactedTo: number, tombstonesRemovedTo: number];
 /** Reports corrupted batches, the first of which begins at `offset`. */
 export type BadBatchesHeader = [topicId: string, partition: number, offset: number];
 
-/** Messages of many groups. The body holds what travels with each, in order; cluster/wire/raft-codec.ts packs the messages. */
+/** Raft messages of many groups, packed by cluster/wire/raft-codec.ts. The body holds their payloads, in order. */
 export type RaftHeader = [topicId: string, partition: number, message: unknown[], byteLength: number][];
 export type RaftTableHeader = [topicIds: string[], table: Uint8Array];
 

@@ -1,4 +1,4 @@
-/** What OpenSSL's codes mean, in sentences that say which file or clock to look at. */
+/** Translates OpenSSL's error codes into messages that say which file or clock to check. */
 import { VarveError } from '../errors.js';
 
 const OTHER_AUTHORITY = 'is not signed by the CA of this cluster';

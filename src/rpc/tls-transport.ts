@@ -90,7 +90,7 @@ export function clientTransport(tls: TlsOptions | undefined): Transport {
 }
 
 function contextOf({ cert, key, ca }: TlsCredentials): SecureContextOptions {
-  // With tickets off and no store of sessions there is nothing that a client could resume.
+  // Disabling tickets prevents session resumption, since the server has no session cache either.
   return { cert, key, ca, minVersion: 'TLSv1.3', secureOptions: constants.SSL_OP_NO_TICKET };
 }
 
@@ -102,7 +102,10 @@ function refusal(certificate: PeerCertificate | undefined, code: string): VarveE
   return new VarveError('AUTHENTICATION_FAILED', message);
 }
 
-/** node:tls links a raw socket to its TLS socket only by the remote address. */
+/**
+ * Limits the connections in their TLS handshake. They are keyed by remote address, the only link between a raw socket
+ * and its TLS socket.
+ */
 function limitHandshakes(server: Server): Newcomers {
   const newcomers = new Newcomers();
   const addressOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`;

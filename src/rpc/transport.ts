@@ -1,9 +1,9 @@
 /**
- * What carries the bytes of connections: TCP, TLS (tls-transport.ts), or a simulator's network.
+ * The byte transport under connections: TCP, TLS (tls-transport.ts), or a simulator's network.
  *
- * A `ByteStream` is the part of node:net's Socket that is used, with the same names and the same events, so that a socket
- * is one as it is: 'data' (a Buffer that becomes the receiver's), 'drain', 'end', 'error', 'close', 'timeout'.
- * The owner of a stream ends its side itself when the other side has ended.
+ * A `ByteStream` is the subset of node:net's Socket that is used, so a socket needs no adapter. Its events are 'data'
+ * (a Buffer that the receiver then owns), 'drain', 'end', 'error', 'close' and 'timeout'. When the peer ends its side,
+ * the stream's owner must end this side.
  */
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
@@ -18,7 +18,7 @@ export interface ByteStream {
   readonly timeout?: number | undefined;
   /** Bytes that the kernel has not taken yet. */
   readonly writableLength: number;
-  /** Set by the owner; a stream may ignore it. See in-place-socket.ts. */
+  /** Supplies the buffer for the next read: see in-place-socket.ts. The owner sets it, and a stream may ignore it. */
   nextRead?: () => Buffer | undefined;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
@@ -42,23 +42,23 @@ export interface ByteStream {
 export interface StreamServer {
   /** The bound port, also when port 0 was requested. */
   readonly port: number;
-  /** Accepts nothing any more; resolves when every stream that it accepted has closed. */
+  /** Stops accepting connections; resolves when every accepted stream has closed. */
   close(): Promise<void>;
 }
 
 export interface ListenOptions {
   readonly host: string;
   readonly port: number;
-  /** `certificate`: the peer's verified certificate; undefined without TLS. */
+  /** Called for each accepted connection. `certificate` is the peer's verified certificate; undefined without TLS. */
   readonly onStream: (stream: ByteStream, certificate?: PeerCertificate) => void;
-  /** TLS: the peer has no valid certificate. It may be told why, but its data must be ignored. */
+  /** Called for a TLS peer without a valid certificate. It may be told why, but its data must be ignored. */
   readonly onRefused: (stream: ByteStream, reason: VarveError) => void;
-  /** A connection could not be accepted, for lack of file descriptors above all. */
+  /** Called if a connection could not be accepted, usually for lack of file descriptors. */
   readonly onError?: (error: Error) => void;
 }
 
 export interface Transport {
-  /** Begins to connect: a call of `onConnect`, or 'error', follows. `certificate`: as in `ListenOptions`. */
+  /** Starts connecting, and then either calls `onConnect` or emits 'error'. `certificate` is as in `ListenOptions`. */
   connect(host: string, port: number, onConnect: (certificate?: PeerCertificate) => void): ByteStream;
   /** @throws an error with the `code` of the system call */
   listen(options: ListenOptions): Promise<StreamServer>;

@@ -1,7 +1,6 @@
 /**
- * Collects connections with frames to send, and lets each write once per event-loop turn: all the frames that one turn
- * produced for one peer go out in one gathered write. An owner that has a last step of its own in each turn (a node's
- * pass) flushes there, and asks for no turn besides.
+ * Collects connections with frames to send, so that each makes one gathered write per event-loop turn. An owner that
+ * already runs a step at the end of each turn, as a node does, flushes there instead of scheduling another callback.
  */
 import { type Environment, systemEnvironment } from '../environment.js';
 
@@ -25,7 +24,7 @@ export class WriteScheduler {
     return this.#dirty.length > 0;
   }
 
-  /** The target must ensure that it is added only once per turn. */
+  /** Schedules a flush of the target. The caller must add each target at most once per turn. */
   add(target: Flushable): void {
     this.#dirty.push(target);
     if (this.#dirty.length === 1) this.#request(this.#flush);
