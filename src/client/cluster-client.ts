@@ -32,10 +32,7 @@ import type { BrokerAddress, ResolvedClientOptions } from './resolved-options.js
 const HEDGE_MS = 500;
 /** The shorter hedge delay for a node that was unreachable last time and may be starting. */
 const DOUBTFUL_HEDGE_MS = 50;
-/**
- * How many retries (about three seconds) poll for a new leader. A longer outage is not an election, so polling would
- * not help.
- */
+/** How many retries (about three seconds) poll for a new leader. A longer outage is not an election, so polling would not help. */
 const WATCHED_ATTEMPTS = 20;
 const METADATA_TIMEOUT_MS = 5000;
 /** The timeout of a request that any node can answer. It is short, since another node may answer sooner. */
@@ -65,10 +62,7 @@ const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PAR
 const TOPICS_IN_USE = '';
 /** Bounds per-topic refreshes, since a node limits a connection's requests in flight. */
 const PARALLEL_REFRESHES = 64;
-/**
- * With more topics than this, a client refreshes one topic at a time, unless several need it at once (after a node
- * failure).
- */
+/** With more topics than this, a client refreshes one topic at a time, unless several need it at once (after a node failure). */
 const FEW_TOPICS = 100;
 const LONE_REFRESHES = 4;
 

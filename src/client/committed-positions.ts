@@ -101,9 +101,7 @@ export class CommittedPositions {
     return this.#owned.get(name)!.found;
   }
 
-  /**
-   * How many consumers of the group owned the partition before this one; undefined if this one has not taken it over.
-   */
+  /** How many consumers of the group owned the partition before this one; undefined if this one has not taken it over. */
   earlierOwners(place: TopicPartition): number | undefined {
     const owned = this.#owned.get(nameOf(place));
     return owned && owned.generation - 1;

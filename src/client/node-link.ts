@@ -99,9 +99,7 @@ export class NodeLink {
     return this.#connection?.isOpen === true;
   }
 
-  /**
-   * Calls back with an open connection: at once if there is one and no earlier caller waits, otherwise after dialling.
-   */
+  /** Calls back with an open connection: at once if there is one and no earlier caller waits, otherwise after dialling. */
   use(user: LinkUser): void {
     if (this.#closed) {
       user(new VarveError('CONNECTION_LOST', `the connection to ${this.address} was closed`), undefined);

@@ -139,10 +139,7 @@ export interface ConsumerOptions extends ClientOptions {
    * "-". Default: none.
    */
   readonly name?: string;
-  /**
-   * Where to begin without a committed offset. For 'latest' or a time, that position is committed at once. Default
-   * 'earliest'.
-   */
+  /** Where to begin without a committed offset. For 'latest' or a time, that position is committed at once. Default 'earliest'. */
   readonly from?: SeekTarget;
   /**
    * Fetch size per partition; at least one batch is returned. Default 1 MiB, with up to 16 more responses per node prefetched

@@ -222,9 +222,7 @@ function requireObject(options: unknown): void {
   }
 }
 
-/**
- * Parses `brokers`: a list of strings or one string, each with comma-separated addresses as in an environment variable.
- */
+/** Parses `brokers`: a list of strings or one string, each with comma-separated addresses as in an environment variable. */
 function brokerAddresses(brokers: unknown): BrokerAddress[] {
   const items: unknown = typeof brokers === 'string' ? [brokers] : brokers;
   if (!Array.isArray(items) || items.length === 0) {

@@ -138,10 +138,7 @@ export type QueueActivity = readonly [
   acknowledged: number,
 ];
 
-/**
- * The activity that a broker can report, by kind. Each node reports all exchanges and bindings, but otherwise only its
- * own items.
- */
+/** The activity that a broker can report, by kind. Each node reports all exchanges and bindings, but otherwise only its own items. */
 export interface Activity {
   /** This node's client connections. */
   connections: ConnectionActivity;

@@ -66,10 +66,7 @@ export interface NodeOptions {
    * See also `Node.advertise`. Default for `varve`: this node's entry in `peers`.
    */
   readonly advertise?: Readonly<Record<string, Address>>;
-  /**
-   * All nodes of the cluster, this one included. In a new cluster they are the initial voters. Default: this node
-   * alone.
-   */
+  /** All nodes of the cluster, this one included. In a new cluster they are the initial voters. Default: this node alone. */
   readonly peers?: readonly PeerOptions[];
   /** Topics that exist from the start. Create others with `Admin.createTopic`. Default: none. */
   readonly topics?: readonly TopicOptions[];
@@ -80,9 +77,7 @@ export interface NodeOptions {
    * '': unknown.
    */
   readonly rack?: string;
-  /**
-   * Formats the data directory if it is missing or empty. Default false: the start then fails with DIRECTORY_MISSING.
-   */
+  /** Formats the data directory if it is missing or empty. Default false: the start then fails with DIRECTORY_MISSING. */
   readonly formatIfMissing?: boolean;
   /**
    * Connections of clients and peers are encrypted (TLS 1.3), and both sides show a certificate of the same CA. A node's

@@ -78,10 +78,7 @@ export interface ReplicationStatus {
   readonly singleReplica: number;
   /** Partitions below their target replication factor, or created with one replica when the cluster was smaller. */
   readonly lackingReplicas: number;
-  /**
-   * Partitions that would go offline if one rack failed, since it has a majority of their voters. Earlier releases omit
-   * this.
-   */
+  /** Partitions that would go offline if one rack failed, since it has a majority of their voters. Earlier releases omit this. */
   readonly atRisk?: number;
   /** The replication of the internal logs. `isGrowing` means that enough nodes are connected for more voters, which are being added. */
   readonly internalLogs: readonly {

@@ -124,10 +124,7 @@ export type ControllerCommand =
   | { readonly type: 'remove-node'; readonly node: number }
   /** Replaces all advertised addresses of a node. */
   | { readonly type: 'advertise'; readonly node: number; readonly listeners: Listeners }
-  /**
-   * Suspends automatic replica growth after an operator has reduced a topic's replicas: see
-   * cluster/control/replica-growth.ts.
-   */
+  /** Suspends automatic replica growth after an operator has reduced a topic's replicas: see cluster/control/replica-growth.ts. */
   | { readonly type: 'suspend-growth'; readonly topicId: string }
   /** Records that a state machine runs on this topic, which rules out retention and compaction. */
   | { readonly type: 'protect-machine'; readonly topicId: string }
@@ -360,10 +357,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#growthSuspended.has(topicId);
   }
 
-  /**
-   * Whether this data directory was left out when the cluster was recovered from a single survivor, so that its logs
-   * have diverged.
-   */
+  /** Whether this data directory was left out when the cluster was recovered from a single survivor, so that its logs have diverged. */
   isRetired(directory: string): boolean {
     return this.#retiredDirectories.includes(directory);
   }
@@ -519,10 +513,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
   }
 
-  /**
-   * Begins feature level 6, and derives each topic's `compression` from its Kafka property, except for unaltered
-   * configured topics.
-   */
+  /** Begins feature level 6, and derives each topic's `compression` from its Kafka property, except for unaltered configured topics. */
   #beginLevel6(): void {
     this.#hasBegunLevel6 = true;
     for (const topic of this.#topics.values()) {

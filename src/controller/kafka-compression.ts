@@ -20,10 +20,7 @@ export function compressionIn(properties: Changes['properties']): { readonly com
   return value === 'uncompressed' ? { compression: 'none' } : {};
 }
 
-/**
- * Keeps both in step: changing the Kafka property changes `compression`, and changing `compression` removes the
- * property.
- */
+/** Keeps both in step: changing the Kafka property changes `compression`, and changing `compression` removes the property. */
 export function withCompressionInStep(topic: TopicRecord, { settings, properties }: Changes): Changes {
   const isOutdated = 'compression' in settings && topic.properties?.[PROPERTY] !== undefined;
   if (isOutdated) return { settings, properties: { ...properties, [PROPERTY]: null } };

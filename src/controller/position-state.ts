@@ -26,10 +26,7 @@ export type PositionChange = [
   epoch: number,
 ];
 
-/**
- * The partition's state after a change. `accepted` is false if the sender does not own it. The offset is −1 if none is
- * committed.
- */
+/** The partition's state after a change. `accepted` is false if the sender does not own it. The offset is −1 if none is committed. */
 export type PositionAnswer = [accepted: boolean, generation: number, offset: number, epoch: number];
 
 export type PositionsCommand = CommitCommand | ForgetCommand | PruneCommand;
@@ -135,10 +132,7 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
       .slice(0, count);
   }
 
-  /**
-   * A group's committed offsets. @param isThere returns false for a topic that was deleted or recreated, which is
-   * skipped
-   */
+  /** A group's committed offsets. @param isThere returns false for a topic that was deleted or recreated, which is skipped */
   positionsOf(
     name: string,
     isThere: (topic: string, topicId: string, partition: number) => boolean = () => true,

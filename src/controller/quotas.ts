@@ -6,10 +6,7 @@ import { VarveError } from '../errors.js';
 const MAX_QUOTAS = 10_000;
 const MAX_NAME_LENGTH = 255;
 
-/**
- * The clients that a quota applies to: a user, a client id, or both. Null is the default for names without their own
- * quota.
- */
+/** The clients that a quota applies to: a user, a client id, or both. Null is the default for names without their own quota. */
 export interface QuotaEntity {
   /** The name that a client has logged in with; `ANONYMOUS` without a login. */
   readonly user?: string | null;
@@ -30,9 +27,7 @@ export interface QuotaLimits {
 /** A stored quota. It has at least one limit. */
 export interface Quota extends QuotaEntity, QuotaLimits {}
 
-/**
- * A change that sets the named limits of a quota. Null removes a limit, and removing the last limit deletes the quota.
- */
+/** A change that sets the named limits of a quota. Null removes a limit, and removing the last limit deletes the quota. */
 export type QuotaChange = QuotaEntity & { readonly [Limit in keyof QuotaLimits]?: number | null };
 
 const MINIMUMS: Required<QuotaLimits> = { produceBytesPerSecond: 1, consumeBytesPerSecond: 1, maxConnections: 0 };
@@ -58,10 +53,7 @@ export class Quotas {
     return [...this.#byUser.values()].flatMap((byClient) => [...byClient.values()]);
   }
 
-  /**
-   * The most specific quota that sets this limit, in Kafka's order: a match on the user takes precedence over the
-   * client id.
-   */
+  /** The most specific quota that sets this limit, in Kafka's order: a match on the user takes precedence over the client id. */
   find(limit: keyof QuotaLimits, user: string, clientId: string): Quota | undefined {
     for (const byClient of [user, null, undefined].map((name) => this.#byUser.get(name))) {
       for (const name of [clientId, null, undefined]) {

@@ -30,9 +30,7 @@ export class Racks {
     return nodes.reduce((count, each) => count + Number(this.of(each) === rack), 0);
   }
 
-  /**
-   * The rack that has several of the voters, and whose failure would cost them their majority; empty if there is none.
-   */
+  /** The rack that has several of the voters, and whose failure would cost them their majority; empty if there is none. */
   critical(voters: readonly number[]): string {
     const node = voters.find((id) => this.countIn(id, voters) > mostPerRack(voters.length));
     return node === undefined ? '' : this.of(node);

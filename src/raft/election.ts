@@ -47,10 +47,7 @@ export class ElectionTimer {
   }
 }
 
-/**
- * The ticks between the early elections of successive voters. It is more than one, since the next tick may come at
- * once.
- */
+/** The ticks between the early elections of successive voters. It is more than one, since the next tick may come at once. */
 const HEAD_START_TICKS = 3;
 
 /**

@@ -120,10 +120,7 @@ export class Follower {
     this.#host.send({ type: 'heartbeat-reply', from: self, to, term, round, highWatermark, abstaining });
   }
 
-  /**
-   * Handles a reset: the leader has deleted the records that we need next. A log that already reaches its log start is
-   * kept.
-   */
+  /** Handles a reset: the leader has deleted the records that we need next. A log that already reaches its log start is kept. */
   #onReset(message: ResetRequest): void {
     const { log, cursors, configurations } = this.#host;
     const { from, logStart, prevEpoch, configuration, hiddenBelow } = message;
@@ -155,10 +152,7 @@ export class Follower {
     if (leader !== undefined && this.#following.hasNews(durableCounts)) this.#acknowledge(leader);
   }
 
-  /**
-   * Starts abstaining if the leader has counted more than our log holds, which means that the disk lost acknowledged
-   * data.
-   */
+  /** Starts abstaining if the leader has counted more than our log holds, which means that the disk lost acknowledged data. */
   #checkMemory(counted: number): void {
     if (counted > this.#host.log.end) this.#host.abstention.mark();
   }
@@ -225,18 +219,12 @@ export class Following {
     this.committed = Math.max(this.committed, Math.min(leadersHighWatermark, this.verified));
   }
 
-  /**
-   * The offset that this follower may report for commits. It is capped at `verified`, since later records may have
-   * diverged.
-   */
+  /** The offset that this follower may report for commits. It is capped at `verified`, since later records may have diverged. */
   get counted(): number {
     return Math.min(this.#cursors.counted, this.verified);
   }
 
-  /**
-   * Whether there is progress to report. Under the relaxed flush modes, durable progress counts only while the leader
-   * needs it.
-   */
+  /** Whether there is progress to report. Under the relaxed flush modes, durable progress counts only while the leader needs it. */
   hasNews(durableCounts: boolean): boolean {
     if (this.counted > this.#reportedCounted) return true;
     return durableCounts && Math.min(this.#cursors.durable, this.verified) > this.#reportedDurable;
@@ -302,9 +290,7 @@ export function planAppend(log: LogView, highWatermark: number, message: AppendR
   return { fits: true, truncateTo: -1, from: -1 };
 }
 
-/**
- * Whether our log ends among the batches that the leader has compacted into this one, so that only the rest is missing.
- */
+/** Whether our log ends among the batches that the leader has compacted into this one, so that only the rest is missing. */
 function holdsPartOf(log: LogView, { start, end, epoch, isEmpty = false }: BatchSpan): boolean {
   if (!isEmpty || start >= log.end || end <= log.end) return false;
   return log.epochAt(Math.max(start, log.start)) === epoch && log.epochAt(log.end - 1) === epoch;

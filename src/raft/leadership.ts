@@ -111,10 +111,7 @@ export class Leadership {
     return log.epochAt(this.#host.highWatermark() - 1) === term;
   }
 
-  /**
-   * Returns the fast path for the next appends and acknowledgements (steady.ts); undefined if the general path is
-   * needed.
-   */
+  /** Returns the fast path for the next appends and acknowledgements (steady.ts); undefined if the general path is needed. */
   steady(parts: SteadyParts): SteadyLeader | undefined {
     if (this.#holdsCommits) return undefined;
     const peers = this.#replication.steadyPeers;

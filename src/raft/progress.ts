@@ -23,9 +23,7 @@ export interface InflightLimits {
   readonly budgetOf?: (follower: Member) => InflightBudget;
 }
 
-/**
- * A message up to this size bypasses the in-flight budget that all groups share, if its group has nothing in flight.
- */
+/** A message up to this size bypasses the in-flight budget that all groups share, if its group has nothing in flight. */
 const SMALL_BYTES = 64 * 1024;
 
 /** The appends sent and not yet acknowledged, oldest first. */
@@ -52,10 +50,7 @@ export class Inflight {
     return this.#bytes;
   }
 
-  /**
-   * Whether a message may be sent. A single one is always allowed, so that a batch above the limit does not block for
-   * ever.
-   */
+  /** Whether a message may be sent. A single one is always allowed, so that a batch above the limit does not block for ever. */
   hasRoomFor(bytes: number): boolean {
     if (this.#messages === 0) return bytes <= SMALL_BYTES || this.#isGranted(bytes);
     const { maxInflightMessages, maxInflightBytes } = this.#limits;
@@ -217,9 +212,7 @@ export class Progress {
     this.inflight.add(end, bytes);
   }
 
-  /**
-   * Updates the follower's offsets from a reply of this term. Returns false if the reply predates a known truncation.
-   */
+  /** Updates the follower's offsets from a reply of this term. Returns false if the reply predates a known truncation. */
   update(reply: AppendReply): boolean {
     if (reply.generation < this.generation) return false;
     const { match } = this;

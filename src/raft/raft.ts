@@ -38,8 +38,7 @@
  *   }
  *
  * - Writes are *issued* before the next call, not awaited: the log's end moves at once, `written` and `durable` follow.
- * - A truncation must succeed or the node stops. An append may be refused (disk full): to the core it is a lost
- * message.
+ * - A truncation must succeed or the node stops. An append may be refused (disk full): to the core it is a lost message.
  * - A message's sender is known from its connection's handshake: node id, directory id and incarnation id. A message is
  *   sent only to the directory that it is addressed to, and only over a connection to the current incarnation.
  * - The messages of one peer's connection must not be delivered once `peerReset` was called for a later connection.
@@ -98,10 +97,7 @@ export class Raft {
   readonly #roles: Roles;
   #highWatermark: number;
   readonly #output: Output;
-  /**
-   * The fast path (steady.ts). Set when `ready()` has no output, and cleared by the next input that takes the general
-   * path.
-   */
+  /** The fast path (steady.ts). Set when `ready()` has no output, and cleared by the next input that takes the general path. */
   #steady: SteadyLeader | SteadyFollower | undefined;
 
   /** @throws RangeError for options that cannot work, RaftInvariantError for a start state that contradicts itself. */
@@ -306,10 +302,7 @@ export class Raft {
     return this.#leadership.transferTo(target);
   }
 
-  /**
-   * Whether a leadership transfer is in progress. The driver must append nothing meanwhile, since the target needs the
-   * whole log.
-   */
+  /** Whether a leadership transfer is in progress. The driver must append nothing meanwhile, since the target needs the whole log. */
   get isTransferring(): boolean {
     return this.#steady === undefined && this.#leadership?.isTransferring === true;
   }

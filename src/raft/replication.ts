@@ -30,10 +30,7 @@ import type {
   Sender,
 } from './types.js';
 
-/**
- * A follower covered by node-level heartbeats gets the group's own once a reply is overdue by this fraction of an
- * election timeout.
- */
+/** A follower covered by node-level heartbeats gets the group's own once a reply is overdue by this fraction of an election timeout. */
 const PATIENCE = 1 / 2;
 const NO_BATCHES: readonly BatchSpan[] = [];
 
@@ -342,10 +339,7 @@ export class Replication {
     if (peer.inflight.messages === 0 && peer.sentHighWatermark < told) this.#heartbeat(peer);
   }
 
-  /**
-   * Rounds an offset down to a batch boundary. A follower that was reset may end inside a batch, which is then sent
-   * whole.
-   */
+  /** Rounds an offset down to a batch boundary. A follower that was reset may end inside a batch, which is then sent whole. */
   #boundary(offset: number): number {
     const { log } = this.#host;
     return offset > log.start && offset < log.end ? (log.baseOf(offset) ?? offset) : offset;

@@ -90,9 +90,7 @@ export class Roles {
     if (this.#leadership === undefined && this.#leader !== undefined) this.#timer.heard(ticksAgo);
   }
 
-  /**
-   * Returns the fast path (steady.ts) if this node leads or follows a leader; undefined if the general path is needed.
-   */
+  /** Returns the fast path (steady.ts) if this node leads or follows a leader; undefined if the general path is needed. */
   steady(parts: SteadyParts): SteadyLeader | SteadyFollower | undefined {
     if (this.#leadership !== undefined) return this.#leadership.steady(parts);
     if (this.#leader === undefined || this.#candidacy !== undefined || this.#early !== undefined) return undefined;

@@ -121,10 +121,7 @@ export class SteadyLeader {
     return undefined;
   }
 
-  /**
-   * Advances the high watermark to what a majority holds. All uncommitted records are of this term, so no epoch check
-   * is needed.
-   */
+  /** Advances the high watermark to what a majority holds. All uncommitted records are of this term, so no epoch check is needed. */
   #commit(highWatermark: number): number {
     const cursors = [this.#cursors.counted];
     for (const { match } of this.#peers) cursors.push(match);

@@ -104,10 +104,7 @@ export interface LogView {
    * they are corrupted, or must first be read from disk; the driver then calls `Raft.accepted` when they are in memory.
    */
   span(start: number, maxBytes: number): LogSpan | undefined;
-  /**
-   * How many control batches below an offset are hidden from clients, which a reset passes on to the follower. Default:
-   * none.
-   */
+  /** How many control batches below an offset are hidden from clients, which a reset passes on to the follower. Default: none. */
   hiddenBelow?(offset: number): number;
 }
 
@@ -118,9 +115,7 @@ export interface BatchSpan {
   readonly epoch: number;
   /** Set for a configuration control batch. */
   readonly configuration?: Configuration | undefined;
-  /**
-   * Set for an empty batch that replaces several compacted ones. A follower may hold the first few of the originals.
-   */
+  /** Set for an empty batch that replaces several compacted ones. A follower may hold the first few of the originals. */
   readonly isEmpty?: boolean | undefined;
 }
 
@@ -227,10 +222,7 @@ export interface ResetRequest extends MessageBase {
   readonly logStart: number;
   /** Epoch of the record logStart − 1; −1 if unknown. */
   readonly prevEpoch: number;
-  /**
-   * The last committed configuration. Its offset in this message is below `logStart`, whatever it is in the leader's
-   * log.
-   */
+  /** The last committed configuration. Its offset in this message is below `logStart`, whatever it is in the leader's log. */
   readonly configuration: LoggedConfiguration;
   /** The number of control batches below `logStart` that are hidden from clients. Default 0. */
   readonly hiddenBelow?: number;
@@ -330,10 +322,7 @@ export interface UncleanStart {
   readonly isAlone: boolean;
 }
 
-/**
- * The log's progress: the offsets up to which it is `written` (page cache) and `durable` (disk); durable ≤ written ≤
- * end.
- */
+/** The log's progress: the offsets up to which it is `written` (page cache) and `durable` (disk); durable ≤ written ≤ end. */
 export interface LogProgress {
   readonly generation: number;
   readonly written: number;
@@ -378,10 +367,7 @@ export interface RaftOptions {
   readonly highWatermark: number;
   readonly progress: LogProgress;
   readonly log: LogView;
-  /**
-   * Which offset of a replica counts for a commit: 'durable' with `flush: sync`, 'written' with the relaxed flush
-   * modes.
-   */
+  /** Which offset of a replica counts for a commit: 'durable' with `flush: sync`, 'written' with the relaxed flush modes. */
   readonly countBy: 'durable' | 'written';
   /** 'longest-log' always lets abstaining replicas vote by log length, which may lose records. */
   readonly uncleanRecovery: 'never' | 'longest-log';

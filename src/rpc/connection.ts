@@ -36,10 +36,7 @@ export interface ConnectionOptions {
   readonly scheduler?: WriteScheduler;
   /** The source of time and timers. Default: `systemEnvironment`. */
   readonly environment?: Environment;
-  /**
-   * A buffer pool for incoming frames, which are then valid only until `onFrame` returns. Not for a side that awaits
-   * replies.
-   */
+  /** A buffer pool for incoming frames, which are then valid only until `onFrame` returns. Not for a side that awaits replies. */
   readonly frameMemory?: FrameMemory;
   /** The memory budget that all clients' incomplete frames share. Default: unlimited. */
   readonly clientFrameRoom?: FrameRoom;

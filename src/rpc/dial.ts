@@ -96,10 +96,7 @@ export function dial(options: DialOptions): Promise<Dialled> {
   });
 }
 
-/**
- * Adds likely causes to the error for a connection closed without a reply, as a TLS-only node does to a plaintext
- * client.
- */
+/** Adds likely causes to the error for a connection closed without a reply, as a TLS-only node does to a plaintext client. */
 function withoutAnswer(address: string, reason: VarveError): VarveError {
   if (reason.code !== 'CONNECTION_LOST') return reason;
   const message = `${address} closed the connection without a response. Does it require TLS? Is it a Kafka listener, or a port mapping to a node that is down?`;

@@ -97,9 +97,7 @@ export function unpackHeader(header: Buffer): unknown[] {
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/**
- * Splits a byte stream into frames. It holds at most one incomplete frame, and allocates it only when `room` allows.
- */
+/** Splits a byte stream into frames. It holds at most one incomplete frame, and allocates it only when `room` allows. */
 export class FrameDecoder {
   /** Largest frame accepted, by its length field. May be changed between frames. */
   maxFrameBytes: number;

@@ -21,10 +21,7 @@ export interface ListenerOptions {
   readonly identity: Identity;
   /** Decides whether to admit a peer, and throws a VarveError to refuse it. A foreign cluster id is refused before this is called. */
   readonly admit?: (handshake: Handshake) => void;
-  /**
-   * Called before any frame is delivered, so that the owner can set `onFrame` and `onClose`. `certificate` is undefined
-   * without TLS.
-   */
+  /** Called before any frame is delivered, so that the owner can set `onFrame` and `onClose`. `certificate` is undefined without TLS. */
   readonly onConnection: (connection: Connection, handshake: Handshake, certificate?: PeerCertificate) => void;
   readonly connection?: ConnectionOptions;
   /** How long a peer has to complete the handshake. Default 5,000 ms. */

@@ -93,10 +93,7 @@ export class PendingRequests {
     }
   }
 
-  /**
-   * Schedules a deadline check. A reply does not cancel the timer: the next request reuses it, or it fires with nothing
-   * to do.
-   */
+  /** Schedules a deadline check. A reply does not cancel the timer: the next request reuses it, or it fires with nothing to do. */
   #sweepBy(deadline: number, now: number): void {
     const waitMs = Math.min(Math.max(SWEEP_MS, deadline - now), MAX_TIMER_MS);
     if (now + waitMs >= this.#sweepAt) return;

@@ -45,10 +45,7 @@ export const FORWARDED_MAX = 65_536;
 export const FrameType = {
   Handshake: 1,
   HandshakeReply: 2,
-  /**
-   * An error reply to any request: [code, message]. With correlation id 0 it concerns the connection, which then
-   * closes.
-   */
+  /** An error reply to any request: [code, message]. With correlation id 0 it concerns the connection, which then closes. */
   Error: 3,
   Produce: 10,
   ProduceReply: 11,
@@ -77,10 +74,7 @@ export const FrameType = {
   Leaderships: 33,
   /** Like a Raft frame, but encoded as a binary table: cluster/wire/raft-frames.ts. Feature level 4. */
   RaftTable: 34,
-  /**
-   * Between nodes: the sender is about to stop, so no leadership should be transferred to it. No reply. Feature level
-   * 4.
-   */
+  /** Between nodes: the sender is about to stop, so no leadership should be transferred to it. No reply. Feature level 4. */
   Stopping: 35,
   /** Between nodes: asks for the receiver's wall clock and its view of the cluster's time. Feature level 5. */
   Clock: 36,
@@ -347,9 +341,7 @@ export type DescribeClusterReplyHeader = [
 ];
 
 export type EndOfEpochHeader = [topic: string, partition: number, epoch: number, topicId?: string];
-/**
- * The log's last epoch at or below the requested one (−1 if none), and its end offset, capped at the high watermark.
- */
+/** The log's last epoch at or below the requested one (−1 if none), and its end offset, capped at the high watermark. */
 export type EndOfEpochReplyHeader = [epoch: number, end: number];
 
 /** The request of CommitPositions: see controller/position-state.ts. */
@@ -377,10 +369,7 @@ export type ListPositionsReplyHeader = [
 export type ForgetPositionsHeader = [name: string];
 
 type OffsetRow = readonly [topic: string, partition: number, offset: number];
-/**
- * A key is "<protocol> <group name>". 'list' returns the keys after the given one, in order; an empty reply ends the
- * listing.
- */
+/** A key is "<protocol> <group name>". 'list' returns the keys after the given one, in order; an empty reply ends the listing. */
 export type BrokerGroupsHeader =
   | [operation: 'list' | 'delete', key: string]
   | [operation: 'offsets', key: string, from?: Place]
@@ -391,16 +380,10 @@ export type BrokerGroupsReplyHeader = [keys: string[], offsets: OffsetRow[], nex
 export type ListLogsHeader = [after: string];
 export type ListLogsReplyHeader = [topics: [name: string, topicId: string, partitions: number, isCompacted: boolean][]];
 
-/**
- * The reply to LogBounds [topic, partition, topicId]. Offsets here and in ReadLog are raw: they count hidden control
- * batches.
- */
+/** The reply to LogBounds [topic, partition, topicId]. Offsets here and in ReadLog are raw: they count hidden control batches. */
 export type LogBoundsReplyHeader = [start: number, end: number, hiddenBelowStart: number];
 
-/**
- * Reads stored batches. `previousEpoch` is the epoch of the last batch read, or -1. The reply's body holds whole
- * batches.
- */
+/** Reads stored batches. `previousEpoch` is the epoch of the last batch read, or -1. The reply's body holds whole batches. */
 export type ReadLogHeader = [topic: string, partition: number, topicId: string, offset: number, previousEpoch: number];
 export type ReadLogReplyHeader = [highWatermark: number];
 
@@ -411,10 +394,7 @@ export type StatusPlace = Place;
 export type StatusReplyHeader = [status: unknown, next: StatusPlace | null];
 
 export type DescribeReplicaHeader = [topic: string, partition: number];
-/**
- * The reply to DescribeReplica, with a PartitionStatus (cluster/status.ts) that is null if the node has no such
- * replica.
- */
+/** The reply to DescribeReplica, with a PartitionStatus (cluster/status.ts) that is null if the node has no such replica. */
 export type DescribeReplicaReplyHeader = [
   directoryId: string,
   status: unknown,
@@ -422,10 +402,7 @@ export type DescribeReplicaReplyHeader = [
   expected?: [replicas: number, isAutomatic: boolean],
   /** Why the node refuses appends, such as a full disk; empty if it does not. Older nodes do not send it. */
   shortage?: string,
-  /**
-   * The rack with a majority of the voters ('' if none), and whether there are enough racks to avoid that. Older nodes
-   * omit it.
-   */
+  /** The rack with a majority of the voters ('' if none), and whether there are enough racks to avoid that. Older nodes omit it. */
   risk?: [rack: string, isAvoidable: boolean],
 ];
 
@@ -474,10 +451,7 @@ export type LeadershipsHeader = [
 
 /** Requests the batches in [offset, end); both are batch boundaries. isAny: compacted batches are accepted too. */
 export type LostBatchesHeader = [topicId: string, partition: number, offset: number, end: number, isAny: boolean];
-/**
- * The reply to LostBatches, with the replying replica's offsets. The body holds whole batches, the first of which
- * contains `offset`.
- */
+/** The reply to LostBatches, with the replying replica's offsets. The body holds whole batches, the first of which contains `offset`. */
 export type LostBatchesReplyHeader = [highWatermark: number, compactedTo: number, tombstonesRemovedTo: number];
 /** Reports corrupted batches, the first of which begins at `offset`. */
 export type BadBatchesHeader = [topicId: string, partition: number, offset: number];

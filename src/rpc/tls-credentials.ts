@@ -79,10 +79,7 @@ function filed(file: string, certificates: readonly X509Certificate[]): FiledCer
   return certificates.map((certificate) => ({ file, certificate, expiresAt: Date.parse(certificate.validTo) }));
 }
 
-/**
- * Reads and normalizes a PEM file. OpenSSL rejects UTF-16 and indented or blank lines, which pasting from mail or YAML
- * produces.
- */
+/** Reads and normalizes a PEM file. OpenSSL rejects UTF-16 and indented or blank lines, which pasting from mail or YAML produces. */
 function readPem(path: string, options?: { readonly isSecret: boolean }): Buffer {
   const lines = readSettingsFile(path, options).split('\n');
   return Buffer.from(

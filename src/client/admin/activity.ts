@@ -116,9 +116,7 @@ export async function measureRates(cluster: ClusterClient, intervalMs: number): 
 
 type Counter = Pick<Rates, 'type' | 'name'> & { readonly counts: readonly number[] };
 
-/**
- * @returns the current counters. A queue's key includes its epoch, since counts of different epochs are not comparable
- */
+/** @returns the current counters. A queue's key includes its epoch, since counts of different epochs are not comparable */
 async function countersOf(cluster: ClusterClient): Promise<Map<string, Counter>> {
   const [leaders, queues, connections] = await Promise.all([
     activityOf(cluster, 'leaders'),

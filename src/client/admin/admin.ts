@@ -282,8 +282,7 @@ export class Admin {
    * started before or after this call, with a peer list that names itself and some of the others.
    * @param address the node's listen address
    * @throws VarveError WRONG_CLUSTER, WRONG_NODE, AUTHENTICATION_FAILED if another node answers there;
-   * UNSUPPORTED_VERSION
-   *   while nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
+   *   UNSUPPORTED_VERSION while nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
    */
   addNode(node: number, address: BrokerAddress, options: AddNodeOptions = {}): Promise<void> {
     return addNode(this.#cluster, checkNode(node), address, options);
@@ -458,9 +457,7 @@ export class Admin {
     return closeConnection(this.#cluster, id);
   }
 
-  /**
-   * The consumers of all queues, with their unacknowledged counts. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED
-   */
+  /** The consumers of all queues, with their unacknowledged counts. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED */
   async listConsumers(): Promise<ConsumerDescription[]> {
     return (await activityOf(this.#cluster, 'consumers')).map(([consumer, node]) => ({ ...consumer, node }));
   }

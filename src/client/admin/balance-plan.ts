@@ -61,10 +61,7 @@ export interface SurveyedPartition extends PlacedPartition {
   readonly leader: number;
 }
 
-/**
- * The most attempts to list all leaders. Nodes answer at different times, so a partition may be missed if its leader
- * changes.
- */
+/** The most attempts to list all leaders. Nodes answer at different times, so a partition may be missed if its leader changes. */
 const SURVEYS = 5;
 const SURVEY_PAUSE_MS = 500;
 const PARALLEL_QUESTIONS = 32;
@@ -141,10 +138,7 @@ async function survey(
   }
 }
 
-/**
- * Finds the partitions that are gaining voters automatically. Moving one would suspend that and discard the partial
- * copies.
- */
+/** Finds the partitions that are gaining voters automatically. Moving one would suspend that and discard the partial copies. */
 async function findGrowing(cluster: ClusterClient, led: readonly PartitionStatus[]): Promise<Set<PartitionStatus>> {
   const growing = new Set<PartitionStatus>();
   await inParallel(led, PARALLEL_QUESTIONS, async (status) => {

@@ -31,9 +31,7 @@ export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
 }
 
 export const MAX_PARALLEL = 64;
-/**
- * The most plans in one run. The run replans if replicas changed meanwhile, as when an interrupted run's copies finish.
- */
+/** The most plans in one run. The run replans if replicas changed meanwhile, as when an interrupted run's copies finish. */
 const PLANS = 3;
 /** After an abort, moves get this long for their leaders to start the copy, which the leaders then finish alone. */
 const ABORT_GRACE_MS = 1000;

@@ -1,7 +1,4 @@
-/**
- * Finds a partition's last records by reading them. Subtracting offsets would miscount control batches and compaction
- * gaps.
- */
+/** Finds a partition's last records by reading them. Subtracting offsets would miscount control batches and compaction gaps. */
 import { type BatchesRead, dataBatches } from '../../record/consumer-lag.js';
 import { decodeBatchAsync } from '../../record/decode.js';
 import { batchSizeAt } from '../../record/record-batch.js';

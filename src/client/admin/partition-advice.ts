@@ -63,9 +63,7 @@ export function rackRisk(rack: string): string {
   return `at risk, with a majority in rack "${rack}"`;
 }
 
-/**
- * Explains why a partition is unrecoverable, if too many voters have lost their data directories; otherwise undefined.
- */
+/** Explains why a partition is unrecoverable, if too many voters have lost their data directories; otherwise undefined. */
 export function whyLost({ leader, replicas }: Pick<PartitionDescription, 'leader' | 'replicas'>): string | undefined {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const replaced = voters.filter(({ state }) => state === 'replaced');

@@ -45,9 +45,7 @@ export const THROTTLE_MIN = 1024 * 1024;
 /** Polling backs off, since moving an empty partition takes milliseconds and a large one minutes. */
 const PAUSE_MIN_MS = 10;
 const PAUSE_MAX_MS = 250;
-/**
- * How long a move waits for a node to connect. A node that has just started needs less; a missing one fails the move.
- */
+/** How long a move waits for a node to connect. A node that has just started needs less; a missing one fails the move. */
 const OBSTACLE_MAX_MS = 10_000;
 
 export type Configuration = PartitionStatus['membership']['configuration'];
@@ -119,9 +117,7 @@ async function presentMember(cluster: ClusterClient, id: number): Promise<Member
   return answer instanceof VarveError ? undefined : { id, directory: answer.directory };
 }
 
-/**
- * Polls for a node's data directory id, since the node may be busy or just started. @throws VarveError CHANGE_FAILED
- */
+/** Polls for a node's data directory id, since the node may be busy or just started. @throws VarveError CHANGE_FAILED */
 async function awaitMember(cluster: ClusterClient, id: number, name: string): Promise<Member> {
   const isKnown = cluster.nodes.has(id) || (await describeCluster(cluster)).nodes.some((node) => node.id === id);
   const deadlineMs = cluster.environment.monotonic() + (isKnown ? OBSTACLE_MAX_MS : 0);

@@ -71,9 +71,7 @@ export async function recoverPartitions(
   return results.filter((result) => result !== undefined);
 }
 
-/**
- * Whether a majority of voters has lost no data and includes one that can lead, so an ordinary election will succeed.
- */
+/** Whether a majority of voters has lost no data and includes one that can lead, so an ordinary election will succeed. */
 function canElect({ replicas }: PartitionDescription): boolean {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const voting = voters.filter(({ state }) => state === 'following' || state === 'damaged');

@@ -44,9 +44,7 @@ function squares(slots: readonly Slot[]): number {
   return slots.reduce((sum, { replicas }) => sum + leaders.of(replicas[0]!), 0);
 }
 
-/**
- * Moves leaderships along chains of nodes, as long as a chain ends at a node that leads at least two fewer partitions.
- */
+/** Moves leaderships along chains of nodes, as long as a chain ends at a node that leads at least two fewer partitions. */
 function even(ids: readonly number[], slots: readonly Slot[], mayPass = (_slot: Slot, _to: number) => true): void {
   const leaders = leadersOf(slots);
   const led = new Map(ids.map((id) => [id, new Set<Slot>()]));

@@ -2,8 +2,7 @@
  * Plans replica moves. Pure. The goals, in order of priority:
  *
  *   1. each partition is spread over the racks as evenly as they allow
- *   2. the nodes' replica counts differ by one at most; a node first gives up replicas of the topics that it has most
- * of
+ *   2. the nodes' replica counts differ by one at most; a node first gives up replicas of the topics that it has most of
  *   3. each node's bytes are near the mean
  *
  * Every step lowers a sum of squares, so planning terminates, and planning again for the result yields no moves.
@@ -50,10 +49,7 @@ class ReplicaPlan {
     }
   }
 
-  /**
-   * The partition's other replicas in the source rack, minus those in the target rack. Negative if the move is not
-   * allowed.
-   */
+  /** The partition's other replicas in the source rack, minus those in the target rack. Negative if the move is not allowed. */
   #rackGain({ slot: { replicas }, from, to }: Move): number {
     if (replicas.includes(to.id)) return -1;
     const others = replicas.filter((id) => id !== from.id);

@@ -11,9 +11,7 @@ import type { NodeLink } from '../node-link.js';
 import { type FetchOptions, fetchFrom, PIPELINE_BYTES, type Read } from './node-fetches.js';
 
 const MAX_WINDOW = 16;
-/**
- * The latency limit of pipelined fetches, since commits and metadata requests queue behind them on the same connection.
- */
+/** The latency limit of pipelined fetches, since commits and metadata requests queue behind them on the same connection. */
 const MAX_LATENCY_MS = 1000;
 
 /** How many pipelined responses of one node may be outstanding. It grows until queueing doubles their latency, as in TCP Vegas. */

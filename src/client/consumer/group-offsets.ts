@@ -8,10 +8,7 @@ import { type CommittedPositions, nameOf, type PlacedPosition } from '../committ
 import type { ConsumerPosition, SeekTarget, TopicPartition } from '../options.js';
 import type { PartitionReader } from './partition-reader.js';
 
-/**
- * Each commit also resends this many unchanged offsets, round-robin, to detect a takeover of idle partitions or a
- * deleted group.
- */
+/** Each commit also resends this many unchanged offsets, round-robin, to detect a takeover of idle partitions or a deleted group. */
 const REPEATED_PARTITIONS = 8;
 
 /** Why a partition is read: it was named, it belongs to the topic, or it was added to the topic while that was being read. */

@@ -53,9 +53,7 @@ export class PartitionReader {
   #position: ConsumerPosition | undefined;
   /** Where the next fetch begins. */
   #next: Start;
-  /**
-   * The pending lookup of the start position. A fetch and a commit share it, so that they agree on where 'latest' is.
-   */
+  /** The pending lookup of the start position. A fetch and a commit share it, so that they agree on where 'latest' is. */
   #locating: Promise<Located> | undefined;
   #isSought = false;
   #recordsEnd = 0;
@@ -96,10 +94,7 @@ export class PartitionReader {
     return this.#topicId;
   }
 
-  /**
-   * The end of the last delivered record. Only control batches and aborted transactions lie between it and the
-   * position.
-   */
+  /** The end of the last delivered record. Only control batches and aborted transactions lie between it and the position. */
   get recordsEnd(): number {
     return this.#recordsEnd;
   }

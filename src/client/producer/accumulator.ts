@@ -134,9 +134,7 @@ export class Accumulator {
   #lingerTimer: Timer | undefined;
   #closed = false;
   #isAskingForId = false;
-  /**
-   * True while a failed batch's callbacks run. Nothing is sent early meanwhile, since its queue may fail more batches.
-   */
+  /** True while a failed batch's callbacks run. Nothing is sent early meanwhile, since its queue may fail more batches. */
   #isFailing = false;
 
   constructor(options: AccumulatorOptions, transport: ProduceTransport, environment: Environment = systemEnvironment) {

@@ -18,9 +18,7 @@ import { sequenceAfter } from '../../record/batch-producer.js';
 import type { ProducerBatch } from './producer-batch.js';
 
 const REMEMBERED_BATCHES = 5;
-/**
- * A partition that acknowledged a batch this recently still knows the producer, whose expiry takes at least a minute.
- */
+/** A partition that acknowledged a batch this recently still knows the producer, whose expiry takes at least a minute. */
 const KNOWN_MS = 30_000;
 const EPOCHS = 2 ** 15;
 
@@ -71,9 +69,7 @@ export class BatchNumbers {
     batch.ordinal = this.#nextOrdinal++;
   }
 
-  /**
-   * Distributes a split batch's sequence numbers over its pieces. `behind` are the later batches, whose ordinals shift.
-   */
+  /** Distributes a split batch's sequence numbers over its pieces. `behind` are the later batches, whose ordinals shift. */
   renumber(divided: ProducerBatch, parts: readonly ProducerBatch[], behind: readonly ProducerBatch[]): void {
     const { producer, ordinal } = divided;
     if (producer === undefined) return;

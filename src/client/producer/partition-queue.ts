@@ -52,9 +52,7 @@ export interface BatchSettings {
   readonly maxBatchBytesOf: (topic: string) => number;
 }
 
-/**
- * The smallest initial size of a batch's buffer. It otherwise starts at a power of two that fits the previous batch.
- */
+/** The smallest initial size of a batch's buffer. It otherwise starts at a power of two that fits the previous batch. */
 const INITIAL_BYTES_MIN = 1024;
 /** Extra room in a batch's buffer. The builder reserves more than a record needs, so a full batch would otherwise double its buffer. */
 const BUILDER_SLACK_BYTES = 256;
@@ -79,9 +77,7 @@ export class PartitionQueue {
   listed = false;
   /** Whether the accumulator is waiting for `ProduceTransport.recover` before it retries the partition. */
   recovering = false;
-  /**
-   * Whether batches may exceed the default size: the leader has high latency, and the user has not set `batchBytes`.
-   */
+  /** Whether batches may exceed the default size: the leader has high latency, and the user has not set `batchBytes`. */
   mayGrowBatches = false;
   /** Send attempts since the last success. */
   attempts = 0;
@@ -168,10 +164,7 @@ export class PartitionQueue {
     return after - before;
   }
 
-  /**
-   * The size limit of the next batch. With at most five idempotent batches in flight, a high-latency link needs larger
-   * ones.
-   */
+  /** The size limit of the next batch. With at most five idempotent batches in flight, a high-latency link needs larger ones. */
   #nextBatchBytes(): number {
     const { batchBytes, maxBatchBytesOf } = this.#settings;
     const limit = maxBatchBytesOf(this.topic);
@@ -265,10 +258,7 @@ export class PartitionQueue {
     }
   }
 
-  /**
-   * Resumes sending, unless refused parts still wait for other responses. In that case `settle` returns true again
-   * later.
-   */
+  /** Resumes sending, unless refused parts still wait for other responses. In that case `settle` returns true again later. */
   resume(): void {
     this.paused = this.#sent.some((part) => part.refusal !== undefined);
   }

@@ -25,10 +25,7 @@ export class Turns {
   readonly #parts: TurnsParts;
   #dirty: Replica[] = [];
   #passScheduled = false;
-  /**
-   * True while replicas are being processed or ticked. Output is flushed at the end of that, so no extra flush is
-   * scheduled.
-   */
+  /** True while replicas are being processed or ticked. Output is flushed at the end of that, so no extra flush is scheduled. */
   #inTurn = false;
   #timer: Timer | undefined;
   #isStopped = false;

@@ -1,7 +1,4 @@
-/**
- * Indexes the topics of a node's configuration by name and by id. There may be thousands, and each id takes a hash to
- * compute.
- */
+/** Indexes the topics of a node's configuration by name and by id. There may be thousands, and each id takes a hash to compute. */
 import type { ResolvedNodeOptions, ResolvedTopic } from '../node-options.js';
 import { staticTopicId } from './topic-id.js';
 

@@ -281,9 +281,7 @@ export class ControlPlane {
     this.announce(replica);
   }
 
-  /**
-   * Announces a change of a partition's leader, replicas or in-sync replicas. Peers get all changes of a turn together.
-   */
+  /** Announces a change of a partition's leader, replicas or in-sync replicas. Peers get all changes of a turn together. */
   announce(replica: Replica): void {
     const { environment, links, onPartition } = this.#parts;
     onPartition(replica.log.topicId, replica.log.partition);

@@ -32,10 +32,7 @@ import type { Replica } from '../replica/replica.js';
 import type { ReplicaPolicy } from '../replica/replica-host.js';
 
 const RETRY_MS = 1000;
-/**
- * How many new logs are created at once. They share the fsyncs of the data directory, and then those of their
- * elections.
- */
+/** How many new logs are created at once. They share the fsyncs of the data directory, and then those of their elections. */
 const PARALLEL_NEW_LOGS = 128;
 
 export interface NodeTopicsParts {

@@ -1,7 +1,4 @@
-/**
- * Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's
- * leader.
- */
+/** Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's leader. */
 import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import type { PositionState } from '../../controller/position-state.js';
 import type { Environment, Timer } from '../../environment.js';

@@ -1,7 +1,4 @@
-/**
- * `node.access`: lists and changes the cluster's stored users, ACL rules, virtual hosts and policies, and applies them
- * on this node.
- */
+/** `node.access`: lists and changes the cluster's stored users, ACL rules, virtual hosts and policies, and applies them on this node. */
 import { checkCallback } from '../../arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';

@@ -13,15 +13,10 @@ import type { Cluster } from '../partition/cluster.js';
 import type { MemoryUsage } from '../status.js';
 
 export const MEMORY_CHANNEL = 'varve-memory';
-/**
- * The fractions of the memory limit at which the alarm begins and ends. The rest is left for in-flight commands and
- * consumers.
- */
+/** The fractions of the memory limit at which the alarm begins and ends. The rest is left for in-flight commands and consumers. */
 const ALARM = { from: 0.8, until: 0.75 };
 const SAMPLE_MS = 100;
-/**
- * A peer's memory report expires after this long unless it is repeated, so that a frozen node cannot keep the alarm on.
- */
+/** A peer's memory report expires after this long unless it is repeated, so that a frozen node cannot keep the alarm on. */
 const REPORT_MS = 5000;
 const HOLDERS_SHOWN = 3;
 
@@ -67,10 +62,7 @@ export class MemoryAccount {
     return this.#worst?.alarm;
   }
 
-  /**
-   * Whether a node has reached its memory limit despite the alarm. Even the operations that consumers need are then
-   * refused.
-   */
+  /** Whether a node has reached its memory limit despite the alarm. Even the operations that consumers need are then refused. */
   get isFull(): boolean {
     return this.#worst?.isFull === true;
   }

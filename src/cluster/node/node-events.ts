@@ -17,10 +17,7 @@ export class NodeEvents {
     this.#environment = environment;
   }
 
-  /**
-   * Reports a leadership change. A pre-candidate counts as a follower, so that repeated pre-votes are reported only
-   * once.
-   */
+  /** Reports a leadership change. A pre-candidate counts as a follower, so that repeated pre-votes are reported only once. */
   leadership(replica: Replica): void {
     const { name, role, term, leader } = replica;
     const state = `${role === 'pre-candidate' ? 'follower' : role} ${term} ${leader}`;

@@ -120,10 +120,7 @@ export function nodeFigures(node: ReportedNode): NodeFigures {
   };
 }
 
-/**
- * The raw figures from which a node's metrics are built. Gathered on demand, in time proportional to the partition
- * count.
- */
+/** The raw figures from which a node's metrics are built. Gathered on demand, in time proportional to the partition count. */
 export interface NodeFigures
   extends Pick<
     NodeStatus,

@@ -1,7 +1,4 @@
-/**
- * A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them
- * directly.
- */
+/** A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them directly. */
 import { FEATURE_LEVEL } from '../../controller/controller-state.js';
 import { type Environment, systemEnvironment } from '../../environment.js';
 import type { Log } from '../../log/log.js';

@@ -58,10 +58,7 @@ const RETRIED: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'CLOSED',
 ]);
-/**
- * How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read
- * replica.
- */
+/** How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read replica. */
 const FOLLOWER_READS_MS = 600_000;
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;

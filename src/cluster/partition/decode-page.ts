@@ -1,7 +1,4 @@
-/**
- * Decodes the first records of a `PartitionRead` in bounded memory and time, even if they are tiny or highly
- * compressed.
- */
+/** Decodes the first records of a `PartitionRead` in bounded memory and time, even if they are tiny or highly compressed. */
 import { AbortedRecords } from '../../record/aborted-records.js';
 import { Views } from '../../record/bytes.js';
 import { forEachRecord } from '../../record/decode.js';

@@ -28,9 +28,7 @@ const memory = new FrameMemory();
 /** The part of `Log` that a read needs. A block of the remote log provides it too. */
 export type BatchSource = Pick<Log, 'topic' | 'partition' | 'hidden' | 'epochAt' | 'viewsFrom' | 'suspect'>;
 
-/**
- * Consecutive batches: view[start, end) is copied with lowered base offsets, and view[end, restEnd) follows uncopied.
- */
+/** Consecutive batches: view[start, end) is copied with lowered base offsets, and view[end, restEnd) follows uncopied. */
 interface Run {
   readonly view: Buffer;
   readonly start: number;

@@ -434,10 +434,7 @@ export class LocalPartition implements Partition, FetchSource {
     throw new VarveError('INVALID_ARGUMENT', `${replica.name} belongs to a state machine: clients can only read it`);
   }
 
-  /**
-   * Whether the log already has these batches' sequence. A retry gets its original offset, even if the settings have
-   * changed.
-   */
+  /** Whether the log already has these batches' sequence. A retry gets its original offset, even if the settings have changed. */
   #isRetry(batches: Buffer): boolean {
     const { producerId, producerEpoch, baseSequence } = readBatchHeader(batches, 0);
     const [known] = producerId < 0 ? [] : this.#leaderLog.producerState.describe(producerId);

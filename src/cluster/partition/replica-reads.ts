@@ -167,10 +167,7 @@ function readOf(
   };
 }
 
-/**
- * Translates aborted transactions to client offsets. @param lowest earlier first offsets cannot be translated, and are
- * raised to it
- */
+/** Translates aborted transactions to client offsets. @param lowest earlier first offsets cannot be translated, and are raised to it */
 function shownAborted(
   { hidden }: BatchSource,
   aborted: readonly (AbortedRange & { readonly lastOffset: number })[],

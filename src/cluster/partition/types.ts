@@ -100,10 +100,7 @@ export interface PartitionRead {
   readonly logStart: number;
   /** With 'read_committed': the transactions whose records the consumer must skip, by first offset. Otherwise empty. */
   readonly abortedTransactions: readonly AbortedRange[];
-  /**
-   * Set if the read is empty because its batches are being loaded from the object store; resolves when to retry.
-   * @internal
-   */
+  /** Set if the read is empty because its batches are being loaded from the object store; resolves when to retry. @internal */
   readonly loading?: Promise<void>;
 }
 
@@ -134,10 +131,7 @@ export interface Partition {
   readonly epoch: number;
   readonly inSyncReplicas: readonly number[];
   readonly isDeleted: boolean;
-  /**
-   * The log offsets of this node's replica, which may be stale; −1 without a replica. Use `offsetFor` to answer a
-   * client.
-   */
+  /** The log offsets of this node's replica, which may be stale; −1 without a replica. Use `offsetFor` to answer a client. */
   readonly start: number;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
@@ -161,10 +155,7 @@ export interface Partition {
    * @throws VarveError PRODUCER_FENCED, COORDINATOR_FENCED, NOT_ENOUGH_NODES, OUTCOME_UNKNOWN, DISK_FULL, DISK_FAILED
    */
   endTransaction(marker: EndTransactionOptions): Promise<AppendResult>;
-  /**
-   * Resolves when the disk, the compression queue or the connection to the leader has room. Stop reading from producers
-   * until then.
-   */
+  /** Resolves when the disk, the compression queue or the connection to the leader has room. Stop reading from producers until then. */
   whenWritable(): Promise<void>;
   /** True while `whenWritable` would wait. */
   readonly throttled: boolean;

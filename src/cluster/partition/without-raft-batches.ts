@@ -88,9 +88,7 @@ class PartitionWithoutRaftBatches extends LocalPartition {
     };
   }
 
-  /**
-   * Advances the read offset past control batches that were deleted at the log start, or that trail the last record.
-   */
+  /** Advances the read offset past control batches that were deleted at the log start, or that trail the last record. */
   #translated(request: ReadRequest): ReadRequest {
     const { replica } = this;
     const { log } = replica;

@@ -51,9 +51,7 @@ export async function isReadable(log: Log, offset: number): Promise<boolean> {
   }
 }
 
-/**
- * The length of the whole batches below `end`. If compacted batches are allowed, the last one may extend beyond `end`.
- */
+/** The length of the whole batches below `end`. If compacted batches are allowed, the last one may extend beyond `end`. */
 function lengthUpTo(view: Buffer, end: number, form: WantedBatches['form']): number {
   const offsetOf = form === 'any' ? baseOffsetAt : lastOffsetAt;
   let position = 0;

@@ -66,10 +66,7 @@ export class PartitionLeader {
   #isMembershipRecorded = false;
   /** The in-sync replicas; undefined while this replica does not lead. */
   #inSync: InSyncReplicas | undefined;
-  /**
-   * When to check the in-sync replicas next. NEVER while they are all caught up, so that an idle partition costs
-   * nothing.
-   */
+  /** When to check the in-sync replicas next. NEVER while they are all caught up, so that an idle partition costs nothing. */
   #nextInSyncCheck = NEVER;
 
   constructor(replica: Replica, parts: PartitionLeaderParts) {

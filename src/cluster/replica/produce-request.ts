@@ -42,9 +42,7 @@ export class ProduceRequest {
     this.#settle(part, [code, message, -1, -1]);
   }
 
-  /**
-   * Records a part's result. The first result is final: a part that timed out stays unknown even if it commits later.
-   */
+  /** Records a part's result. The first result is final: a part that timed out stays unknown even if it commits later. */
   #settle(part: number, result: PartResult): void {
     if (this.#results[part] !== undefined) return;
     invariant(part < this.#results.length, 'a result belongs to a partition of its request');

@@ -55,10 +55,7 @@ export function storedConfiguration({ offset, configuration }: LoggedConfigurati
   return offset < 0 ? undefined : { offset, value: encodeConfiguration(configuration) };
 }
 
-/**
- * The log's configuration history. The initial configuration comes first, since it applies again if the logged ones are
- * truncated.
- */
+/** The log's configuration history. The initial configuration comes first, since it applies again if the logged ones are truncated. */
 export function configurationsOf(log: Log, founding: Configuration, name: string): LoggedConfiguration[] {
   const logged = log.configurations.map(({ offset, value }) => ({
     offset,
@@ -73,10 +70,7 @@ function configurationsInEffect(log: Log, founding: Configuration, name: string)
   return logged.length > 0 && logged[0]!.offset <= log.physicalStart ? logged : [first!, ...logged];
 }
 
-/**
- * The log as Raft sees it. It starts at the first retained batch, since a conflict search must reach below the visible
- * log start.
- */
+/** The log as Raft sees it. It starts at the first retained batch, since a conflict search must reach below the visible log start. */
 class RaftLogView implements LogView {
   readonly #log: Log;
   readonly #readAhead: ReadAhead;

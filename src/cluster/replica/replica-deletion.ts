@@ -39,9 +39,7 @@ export class ReplicaDeletion {
   #unread: { readonly from: number; readonly to: number } | undefined;
   #waiting: WaitingDelete[] = [];
   #running: Promise<void> = Promise.resolve();
-  /**
-   * The last offset that was found to hold a control batch. Cached so that retention checks do not reread an idle log.
-   */
+  /** The last offset that was found to hold a control batch. Cached so that retention checks do not reread an idle log. */
   #controlOffset = -1;
   #committedStart = 0;
   #decoded: { readonly text: string; readonly remote: RemoteLog } | undefined;

@@ -69,10 +69,7 @@ export class Replica {
   isMachine = false;
   /** Until this time of the host's clock, clients may be waiting for records on followers. */
   followerReadsUntil = Number.NEGATIVE_INFINITY;
-  /**
-   * Ticks since `followerReadsUntil` was set. The replica is not quiesced until the core has seen that, at its next
-   * heartbeat.
-   */
+  /** Ticks since `followerReadsUntil` was set. The replica is not quiesced until the core has seen that, at its next heartbeat. */
   ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
   /** Set while a backup copies this log: its state machine does not trim it. */
   trimHold: { readonly ended: Promise<void>; renew(): void; end(): void } | undefined;
@@ -211,10 +208,7 @@ export class Replica {
     return this.#role === 'leader';
   }
 
-  /**
-   * Whether this replica leads and has committed in its term. Before that, it does not know how far the log is
-   * committed.
-   */
+  /** Whether this replica leads and has committed in its term. Before that, it does not know how far the log is committed. */
   get mayRead(): boolean {
     return this.#role === 'leader' && this.#highWatermark >= this.#leaderChangeEnd;
   }
@@ -371,9 +365,7 @@ export class Replica {
     });
   }
 
-  /**
-   * Whether producers should wait for the disk. Only a leader throttles them; any other replica must answer NOT_LEADER.
-   */
+  /** Whether producers should wait for the disk. Only a leader throttles them; any other replica must answer NOT_LEADER. */
   get throttled(): boolean {
     return this.isLeader && this.log.throttled;
   }

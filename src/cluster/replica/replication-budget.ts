@@ -156,9 +156,7 @@ class BudgetShare implements InflightBudget {
     next.onRoom();
   }
 
-  /**
-   * Whether a message counts against the catch-up window. Only large ones do, so that their round trips are comparable.
-   */
+  /** Whether a message counts against the catch-up window. Only large ones do, so that their round trips are comparable. */
   #isBulk(bytes: number): boolean {
     return 2 * bytes >= DATA_FRAME_BYTES && this.#group.isOld();
   }

@@ -22,10 +22,7 @@ import { validateStoredBatch } from '../../record/validate-batch.js';
 /** A kind of offset gap: which batches it consists of, and the header that carries its size. */
 interface GapKind {
   readonly key: string;
-  /**
-   * Whether every batch of this kind takes exactly one offset, so that longer batches can be ruled out without reading
-   * them.
-   */
+  /** Whether every batch of this kind takes exactly one offset, so that longer batches can be ruled out without reading them. */
   readonly isSingle: boolean;
   includes(batch: Buffer): boolean;
 }

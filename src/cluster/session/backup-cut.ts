@@ -27,9 +27,7 @@ const HOLD_MS = 1000;
  * starve clients.
  */
 const REST_FACTOR = 3;
-/**
- * A backup blocks the trimming of a state machine's log until it has copied the log, or has not read it for this long.
- */
+/** A backup blocks the trimming of a state machine's log until it has copied the log, or has not read it for this long. */
 const TRIM_HOLD_MS = 10_000;
 
 export type CutBounds = [start: number, end: number, hiddenBelowStart: number, isMachine: boolean];
@@ -177,10 +175,7 @@ function collect<T>(
   ]);
 }
 
-/**
- * Delays the trimming of a state machine's log. Trimming to a snapshot newer than the cut would force the backup to
- * start over.
- */
+/** Delays the trimming of a state machine's log. Trimming to a snapshot newer than the cut would force the backup to start over. */
 function holdTrimming(replica: Replica, environment: Environment): void {
   if (replica.trimHold === undefined) {
     let timer: Timer | undefined;

@@ -257,10 +257,7 @@ export class ClientSession {
     this.#connection.reply(type, frame.correlationId, header);
   }
 
-  /**
-   * Replies with the error that a request threw. A protocol error closes the connection instead, and a bug stops the
-   * node.
-   */
+  /** Replies with the error that a request threw. A protocol error closes the connection instead, and a bug stops the node. */
   #fail(frame: Frame, error: unknown): void {
     if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#host.onFatal(error);
     else if (error.code === 'PROTOCOL_ERROR') this.#connection.close(error);

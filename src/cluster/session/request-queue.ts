@@ -77,10 +77,7 @@ export class RequestQueue {
     else this.#awaitSlice();
   }
 
-  /**
-   * Still serves deferred produce requests after a disconnect, since a producer with acks 0 may hang up right after
-   * sending.
-   */
+  /** Still serves deferred produce requests after a disconnect, since a producer with acks 0 may hang up right after sending. */
   onClose({ code }: VarveError): void {
     this.#isLost = code === 'CONNECTION_LOST';
     this.#deferred = this.#deferred.filter(({ type }) => this.#isLost && type === FrameType.Produce);

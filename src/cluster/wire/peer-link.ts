@@ -76,9 +76,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
 const FIRST_TOLD_LEVEL = 2;
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 1000;
-/**
- * The delay before each probe of the peer's port. An exiting process may close its port a moment after its connections.
- */
+/** The delay before each probe of the peer's port. An exiting process may close its port a moment after its connections. */
 const PROBE_DELAYS_MS = [0, 10, 40, 150];
 const PROBE_TIMEOUT_MS = 500;
 /** The limit on Raft messages in one frame, which keeps its header far below the size limit. */

@@ -118,10 +118,7 @@ export function appendStart(packed: unknown): number | undefined {
   return typeOf(packed) === 'append' ? ((packed as unknown[])[2] as number) : undefined;
 }
 
-/**
- * Whether only a leader sends this message. Heartbeats are included, since the last append may precede the replica's
- * opening.
- */
+/** Whether only a leader sends this message. Heartbeats are included, since the last append may precede the replica's opening. */
 export function isFromLeader(packed: unknown): boolean {
   return ['append', 'reset', 'heartbeat'].includes(typeOf(packed) ?? '');
 }
