@@ -1,8 +1,10 @@
 /**
- * A state machine and how far it has come: applies one record after the other. A pure function of the log, but for the effects,
- * which are handed on.
+ * Applies a log's records to a state machine, one at a time, and tracks its position. The state is a pure function of
+ * the log;
+ * side effects are passed to the caller.
  *
- * An exception stops the machine (MACHINE_FAILED): its state may be half changed, and the other replicas throw at the same entry.
+ * An exception stops the machine (MACHINE_FAILED): its state may be half changed, and the other replicas throw at the
+ * same entry.
  */
 import { VarveError } from '../errors.js';
 import {
@@ -20,12 +22,15 @@ import { type RequestOutcome, type SessionRow, SessionTable } from './session-ta
 import type { AnyStateMachine, Entry, PartedStateMachine, SessionInfo, StateMachine } from './state-machine.js';
 import { ItemReader, unpack, ValueWriter } from './values.js';
 
-/** The size limit of the answers to one request, which travel in one frame. */
+/** The size limit of all answers to one request, since they are sent in one frame. */
 const MAX_ANSWER_BYTES = 7 * 1024 * 1024;
 
 type SnapshotHead = readonly [time: number, version: number, state: unknown, sessions?: readonly SessionRow[]];
 
-/** The request whose commands are being applied. It is one batch, so it never outlasts a step. */
+/**
+ * The request whose commands are being applied. A request is one batch, so it is always applied within one event-loop
+ * turn.
+ */
 interface OpenRequest {
   commands: number;
   readonly session: SessionInfo | undefined;
@@ -40,7 +45,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   readonly #onEffect: (action: () => void) => void;
   readonly #onPart: (offset: number, part: SnapshotPart) => void;
   readonly #answers = new ValueWriter();
-  /** The first offset that is not in the state. */
+  /** The next offset to apply. */
   next = 0;
   sessions = new SessionTable();
   /** True while a restore has begun and not finished. */
@@ -71,8 +76,9 @@ export class MachineState<Machine extends AnyStateMachine> {
   }
 
   /**
-   * @param start where the record's value lies in the bytes, up to `end`
-   * @returns the machine's answer to a command; for the last record of a request, its `RequestOutcome`; the id of a new session
+   * @param start the record's value is bytes[start, end)
+   * @returns the machine's answer to a command; for the last record of a request, its `RequestOutcome`; the id of a new
+   * session
    * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION
    */
   apply(
@@ -144,8 +150,8 @@ export class MachineState<Machine extends AnyStateMachine> {
   }
 
   /**
-   * @param asOf the first offset that is not in the snapshot
-   * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION; what `chunks` throws
+   * @param asOf the first offset that the snapshot does not cover
+   * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION; any error from `chunks`
    */
   async restore(asOf: number, chunks: AsyncGenerator<Buffer>): Promise<void> {
     const first: Buffer = (await chunks.next()).value;
@@ -188,7 +194,10 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  /** @returns the machine's own state from the snapshot's head */
+  /**
+   * Restores the time, version and sessions from a snapshot's first value. @returns the machine's own state in that
+   * value
+   */
   #restoreHead(bytes: Buffer): unknown {
     const [time, version, state, sessions] = unpack(bytes) as SnapshotHead;
     this.#raise(version);
@@ -227,7 +236,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  /** An answer is encoded at once, because it may share objects with the state, which the next command changes. */
+  /** Encodes an answer at once, because it may share objects with the state, which the next command changes. */
   #addAnswer(answer: unknown): void {
     const writer = this.#answers;
     const { length } = writer;
@@ -271,7 +280,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     return due;
   }
 
-  /** Due timers fire before any entry with a later timestamp. */
+  /** Fires the machine's due timers, before any entry with a later timestamp is applied. */
   #wake(offset: number): void {
     const { machine } = this;
     let last = Number.NEGATIVE_INFINITY;

@@ -1,15 +1,17 @@
 /**
- * Runs a state machine on a log: applies what is committed, in order, on every replica; on the leader also takes commands,
- * runs effects, keeps the timer and writes snapshots.
+ * Runs a state machine on a log. Every replica applies committed records in order; the leader also accepts commands,
+ * runs
+ * effects, keeps the timer and writes snapshots.
  *
- * One loop does it all, one step per turn of the event loop, so that heartbeats go on while a long log is applied:
+ * A single loop runs one step per turn of the event loop, so that heartbeats continue while a long log is applied:
  *
- *   restore   only when the log no longer holds what comes next: find the newest whole snapshot, begin there
+ *   restore   only if the log no longer holds the next record: find the newest complete snapshot, and start there
  *   apply     up to the high watermark; answers, queries and effects follow
- *   lead      from when everything was applied once: timer, snapshots and the log start (snapshotter.ts)
+ *   lead      once everything was applied: timer, snapshots and the log start (snapshotter.ts)
  *
- * What can go wrong. The log stops, or a machine throws: the machine ends, and everybody who waits is told why. The replica
- * under it goes on: it stores and votes. A part of the log has been corrupted: nothing from there on is applied before it is repaired.
+ * If the log stops or the machine throws, the machine ends and all waiters get the error; the replica still stores and
+ * votes.
+ * If part of the log is corrupted, nothing from there on is applied until it is repaired.
  */
 import { type Environment, systemEnvironment, turn } from '../environment.js';
 import { VarveError } from '../errors.js';
@@ -41,21 +43,24 @@ import { WakeTimer } from './wake-timer.js';
 /** Settings of a running state machine. */
 export interface MachineOptions {
   /**
-   * A snapshot is taken when this many bytes of commands and bodies were applied since the last one, or twice its size
-   * if that is more. Default 16 MiB.
+   * A snapshot is taken once this many bytes of commands and bodies were applied since the last snapshot, or twice that
+   * snapshot's size if that is more. Default 16 MiB.
    */
   readonly snapshotBytes?: number;
 }
 
 const DEFAULT_SNAPSHOT_BYTES = 16 * 1024 * 1024;
-/** A small entry may do much work, such as a timer that expires thousands of messages, so a step also ends by the clock. */
+/**
+ * The time limit of one apply step. Even a small entry may do much work, such as a timer that expires thousands of
+ * messages.
+ */
 const STEP_MS = 20;
 
-/** A state machine at work on this replica: docs/reference/machines.md. */
+/** A state machine running on this replica: see docs/reference/machines.md. */
 export class RunningMachine<Machine extends AnyStateMachine> {
   /** This replica's copy of the state machine, which may lack acknowledged commands. `query` waits for them. */
   readonly machine: Machine;
-  /** Resolves when the machine has ended, with the reason; CLOSED when it was closed or its node was. */
+  /** Resolves with the reason when the machine has stopped: CLOSED if the machine or its node was closed. */
   readonly stopped: Promise<VarveError>;
   /** Called when `snapshotError` was set. @internal */
   onSnapshotError: (error: VarveError) => void = () => {};
@@ -128,7 +133,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#end;
   }
 
-  /** The first offset that the state does not hold yet. */
+  /** The next offset to apply. */
   get next(): number {
     return this.#state.next;
   }
@@ -143,7 +148,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#reign >= 0 && this.#reign === this.#log.leadingTerm;
   }
 
-  /** Why the last snapshot that this replica tried could not be encoded. The machine goes on, but its log is not trimmed. */
+  /** Why this replica's last snapshot could not be encoded. The machine keeps running, but its log is not trimmed. */
   get snapshotError(): VarveError | undefined {
     return this.#snapshotter.refusal;
   }
@@ -164,10 +169,12 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Puts a command into the log; resolves with what the machine answered, once it is committed and applied here.
-   * @param body stored beside the command as it is: see `Entry.body` and `readBodies`
-   * @throws VarveError INVALID_ARGUMENT, NOT_LEADER, BATCH_TOO_LARGE, DISK_FULL, MACHINE_FAILED, CLOSED: nothing was appended;
-   *   OUTCOME_UNKNOWN when the leadership or the machine ended meanwhile: it may be applied or not
+   * Appends a command to the log, and resolves with the machine's answer once it is committed and applied on this
+   * replica.
+   * @param body raw bytes stored with the command: see `Entry.body` and `readBodies`
+   * @throws VarveError INVALID_ARGUMENT, NOT_LEADER, BATCH_TOO_LARGE, DISK_FULL, MACHINE_FAILED, CLOSED: nothing was
+   * appended;
+   *   OUTCOME_UNKNOWN if the leadership or the machine ended meanwhile: the command may or may not be applied
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
@@ -178,7 +185,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   request(bytes: Buffer, tag: RequestTag): Promise<RequestOutcome> {
     return new Promise<unknown>((resolve, reject) => {
       this.#checkRunning();
-      // Keep the order: the open batch may hold the end of this request's session.
+      // Flush first to keep the order: the pending batch may hold the record that ends this request's session.
       this.#batcher.flush();
       stampRequest(bytes, tag);
       this.#submissions.add({ bytes, waiters: [{ resolve, reject }] });
@@ -196,7 +203,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Reads the state when it holds everything that was acknowledged before this call, by whichever leader.
+   * A linearizable read: calls `read` once the state includes everything that any leader acknowledged before this call.
    * @throws VarveError NOT_LEADER, MACHINE_FAILED, CLOSED
    */
   async query<T>(read: (machine: Machine) => T): Promise<T> {
@@ -205,21 +212,21 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return read(this.machine);
   }
 
-  /** Resolves when the state of this replica holds everything below an offset. @throws VarveError MACHINE_FAILED, CLOSED */
+  /** Resolves when this replica has applied everything below `offset`. @throws VarveError MACHINE_FAILED, CLOSED */
   async applied(offset: number): Promise<void> {
     this.#checkRunning();
     if (this.#isWhole && this.#state.next >= offset) return;
     await new Promise<void>((resolve, reject) => this.#queries.push({ index: offset, resolve, reject }));
   }
 
-  /** Resolves when this replica has applied what it can without hearing from others, which may be nothing yet. */
+  /** Resolves when this replica has applied all that it knows to be committed, which may be nothing yet. */
   async caughtUp(): Promise<void> {
     while (this.#running) await this.#loop;
   }
 
   /**
-   * The command at an offset that the machine has kept: see `StateMachine.releaseTo`.
-   * @throws VarveError OFFSET_OUT_OF_RANGE, CORRUPT_LOG, INVALID_ARGUMENT when no command is there
+   * Reads the command at an offset that the machine has kept in the log: see `StateMachine.releaseTo`.
+   * @throws VarveError OFFSET_OUT_OF_RANGE, CORRUPT_LOG, INVALID_ARGUMENT if the offset holds no command
    */
   async read(offset: number): Promise<CommandOf<Machine>> {
     this.#checkRunning();
@@ -233,8 +240,9 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * The bodies of commands, which are not decoded. They are views of the log: never write to them. A command without a body gives
-   * an empty one.
+   * Reads the bodies of commands without decoding the commands. They are views of the log: never write to them. A
+   * command without
+   * a body gives an empty buffer.
    * @throws VarveError as `read`
    */
   async readBodies(offsets: Iterable<number>): Promise<Buffer[]> {
@@ -270,7 +278,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     this.#stop(new VarveError('CLOSED', `${this.#log.name}: the state machine was closed`));
   }
 
-  /** An effect runs after the step that queued it, and before that entry's answer is seen. */
+  /** Queues an effect to run after the current apply step, and before the caller sees that entry's answer. */
   #addEffect(effect: () => void): void {
     if (!this.isLeading || this.#effects.push(effect) > 1) return;
     queueMicrotask(() => {
@@ -280,7 +288,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     });
   }
 
-  /** An exception from an effect stops the machine here. The next leader may succeed. */
+  /** Runs an effect. An exception stops the machine on this replica only; the next leader may succeed. */
   #act(effect: () => void): void {
     try {
       effect();
@@ -301,7 +309,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   #stop(reason: VarveError): void {
     if (this.#end !== undefined) return;
     this.#end = reason;
-    // Deferred, to avoid re-entering the caller. An exception from `follow` no longer matters.
+    // Defer `follow` to avoid re-entering the caller. The machine has stopped, so an exception from it no longer
+    // matters.
     if (this.#resign()) queueMicrotask(() => this.#act(() => this.#state.follow()));
     this.#unwatch();
     this.#reader.clear();
@@ -349,11 +358,11 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         return true;
       } else {
         await (this.#snapshotter.encoding ?? warmStep(log, state.next));
-        // A snapshot may have begun meanwhile, and the log may have been cut.
+        // Check again, since a snapshot may have begun or the log may have been trimmed during the wait.
         if (this.#end !== undefined || this.#snapshotter.encoding !== undefined) continue;
         if (state.next >= log.start && state.next < log.highWatermark) this.#applyStep();
         if (state.next >= log.highWatermark) continue;
-        // Under load, a leader may never have applied everything.
+        // Do the leader's work here too, since under load it may never catch up with the high watermark.
         if (this.isLeading) this.#lead();
         await turn(this.#environment);
       }
@@ -442,7 +451,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     if (!this.isLeading && this.#resign()) this.#state.follow();
   }
 
-  /** @returns whether the machine had been told to lead */
+  /** Stops the leader's timer and snapshots. @returns whether this replica was leading */
   #resign(): boolean {
     if (this.#reign < 0) return false;
     this.#reign = -1;

@@ -6,7 +6,10 @@
 import type { RequestTag, SessionKey, SessionOwner } from './machine-record.js';
 import type { SessionInfo } from './state-machine.js';
 
-/** The encoded answers; or why nothing was applied: a request before it is missing, or the session is over. */
+/**
+ * A request's encoded answers, or why it was not applied: an earlier request is missing ('gap'), or the session has
+ * ended.
+ */
 export type RequestOutcome = Buffer | 'gap' | 'ended';
 
 /** One session as plain data, as it is stored in snapshots. */

@@ -1,7 +1,9 @@
 /**
- * Finds the newest whole snapshot between the log start and the high watermark, and reads it. It looks at the end of the log
- * first, since a machine may keep gigabytes of bodies before its snapshot. It goes on where it stopped when the high watermark has
- * moved: a replica that was reset gets the snapshot only with what follows the log start.
+ * Finds and reads the newest complete snapshot between the log start and the high watermark. It searches from the end,
+ * since a
+ * machine may keep gigabytes of bodies before its snapshot. The search resumes when the high watermark moves, because a
+ * replica
+ * that was reset receives the snapshot only as it catches up from the log start.
  */
 import { type Environment, turn } from '../environment.js';
 import { visitStep, warmStep } from './committed-records.js';
@@ -16,7 +18,7 @@ export class SnapshotSearch {
   readonly #log: CommittedLog;
   readonly #environment: Environment;
   #finder = new SnapshotFinder();
-  /** [from, next) has been searched. */
+  /** The offsets [#from, #next) have been searched. */
   #from = -1;
   #next = -1;
 
@@ -39,8 +41,8 @@ export class SnapshotSearch {
   }
 
   /**
-   * The bytes of a snapshot: one part, as a copy, per turn of the event loop.
-   * @throws VarveError OFFSET_OUT_OF_RANGE when the log start has passed it meanwhile; as `newest`
+   * Yields copies of a snapshot's parts, one per turn of the event loop.
+   * @throws VarveError OFFSET_OUT_OF_RANGE if the snapshot was trimmed away meanwhile; otherwise as `newest`
    */
   async *read({ asOf, first, last }: FoundSnapshot): AsyncGenerator<Buffer> {
     for (let next = first; next <= last; ) {
@@ -87,8 +89,9 @@ export interface FoundSnapshot {
 }
 
 /**
- * Tells, record by record, which snapshot was the last one to be completed. Parts of one snapshot lie in order; the leader
- * that wrote them may have been replaced in the middle, and its successor begins with a first part of its own.
+ * Tracks the last complete snapshot while records are read. A snapshot's parts are in order, but its leader may have
+ * been replaced
+ * midway, and the next leader then starts a new snapshot from part 0.
  */
 export class SnapshotFinder {
   /** The last complete snapshot. */

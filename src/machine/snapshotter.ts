@@ -1,9 +1,10 @@
 /**
- * The leader's snapshots, and the log start that follows them.
+ * Writes the leader's snapshots, and trims the log behind them.
  *
- *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still committed
+ *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still
+ * committed
  *   write    the parts, each after the one before is committed: commands are applied between them
- *   trim     the log, up to the last whole snapshot or the oldest command that the machine still needs
+ *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
  */
 import { buggify } from '../buggify.js';
 import { type Environment, type Timer, turn } from '../environment.js';
@@ -20,13 +21,14 @@ import { ValueWriter } from './values.js';
 const PART_BYTES = 128 * 1024;
 /** Bytes encoded in one turn of the event loop, unless one of the machine's parts is larger. */
 const SLICE_BYTES = 32 * 1024;
-/** Backoff after a failed snapshot, whose first parts may use up the little free space. */
+/** The backoff after a failed snapshot, since each attempt may use up more of a nearly full disk. */
 const RETRY_MS = { first: 1000, max: 60_000 };
-/** While the machine still needs old commands, it is asked again this long after a change whether they can be released. */
+/** While a machine still needs old commands, `releaseTo` is polled this long after each change. */
 const RELEASE_CHECK_MS = 1000;
 /**
- * A snapshot is also due when the state has shrunk by this much. A restart passes through every state since the last snapshot, and
- * must not meet the past peaks of all machines at once.
+ * A snapshot is also due when the state's memory has shrunk by this much. A restart replays every state since the last
+ * snapshot,
+ * and must not reach the past memory peaks of all machines at once.
  */
 const SHRUNK = { bytes: 4 * 1024 * 1024, share: 1 / 3 };
 /** Transient failures: this leader or the next one will retry. */
@@ -38,7 +40,7 @@ export interface SnapshotterOptions {
   readonly environment: Environment;
   readonly snapshotBytes: number;
   isLeading(): boolean;
-  /** Copies the value. Resolves when the record is committed and applied. */
+  /** Appends a copy of the value, and resolves when the record is committed and applied. */
   append(value: Buffer): Promise<unknown>;
   /** Called when the state cannot be encoded. */
   onRefusal(error: VarveError): void;
@@ -57,7 +59,7 @@ export class Snapshotter {
   /** Tracks the snapshots among the applied records. */
   readonly #applied = new SnapshotFinder();
   #taking: Promise<void> | undefined;
-  /** Monotonic time of the next attempt after a failure. Encoding the state is expensive. */
+  /** The monotonic time of the next attempt after a failure, delayed because encoding the state is expensive. */
   #retryAt = 0;
   #retryMs = RETRY_MS.first;
   /** The machine's highest `memoryBytes` since the last snapshot began. */
@@ -95,7 +97,8 @@ export class Snapshotter {
     const enough = Math.max(snapshotBytes, 2 * (this.#applied.found?.bytes ?? 0));
     const isDue = this.#hasShrunk || this.commandBytes >= enough;
     if (this.#taking !== undefined || !isDue || environment.monotonic() < this.#retryAt) return;
-    // The state may shrink while this snapshot is written, and no later entry need come.
+    // Check again afterwards: the state may shrink while the snapshot is written, and no later entry may trigger a
+    // check.
     this.take()
       .then(() => this.#options.isLeading() && this.#hasShrunk && this.maintain())
       .catch((error: VarveError) => {

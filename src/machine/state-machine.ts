@@ -30,24 +30,30 @@ export interface Entry {
   /** The session through which the command was submitted. */
   readonly session?: SessionInfo | undefined;
   /**
-   * Runs `action` if this replica leads, after this call has returned: the entry is committed. Not run where the entry is applied
-   * again after a restart. `lead` must redo the effects that a crashed leader missed.
+   * Runs `action` on the leader only, after the current call has returned; the entry is committed by then. It does not
+   * run when the
+   * entry is replayed after a restart. `lead` must redo the effects that a crashed leader missed.
    */
   effect(action: () => void): void;
 }
 
 /**
- * What every machine has besides its snapshots. Commands and snapshots are plain data: null, undefined, booleans, numbers,
- * bigints, strings, dates, buffers, typed arrays, and arrays and plain objects of these. So is an answer that goes through a
- * `MachineHandle`; that of `RunningMachine.submit` may be anything.
+ * The members of a state machine other than its snapshot methods. Commands and snapshots must be plain data: null,
+ * undefined,
+ * booleans, numbers, bigints, strings, dates, buffers, typed arrays, and arrays and plain objects of these. So must an
+ * answer that
+ * goes through a `MachineHandle`; an answer to `RunningMachine.submit` may be anything.
  */
 export interface MachineRules<Command = unknown, Answer = unknown> {
   /**
-   * The latest version of its rules that this code knows; it must know the earlier ones, too. Entries say which one is in
-   * effect: 1, until `RunningMachine.upgrade` has raised it. Default 1.
+   * The latest version of the machine's rules that this code implements; it must implement the earlier ones too.
+   * `Entry.version` is
+   * the one in effect: 1, until `RunningMachine.upgrade` raises it. Default 1.
    */
   readonly version?: number;
-  /** Applies a command. Return a refusal as the answer: an exception stops the machine on every replica. */
+  /**
+   * Applies a command. To reject it, return an answer that says so: an exception stops the machine on every replica.
+   */
   apply(command: Command, entry: Entry): Answer;
   /**
    * When `wake` is to be called next, in milliseconds since 1970; undefined for never. It comes from the state, so it survives
@@ -57,7 +63,8 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
   /** Called when `wakeAt` is reached, before any later command. `wakeAt` must then return a later time than before. */
   wake?(entry: Entry): void;
   /**
-   * Called when this replica becomes the leader and has the whole state. Repeat the effects of whatever is still open, but do not change
+   * Called when this replica becomes the leader and has the whole state. Repeat the effects of unfinished work, but do
+   * not change
    * the state.
    */
   lead?(entry: Entry): void;

@@ -62,7 +62,9 @@ export function pack(value: unknown, name = 'value'): Buffer {
   return writer.take();
 }
 
-/** Thrown inside the writer; containers add to the path as it passes through them. */
+/**
+ * Thrown by the encoder for a value that is not plain data. Each enclosing container adds itself to the error's path.
+ */
 class UnsupportedValue {
   path = '';
   readonly problem: string;
@@ -72,7 +74,7 @@ class UnsupportedValue {
   }
 }
 
-/** A buffer that values are appended to. Bytes that were taken are never overwritten. */
+/** A buffer that encoded values are appended to. Bytes that were handed out are never overwritten. */
 export class ValueWriter {
   readonly #slabBytes: number;
   #buffer: Buffer = Buffer.alloc(0);
@@ -109,7 +111,7 @@ export class ValueWriter {
     this.#end += bytes.length;
   }
 
-  /** The next `count` values are the elements of an array. */
+  /** Writes an array header. The next `count` values are its elements. */
   beginArray(count: number): void {
     if (count < 16) this.byte(0x90 | count);
     else this.#length(0xdc, count);
@@ -268,7 +270,7 @@ export class ValueWriter {
   }
 }
 
-/** Finds the items of `ValueWriter.item` in a stream that was cut at arbitrary places. */
+/** Reassembles the length-prefixed items of `ValueWriter.item` from arbitrarily split chunks. */
 export class ItemReader {
   #chunks: Buffer[] = [];
   #bytes = 0;

@@ -1,6 +1,7 @@
 /**
- * Fires the timers of a machine, on its leader. The state says when the next one is due; when that time has come, an entry
- * that says so goes into the log, and its time fires the timer on every replica.
+ * Fires a state machine's timers from its leader. When the next timer is due, the leader appends a time entry, whose
+ * timestamp
+ * fires the timer on every replica.
  */
 import type { Environment, Timer } from '../environment.js';
 import type { LeaderClock } from './leader-clock.js';
@@ -56,7 +57,7 @@ export class WakeTimer {
   }
 
   #fire(due: number): void {
-    // Applying the entry normally sets a new due time.
+    // Applying the time entry normally sets a new due time; if it does not, retry later.
     this.#appendTime().then(
       () => {
         if (this.#due === due) this.#wait(due, RETRY_MS);

@@ -1,4 +1,4 @@
-/** What the engine tells operators: this node's consumers, and the figures of the queues whose shards it leads. */
+/** Reports queue activity for operators: this node's consumers, and statistics of the queues whose shards it leads. */
 import { type ActivitySource, type ConsumerActivity, type Environment, Pacer, type QueueActivity } from '../main.js';
 import { LocalConsumer } from './consumer.js';
 import type { HolderRow } from './shard/shard-machine.js';

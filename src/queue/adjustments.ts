@@ -1,6 +1,7 @@
 /**
- * Keeps the settings of a shard's queues as the broker's adjuster wants them. The shard's leader compares the two, so whatever a
- * former leader or a declaring node with older policies has written is corrected.
+ * Keeps the settings of a shard's queues in line with the broker's policies (`QueueAdjuster`). The shard's leader
+ * compares the two,
+ * and so corrects whatever a former leader or a node with older policies has written.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Node, Pacer } from '../main.js';
@@ -10,7 +11,7 @@ import type { QueueState } from './shard/queue-state.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import type { Shard } from './shards.js';
 
-/** Queues that are corrected together. */
+/** How many queues are corrected at a time. */
 const PAGE = 128;
 
 export class Adjustments {
@@ -19,7 +20,7 @@ export class Adjustments {
   readonly #lifetime: Lifetime;
   readonly #pacer: Pacer;
   #adjuster: QueueAdjuster | undefined;
-  /** Queues verified since the policies last changed. An adjustment replaces the object. */
+  /** Queues whose settings were verified since the policies last changed. Adjusting a queue replaces its object. */
   #checked = new WeakSet<Queue>();
 
   constructor(shard: Shard, node: Node, lifetime: Lifetime) {
@@ -40,7 +41,7 @@ export class Adjustments {
     }
   }
 
-  /** Queues that have the wrong settings. */
+  /** Finds the queues whose settings differ from the policies. */
   async next({ state }: ShardMachine): Promise<QueueState[]> {
     const found: QueueState[] = [];
     if (this.#adjuster === undefined || !this.#node.access.isCurrent) return found;
@@ -54,7 +55,7 @@ export class Adjustments {
 
   async correct(queues: readonly QueueState[]): Promise<void> {
     for (let at = 0; at < queues.length; at += PAGE) {
-      // Sync first: a stale limit from a removed policy would drop messages.
+      // Fetch the latest cluster metadata first: a stale limit from a removed policy would drop messages.
       await this.#node.cluster.sync();
       const commands = this.#commandsFor(queues.slice(at, at + PAGE));
       await Promise.all(commands.map((command) => this.#shard.session.submit<'adjust'>(command)));

@@ -1,4 +1,6 @@
-/** What `varve queue` asks of any node that runs the engine, over a channel that is open to administrators. */
+/**
+ * Serves the requests of `varve queue` on any node that runs the queue engine, over a channel open to administrators.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { type Node, Pacer, qualifyName, VarveError } from '../main.js';
 import { check, checkFields, integer, invalid } from '../arguments.js';
@@ -14,7 +16,10 @@ export const PEEK_MAX = 100;
 export const PEEK_BODY_BYTES = 16 * 1024;
 const LIST_QUEUES = 500;
 const REDRIVE_MESSAGES = 256;
-/** A purge must not happen long after its client has given up. */
+/**
+ * How long a request waits for a current topology. It is limited so that a purge cannot run long after its client has
+ * given up.
+ */
 const CURRENT_MS = 15_000;
 
 /** The longest queue name in bytes, which is AMQP's limit. */
@@ -29,7 +34,7 @@ const NEW_QUEUE_SETTINGS = [
   'deadLetterQueue',
 ];
 const NEW_MESSAGE_FIELDS = ['body', 'headers', 'contentType', 'id', 'priority', 'ttlMs', 'delayMs'];
-/** The engine validates these values. */
+/** A rule that accepts any value, for fields that the queue engine validates itself. */
 const CHECKED_LATER = { expected: 'anything', test: () => true };
 
 export type NewQueue = Pick<
@@ -47,7 +52,7 @@ export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
   readonly name: string;
   readonly shard: number;
   readonly isExclusive: boolean;
-  /** A stream's topic. Its messages count as ready, while the topic has its leaders. */
+  /** A stream's topic. Its messages are counted as ready as long as the topic's partitions have leaders. */
   readonly topic?: string;
 }
 
@@ -129,7 +134,7 @@ class Administration implements AdminRequests {
     check('count', count, integer(1, PEEK_MAX));
     const messages = (await this.#engine.peek(this.#plainQueue(name), count)).map(({ message, ...rest }) => {
       const { header, body, properties = {}, ...fields } = message;
-      // The encoding of responses refuses the key `__proto__`.
+      // Drop the key `__proto__`, which the response encoding refuses.
       const shown = Object.fromEntries(Object.entries(properties).filter(([key]) => key !== '__proto__'));
       return {
         ...rest,
@@ -160,7 +165,8 @@ class Administration implements AdminRequests {
   }
 
   /**
-   * Stops before a message without a target. A message that cannot be moved causes an error only if the call moved nothing else.
+   * Moves messages from the head, up to the first without a target. An unmovable message throws only if nothing else
+   * was moved.
    */
   async redrive(name: string, to: string | null, limit: number): Promise<number> {
     check('limit', limit, integer(1));
@@ -172,7 +178,7 @@ class Administration implements AdminRequests {
     const redrive = new Redrive(this.#engine, source);
     await redrive.move(end < 0 ? head : head.slice(0, end), to ?? undefined, (target) => this.#queue(target));
     const { moved, kept, skipped } = redrive;
-    // Report messages left in both queues, since the next call might copy them again.
+    // Fail if messages were left in both queues, since the next call might copy them again.
     if (kept > 0) {
       const what = `${moved} more messages were copied, but ${kept} of them could not be removed from ${JSON.stringify(name)}`;
       throw new VarveError('QUEUE_IN_USE', `${what}: stop its consumers`);

@@ -8,10 +8,10 @@ import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 
-/** A consumer's credit window: enough for this many small messages, or 8 MiB. */
+/** A consumer's flow-control credits: enough for this many small messages, or 8 MiB. */
 const CREDITS = 2048;
 const PREFETCH = integer(0);
-/** A consumer that is paused only briefly keeps its messages, since giving them back costs two commands and a second read. */
+/** A consumer returns its messages only after a pause this long, since that costs two commands and a second read. */
 const YIELD_MS = 50;
 
 export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
@@ -25,7 +25,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   #waiting: HeldDelivery[] = [];
   /** The bytes of waiting deliveries that came from another node. */
   #copies: Map<HeldDelivery, Buffer> | undefined;
-  /** Set after the consumer has yielded its deliveries without an `onYield` callback. */
+  /** Resumes deliveries on `resume`. Set if the paused consumer returned its messages and has no `onYield` callback. */
   #reclaim: (() => Promise<void>) | undefined;
   #prefetch: number;
   #limit = CREDITS;
@@ -34,7 +34,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   #unsettledCount = 0;
   #isStarted = false;
   #isPaused = false;
-  /** The callback of the current pause. */
+  /** The `onYield` callback given to the current `pause`. */
   #onYield: Parameters<QueueConsumer['pause']>[0];
   #isYieldTimerSet = false;
   /** Deliveries up to this number were returned to the queue. */
@@ -233,7 +233,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     this.#session.send<'flow'>(['flow', this.#id, this.#prefetch, this.#limit]);
   }
 
-  /** One consumer's bug must not stop the deliveries to the others. */
+  /** Calls a consumer's callback. An exception from it must not stop the deliveries to other consumers. */
   #call(callback: () => void): void {
     try {
       callback();

@@ -1,13 +1,20 @@
 /**
- * Empties a shard's outbox into queues and partitions, exactly once. Queues recognize a repeat by its number (shard/letter-outbox.ts).
+ * Moves dead letters from a shard's outbox into queues and partitions, exactly once. Queues detect a duplicate by its
+ * number
+ * (shard/letter-outbox.ts).
  *
- * Partitions recognize it as they do for any idempotent producer. Before the first append, the shard *seals* a round: a run of
- * letters, with a producer id and epoch. Each partition gets one batch of a round, with sequence 0. Whoever repeats the round sends
- * the same batches, which are duplicates, or are fenced if a later round has arrived. A producer id therefore begins a round
- * only after its last one is complete.
+ * Partitions detect it as for any idempotent producer. Before the first append, the shard *seals* a *round*: a run of
+ * dead letters,
+ * with a producer id and epoch. Each partition gets one batch per round, with sequence 0. A repeated round sends the
+ * same batches,
+ * which are duplicates, or are fenced if a later round has arrived. A producer id therefore begins a round only after
+ * its last
+ * one is complete.
  *
- * The letters of each queue are moved on their own, so a target that is unavailable holds up only the queues that send to it. No single
- * letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot be processed is set aside.
+ * Each queue's dead letters move independently, so an unavailable target holds up only the queues that send to it. No
+ * single
+ * letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot be
+ * processed is set aside.
  */
 import { inspect } from 'node:util';
 import { BatchBuilder, type Node, type Partition, type RecordInput, type RunningMachine, VarveError } from '../main.js';
@@ -33,19 +40,19 @@ import type {
 } from './contract/types.js';
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
-/** Limits on the moves started at once, over all queues. */
+/** Limits on the dead letters moved at once, over all queues. */
 const MOVE = { messages: 1024, bytes: 4 * 1024 * 1024 };
-/** One move ends after this many copies in queues. */
+/** One move of dead letters ends once it has stored this many copies in target queues. */
 const MOVE_COPIES = 20_000;
 /** Each queue may move at least this many dead letters at a time. */
 const MIN_SHARE = 16;
 /** A dead-letter move that takes longer than this continues in parallel with the next ones. */
 const SLOW_MS = 100;
-/** The retry delay after a failure that no election explains. */
+/** The retry delay after a failure that was not caused by an election. */
 const RETRY_MS = 1000;
 /** How long to wait for a missing router: a starting node registers its routers just after the engine has opened. */
 const ROUTER_MS = 500;
-/** How long a failing router is tried again; longer if it misses a topic, which this node may learn of late. */
+/** How long a failing router is retried; longer for an unknown topic, which this node may not have learned of yet. */
 const GRACE_MS = { usual: 1500, unknownTopic: 30_000 };
 /** For this long after a dead letter was moved to `<queue>/refused`, further ones from its queue get no second attempt. */
 const NO_GRACE_MS = 60_000;
@@ -95,7 +102,10 @@ interface Batch {
   readonly letters: Routed[];
 }
 
-/** When the dead letters of a queue began to fail, were last set aside, and were last reported, in monotonic time. */
+/**
+ * Monotonic times at which a queue's dead letters began to fail, were last moved to `<queue>/refused`, and were last
+ * reported.
+ */
 interface FailureHistory {
   failingSince?: number | undefined;
   setAsideAt?: number;
@@ -108,11 +118,12 @@ type QueueRoute = Exclude<DeadLetterRoute, { partition: Partition }>;
 export class LetterMover {
   readonly #shard: Shard;
   readonly #options: MoverOptions;
-  /** The ids of the queues whose letters are being moved, or wait for another attempt. */
+  /** The ids of the queues whose dead letters are being moved, or are waiting for a retry. */
   readonly #busy = new Set<number>();
   /**
-   * Producer ids without an open round. They are this process's own, so that a shard restored from a backup never uses an epoch
-   * twice.
+   * Idle producer ids for appending dead letters. They belong to this process, so that a shard restored from a backup
+   * never reuses
+   * an epoch.
    */
   readonly #producers: Producer[] = [];
   /** Consecutive failures, by queue id. */
@@ -126,7 +137,8 @@ export class LetterMover {
 
   next({ state: { outbox } }: ShardMachine): PendingMove[] {
     if (outbox.sources.size === 0) this.#failures.clear();
-    // Leave the remaining disk space to log copying, which frees space.
+    // Move nothing on a nearly full disk: the remaining space is needed to copy old messages forward, which frees
+    // space.
     if (this.#options.alarm.reaches('tight')) return [];
     const pending: PendingMove[] = [];
     const share = Math.max(MIN_SHARE, MOVE.messages / Math.max(1, outbox.sources.size - this.#busy.size));
@@ -158,7 +170,10 @@ export class LetterMover {
     return new TargetRoom(this.#options.engine);
   }
 
-  /** The numbers of the waiting dead letters that can be routed now. One whose router fails is included, and left for the outbox to handle. */
+  /**
+   * Returns the numbers of the waiting dead letters that can be routed now. Router failures are included, for the
+   * outbox to handle.
+   */
   async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
@@ -197,7 +212,10 @@ export class LetterMover {
     }
   }
 
-  /** Moves a prefix of the dead letters, or all of them if they form a sealed round. */
+  /**
+   * Moves the first of a queue's dead letters, or all of them if they are already committed to a round of partition
+   * appends.
+   */
   async #move({ queue, letters, round: sealed, shardFloor }: PendingMove, running: Running): Promise<void> {
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
     const first = letters[0]!.number;
@@ -271,13 +289,13 @@ export class LetterMover {
     }
   }
 
-  /** Takes the letters up to `last` out of the outbox. */
+  /** Removes the dead letters up to number `last` from the outbox. */
   async #finish(queue: Queue, last: number, unroutable: readonly Routed[], running: Running): Promise<void> {
     const { session } = this.#shard;
     if (unroutable.length > 0 && running.machine.state.queues.has(queue.id)) {
       const what = `dead letters of queue ${JSON.stringify(queue.name)} are waiting for a target`;
       const error = new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, make room in it, or purge the queue`);
-      // Before version 2, unroutable letters can wait only in the outbox.
+      // Before shard version 2, unroutable dead letters can wait only in the outbox.
       if (running.version < 2) throw error;
       await session.submit<'defer'>(['defer', queue.id, last, unroutable.map(({ tag }) => tag[1])]);
       const history = this.#historyOf(queue);
@@ -296,7 +314,7 @@ export class LetterMover {
     const { node, engine, routers, lifetime } = this.#options;
     if (!engine.topology.isCurrent) await engine.topology.whenCurrent();
     const target = settings.deadLetter;
-    // Letters that waited for a target, under a policy that has since been removed.
+    // Drop dead letters that were waiting for a target under a policy that has since been removed.
     if (target === undefined) return ({ message }) => ({ queues: [], message });
     if ('queue' in target) {
       const queues = [await this.#queue(target.queue)];
@@ -375,7 +393,10 @@ export class LetterMover {
     };
   }
 
-  /** Half of a batch stays free, since a record may be a little larger when the round is repeated. */
+  /**
+   * Whether the record fits into the batch. Half of the size limit stays free, since records may be slightly larger on
+   * a retry.
+   */
   #fits(partition: Partition, { builder }: Batch, { key, value, headers = [] }: RecordInput): boolean {
     if (builder.count === 0) return true;
     const parts = [key, value, ...headers.flatMap((header) => [header.key, header.value])];
@@ -394,13 +415,14 @@ export class LetterMover {
     } catch (error) {
       const { code } = error as VarveError;
       if (code === 'PRODUCER_FENCED') return;
-      // OUT_OF_ORDER_SEQUENCE: the router has chosen other letters for this partition than before, and some may be missing there.
+      // OUT_OF_ORDER_SEQUENCE means that the router chose other dead letters for this partition than before, so some
+      // may be missing there.
       if (!REFUSED.has(code) && code !== 'OUT_OF_ORDER_SEQUENCE') throw error;
       await this.#setAside(letters, error);
     }
   }
 
-  /** Moves letters of one queue, unchanged, to `<queue>/refused`, so that they do not stop the others. */
+  /** Moves dead letters of one queue, unchanged, to `<queue>/refused`, so that they do not block the others. */
   async #setAside(letters: readonly Routed[], cause: unknown): Promise<void> {
     const name = `${letters[0]!.letter.queue.name.slice(0, 1000).replace(/\p{Surrogate}$/u, '')}/refused`;
     const queues = [await this.#queue(name)];

@@ -1,4 +1,7 @@
-/** Checks of what callers pass. A bad value must never reach a log: it would stop the state machine on every replica. */
+/**
+ * Validates callers' arguments. A bad value must never reach a log, where it would stop the state machine on every
+ * replica.
+ */
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
 import type { ConsumeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
@@ -18,7 +21,7 @@ import {
 /** The longest allowed duration: a thousand years, so that sums of times stay exact. */
 const MAX_MS = 1000 * 365 * 24 * 60 * 60 * 1000;
 const MAX_NAME_LENGTH = 1024;
-/** The limit for a queue's settings, and for a topology entry. */
+/** The size limit of a queue's settings, and of a topology entry. */
 const MAX_RECORD_BYTES = 256 * 1024;
 const MAX_DEPTH = 500;
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -171,7 +174,7 @@ export function idOf(queue: Queue): number {
   throw invalid('queue', queue, 'a queue from declare() or the topology');
 }
 
-/** The first items, as far as their size stays below `bytes`; at least one. */
+/** Returns the items from index `from` on that fit into `bytes`, but at least one. */
 export function firstBySize<T>(items: readonly T[], from: number, bytes: number): T[] {
   let end = from;
   for (let sum = 0; end < items.length; end++) {
@@ -187,7 +190,7 @@ function checkSize(what: string, value: unknown): void {
   throw new VarveError('INVALID_ARGUMENT', `${what} too large: the limits are ${limits}`);
 }
 
-/** An upper bound of the encoded size of plain data, as far as the limit. */
+/** An upper bound on the encoded size of plain data. Counting stops once it exceeds `limit`. */
 function sizeOf(value: unknown, depth: number, limit: number): number {
   if (typeof value === 'string') return 5 + Buffer.byteLength(value);
   if (typeof value === 'bigint') return 9 + value.toString(16).length;

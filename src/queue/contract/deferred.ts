@@ -1,10 +1,19 @@
-/** Timers and half messages. Both wait in a queue, and reach its router exactly once, the way a dead letter does. */
+/**
+ * Timer messages and half messages (RocketMQ's transactional messages). Both wait in a queue, and are passed to its
+ * router exactly
+ * once, like dead letters.
+ */
 import type { DeadLetter, QueueSettings } from './types.js';
 
-/** Why a deferred message leaves its queue: a timer is due, a half message is committed, or nobody decided it within `maxDeliveries`. */
+/**
+ * Why a deferred message left its queue: its timer is due, it was committed, or it was still undecided after
+ * `maxDeliveries`.
+ */
 export type DeferredOutcome = 'due' | 'committed' | 'abandoned';
 
-/** The settings of a queue of timers: publish with `delayMs`, and the router gets the message when that has passed. */
+/**
+ * The settings of a timer queue: publish with `delayMs`, and the router gets the message once that delay has passed.
+ */
 export function timerQueue(router: string): QueueSettings {
   return { ttlMs: 0, deadLetter: { router } };
 }

@@ -13,7 +13,7 @@ export class FilterScans {
     this.#environment = environment;
   }
 
-  /** Cuts `rows` to as many as may wait in memory now, and calls `check`. */
+  /** Trims `rows` to this filter's share of the waiting limit, and calls `check`. */
   async page<T>(rows: unknown[], check: () => Promise<T>): Promise<T> {
     rows.splice(Math.max(WAITING.min, WAITING.total / ++this.#scans));
     try {

@@ -1,4 +1,4 @@
-/** Estimates of what plain data takes in V8's heap on 64 bits, for the node's memory account. */
+/** Estimates the size of plain data in V8's 64-bit heap, for the node's memory accounting. */
 
 const BYTES = { string: 24, object: 40, field: 12, buffer: 200 };
 

@@ -27,7 +27,10 @@ export const BODY_BYTES_CEILING = 128 * 1024 * 1024;
 export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
 const MAX_HEAD_BYTES = 1024 * 1024;
 export const LIMITS: MessageLimits = { headBytes: MAX_HEAD_BYTES, bodyBytes: MAX_BODY_BYTES };
-/** Dead letters get a higher limit on their metadata: their annotations have made it grow, and there is no publisher to refuse them to. */
+/**
+ * The metadata limit for dead letters. It is higher because annotations add to it, and there is no publisher to return
+ * an error to.
+ */
 export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
 const VERSION = 1;
 const PREFIX_BYTES = 5;

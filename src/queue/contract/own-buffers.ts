@@ -1,11 +1,14 @@
-/** Buffers in decoded settings and entries are views, each of which would keep 8 KiB of Node's pool alive as long as its queue. */
+/**
+ * Copies the buffers in decoded settings and entries. As views, each would pin 8 KiB of Node's buffer pool for the life
+ * of its queue.
+ */
 
 const SHARED = { maxBytes: 64, maxCount: 1024 };
 
 /** Buffers interned by content. Most are the same few argument tables. */
 const shared = new Map<string, Buffer>();
 
-/** Replaces the buffers in plain data, which is kept and never changed, with ones that refer to nothing else. */
+/** Replaces the buffers in long-lived, immutable plain data with copies that pin no other memory. */
 export function ownBuffers(value: unknown): void {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return;
   for (const [key, inner] of Object.entries(value)) {

@@ -5,9 +5,9 @@
  * generation thus keeps every later entry alive until a full collection. This class reuses its arrays instead.
  */
 
-/** The number of deleted entries that is always tolerated. */
+/** The arrays are compacted once deleted entries outnumber live ones by more than this. */
 const SLACK = 32;
-/** Unused array capacity that is always kept. */
+/** The unused array capacity that is always kept. */
 const SPARE = 2048;
 
 export class SequenceMap<Value extends object> {

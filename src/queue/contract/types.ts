@@ -28,14 +28,19 @@ export interface Message {
   /** An id for deduplication, of up to 1,024 characters. */
   readonly id?: string | undefined;
   /**
-   * The producer's name, which with `sequence` deduplicates in any queue: a message is dropped, and confirmed, if the queue has stored
-   * this sequence of its producer in the last 10 minutes, or the producer has skipped it. The retry of a refused message is not a
-   * duplicate. Neither field is delivered.
+   * The producer's name, which deduplicates together with `sequence`, in any queue. A message is confirmed but dropped
+   * if the queue has
+   * stored this sequence in the last 10 minutes, or the producer has skipped it. The retry of a refused message is not
+   * a duplicate.
+   * Neither field is delivered.
    */
   readonly producer?: string | undefined;
   /** A sequence number that rises with each message of the `producer`; gaps are allowed. */
   readonly sequence?: number | undefined;
-  /** Set if the `producer` never starts its sequences again, not even after a restart. Its latest ones are then remembered for a day. */
+  /**
+   * Set if the `producer` never reuses sequence numbers, even after a restart. Its latest ones are then remembered for
+   * a day.
+   */
   readonly isProducerUnique?: boolean | undefined;
   /** The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. */
   readonly group?: string | undefined;
@@ -63,7 +68,7 @@ export interface Message {
 export interface QueueSettings {
   /** The TTL of messages whose own `ttlMs` is absent or longer. */
   readonly ttlMs?: number | undefined;
-  /** The highest priority that is told apart, up to 255. Default 0. */
+  /** The highest effective priority, up to 255; higher ones are treated as this one. Default 0. */
   readonly maxPriority?: number | undefined;
   /** The most ready messages that the queue holds. */
   readonly maxLength?: number | undefined;
@@ -77,11 +82,12 @@ export interface QueueSettings {
   readonly backoffMs?: readonly number[] | undefined;
   /** A message is dead-lettered when this many deliveries have failed. */
   readonly maxDeliveries?: number | undefined;
-  /** Dead letters go to the queue of this name, or where the router of this name says. Default: they are dropped. */
+  /** Where dead letters go: to the named queue, or wherever the named router sends them. Default: they are dropped. */
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
   /**
-   * Only the oldest consumer gets messages. The next one takes over once that one is cancelled and holds none. A consumer with `single`
-   * takes over from those of a lower priority, once they hold none.
+   * Only the oldest consumer gets messages. The next takes over once it is cancelled and has no unsettled messages. A
+   * consumer with
+   * `single` takes over from those of a lower priority, once they have none.
    */
   readonly singleActiveConsumer?: boolean | undefined;
   /**
@@ -100,11 +106,11 @@ export interface QueueSettings {
   readonly autoDelete?: boolean | undefined;
   /** The queue is deleted after this long without a consumer, `get`, `declare` or `touch`. */
   readonly expiresMs?: number | undefined;
-  /** Plain data of the broker, such as the arguments of the declaration. It means nothing to the engine. */
+  /** The broker's own plain data, such as the arguments of the declaration. The engine does not interpret it. */
   readonly metadata?: unknown;
 }
 
-/** Settings that replace a queue's declared ones. One that is undefined lifts the declared value. */
+/** Settings that override a queue's declared ones. A field set to undefined removes the declared value. */
 export type QueueAdjustment = Pick<
   QueueSettings,
   'ttlMs' | 'expiresMs' | 'maxLength' | 'maxBytes' | 'overflow' | 'maxDeliveries' | 'deadLetter' | 'metadata'
@@ -168,9 +174,9 @@ export interface QueuedMessage {
   readonly message: Message;
   /** When the message was stored, in milliseconds since 1970. */
   readonly storedAt: number;
-  /** Earlier deliveries from this queue. Above 0, it is a redelivery. */
+  /** The number of earlier deliveries from this queue. Above 0, the message is a redelivery. */
   readonly redeliveries: number;
-  /** The message's ticket; only a queue with `tickets` has them. */
+  /** The number that identifies the message in `find` and `decide`. Set only in a queue with `tickets`. */
   readonly ticket: number | undefined;
 }
 
@@ -204,15 +210,16 @@ export interface ConsumeOptions {
   /** Called just before each `onDelivery`. If it pauses the consumer, for example because memory is short, that delivery waits. */
   readonly beforeDelivery?: (() => void) | undefined;
   /**
-   * The engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node was cut off from the cluster or is stopping,
-   * and what it held is released.
+   * Called when the engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node was cut off from the
+   * cluster or is
+   * stopping, and the consumer's unsettled messages are released.
    */
   readonly onCancel?: ((reason: 'deleted' | 'lost') => void) | undefined;
   /** The most unsettled deliveries that the consumer may hold. Default 0: no limit. */
   readonly prefetch?: number | undefined;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
   readonly priority?: number | undefined;
-  /** The consumer must be, and stays, the queue's only one. */
+  /** If true, the consumer must be the queue's only one, and no other can be added. */
   readonly exclusive?: boolean | undefined;
   /**
    * While any consumers of a queue set this option, only the oldest of them, at the highest priority, gets messages. All other consumers
@@ -236,9 +243,12 @@ export interface ConsumeOptions {
 /** A subscription to one queue. Consumers of a queue take turns. */
 export interface QueueConsumer {
   /**
-   * Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the consumer.
-   * @param onYield with this, messages that have waited for 50 to 100 ms go back to the queue uncounted, and it is called. The consumer
-   *   is then assigned nothing until `reclaim`, which resolves once it has received what was ready, and never rejects.
+   * Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the
+   * consumer.
+   * @param onYield if given, messages that have waited for 50 to 100 ms are requeued without counting as deliveries,
+   * and it is called.
+   *   The consumer then gets nothing until it calls `reclaim`, which resolves once the ready messages have arrived, and
+   * never rejects.
    */
   pause(onYield?: (reclaim: () => Promise<void>) => void): void;
   /** Continues after `pause`. */
@@ -266,7 +276,7 @@ export interface QueueTransaction {
   readonly reject?: readonly Delivery[] | undefined;
 }
 
-/** A message on its way out of a queue. */
+/** A dead-lettered message, as passed to a router. */
 export interface DeadLetter {
   /** The queue that the message left, which may have been deleted since. */
   readonly queue: Queue;
@@ -277,9 +287,11 @@ export interface DeadLetter {
 }
 
 /**
- * Where a dead letter goes, and in what form. With no queues it is dropped, unless `atLeastOnce` is set: then it waits, and is routed
- * again until a queue has stored it. With `withinLimits`, a full queue that rejects on overflow does not take it; with both, it waits
- * until all of its queues have room. Get the partition with `{ forward: true }`.
+ * Where a dead letter goes, and in what form. With no queues it is dropped, unless `atLeastOnce` is set: then it waits,
+ * and is routed
+ * again until a queue has stored it. With `withinLimits`, a full queue that rejects on overflow does not take it; with
+ * both, it waits
+ * until all of its queues have room. For a partition target, obtain the partition with `{ forward: true }`.
  */
 export type DeadLetterRoute =
   | {
@@ -313,14 +325,16 @@ export interface TopologyEntry {
   readonly autoDelete?: boolean | undefined;
 }
 
-/** One step of the topology. An entry is added after what it refers to, and removed before that. */
+/** One change to the topology. An entry is added after the things that it refers to, and removed before them. */
 export type TopologyChange =
   | { readonly type: 'queue-added' | 'queue-removed'; readonly queue: Queue }
   | { readonly type: 'entry-added' | 'entry-removed'; readonly entry: TopologyEntry };
 
-/** This node's copy of all queues and entries. A change resolves once every node that is current shows it. */
+/**
+ * This node's copy of all queues and routing entries. A change resolves once every node with a valid lease shows it.
+ */
 export interface Topology {
-  /** False while this node's lease has lapsed: it may miss changes, so do not route. */
+  /** False while this node's lease has expired. The copy may then be stale, so do not route by it. */
   readonly isCurrent: boolean;
   /** Resolves when `isCurrent`. @throws VarveError CLOSED */
   whenCurrent(): Promise<void>;
@@ -336,9 +350,12 @@ export interface Topology {
   entries(): Iterable<TopologyEntry>;
   /** Calls back synchronously after each change; must not throw. @returns a function that ends the watch */
   watch(onChange: (change: TopologyChange) => void): () => void;
-  /** Adds an entry unless its key exists. @returns the entry that has the key now; undefined if something that it refers to is missing */
+  /**
+   * Adds an entry unless its key exists. @returns the entry now stored under the key; undefined if something it refers
+   * to is missing
+   */
   add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
-  /** Removes an entry and those that refer to it. With `ifUnused`, one that is a `parent` stays. */
+  /** Removes an entry and those that refer to it. With `ifUnused`, an entry that is the `parent` of another is kept. */
   remove(key: string, options?: { readonly ifUnused?: boolean }): Promise<'removed' | 'missing' | 'in-use'>;
 }
 
@@ -364,7 +381,8 @@ export interface QueueEngine {
   owner(): QueueOwner;
   /**
    * Stores a message in each of these queues; deleted ones are skipped. The message is copied before this returns.
-   * @returns true once it is flushed on a majority for all of them; false if one was full, and the others keep it
+   * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others
+   * keep it
    * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored
    */
   publish(queues: readonly Queue[], message: Message): Promise<boolean>;
@@ -373,7 +391,7 @@ export interface QueueEngine {
    * @throws VarveError INVALID_ARGUMENT
    */
   allowBodyBytes(bytes: number): void;
-  /** Too many published bytes are unconfirmed: stop reading from publishers. */
+  /** True while too many published bytes are unconfirmed. The broker should then stop reading from publishers. */
   readonly throttled: boolean;
   /** Resolves when `throttled` is false. */
   whenWritable(): Promise<void>;
@@ -395,13 +413,19 @@ export interface QueueEngine {
   ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
-  /** Reads all ready and unacknowledged messages in the order of the queue, a page at a time, without those that come later. */
+  /**
+   * Reads all ready and unacknowledged messages in queue order, a page at a time. Messages published later are left
+   * out.
+   */
   browse(queue: Queue): AsyncIterable<QueuedMessage>;
   /** As `publish` to one queue with `tickets`, without deduplication or refusal. @returns its ticket: 1, 2, … in each queue */
   deposit(queue: Queue, message: Message): Promise<number>;
   /** Reads the message with this ticket, whether it is delayed, ready or held. */
   find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined>;
-  /** Sends a half message to its queue's `deadLetter` target, or removes it. @returns false if it is gone, or in a transaction */
+  /**
+   * Commits a half message to its queue's `deadLetter` target, or rolls it back. @returns false if it is gone or in a
+   * transaction
+   */
   decide(queue: Queue, ticket: number, decision: 'commit' | 'rollback'): Promise<boolean>;
   /** The older name of `decide`: 'reject' commits, and 'ack' rolls back. */
   settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;
@@ -418,7 +442,10 @@ export interface QueueEngine {
    * engine has one; register it on every node. A new `ttlMs` applies to messages that are stored afterwards.
    */
   adjust(adjuster: QueueAdjuster): void;
-  /** Tells `varve queue` and `Admin` of queues that only stand for a topic. An engine has one such kind; register it on every node. */
+  /**
+   * Tells `varve queue` and `Admin` about queues that are backed by a topic. An engine has one such kind; register it
+   * on every node.
+   */
   keepInTopics(queues: TopicQueues): void;
   /**
    * Closes the engine. Call this just before closing the node: other nodes then get this one's unsettled messages at once, instead of
@@ -433,7 +460,7 @@ export interface TopicQueues {
   topicOf(queue: Queue): string | undefined;
   /** Counts the messages in the queue's topic, without waiting for a leader. */
   count(queue: Queue): Promise<number>;
-  /** Takes the place of `QueueEngine.delete`. */
+  /** Deletes the queue; called instead of `QueueEngine.delete`. */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
 }
 
@@ -449,7 +476,10 @@ export interface QueueEngineOptions {
 export interface QueueMachineOptions {
   /** A node that is lost for this long loses its consumers, unsettled messages and exclusive queues. Default 5,000. */
   readonly sessionTimeoutMs?: number | undefined;
-  /** Old messages are copied forward once they keep this many dead bytes in a shard's log. Default 128 MiB. */
+  /**
+   * Old messages are copied to the end of a shard's log once they prevent this many dead bytes from being trimmed.
+   * Default 128 MiB.
+   */
   readonly reclaimBytes?: number | undefined;
   /** The `snapshotBytes` option of the queues' state machines. Default 16 MiB. */
   readonly snapshotBytes?: number | undefined;

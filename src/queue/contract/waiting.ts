@@ -7,7 +7,7 @@ import { FilterScans } from './filter-scans.js';
 const TIMEOUT_MS = 30_000;
 const RETRY_MS = { min: 5, max: 250 };
 
-/** A signal that wakes its waiters. They continue in a later microtask, so `apply` may fire it. */
+/** A signal that wakes its waiters. They resume in a later microtask, so a state machine's `apply` may fire it. */
 export class Signal {
   readonly waiters = new Set<() => void>();
 
@@ -41,7 +41,7 @@ export class Lifetime {
     this.#closed.signal.throwIfAborted();
   }
 
-  /** Resolves after `ms`, or earlier at the signal or the close. */
+  /** Resolves after `ms`, or earlier if the signal fires or the engine closes. */
   wait(ms: number, signal?: Signal): Promise<void> {
     if (this.isClosed) return Promise.resolve();
     return new Promise((resolve) => {
@@ -62,7 +62,7 @@ export class Lifetime {
     return this.wait(Math.min(RETRY_MS.max, RETRY_MS.min * 2 ** failures));
   }
 
-  /** Repeats an idempotent call. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s */
+  /** Retries an idempotent call. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s */
   retry<T>(what: string, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
     const timedOut = (cause: VarveError): Error =>
       new VarveError('OUTCOME_UNKNOWN', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
@@ -72,7 +72,7 @@ export class Lifetime {
   }
 }
 
-/** An offset goes out of range when its message is settled or copied. */
+/** Error codes worth a retry. An offset goes out of range when its message is settled or copied forward. */
 const RECOVERABLE: ReadonlySet<string> = new Set(['OFFSET_OUT_OF_RANGE', 'NOT_ENOUGH_NODES', 'UNKNOWN_TOPIC']);
 
 /** Whether elections, lost nodes or a full disk explain the error. */
