@@ -1,14 +1,17 @@
 /**
- * The clients on whose behalf a queue dead-letters. A client chooses the target when it declares the queue, so letters go there only
- * while it, or a later declarer, has the rights that this took. The first declarer is stored in the queue's metadata, and later ones
- * in topology entries. A queue without a declarer, such as an administrator's, has the cluster's rights.
+ * Tracks the clients on whose behalf a queue dead-letters (its *declarers*). A client chooses the target when it
+ * declares the queue,
+ * so dead letters go there only while it, or a later declarer, still has the required rights. The first declarer is
+ * stored in the
+ * queue's metadata, and later ones in topology entries. A queue without a declarer, such as an administrator's, has the
+ * cluster's rights.
  */
 import { type ClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
 
 /** The feature level from which principals are stored. */
 const PRINCIPALS_LEVEL = 6;
-/** How many later declarers are remembered: enough for credentials that overlap while they are rotated. */
+/** How many clients that redeclare a queue are remembered: enough for credentials that overlap during a rotation. */
 const LATER_DECLARERS = 8;
 /** Stored in place of an administrator's principal. */
 const ADMINISTRATOR = '';
@@ -39,7 +42,7 @@ export function withDeclarer<Settings extends Pick<QueueSettings, 'metadata'>>(
     : { ...settings, metadata: { ...(settings.metadata as object), varveDeclarer: declarer } };
 }
 
-/** The rights that dead-lettering straight to another queue needs. */
+/** The rights needed to dead-letter directly to another queue. */
 export function rightsToForward(from: string, to: string): Right[] {
   return [
     ['consume', { type: 'queue', name: from }],
@@ -47,7 +50,9 @@ export function rightsToForward(from: string, to: string): Right[] {
   ];
 }
 
-/** Records a client that redeclares a queue. The client takes a free entry, or that of a declarer who has lost the rights. */
+/**
+ * Records a client that redeclares a queue, in a free topology entry or in that of a client that has lost the rights.
+ */
 export async function addDeclarer(
   node: Node,
   topology: Topology,
@@ -57,7 +62,7 @@ export async function addDeclarer(
 ): Promise<void> {
   const known = declarersOf(topology, queue);
   if (known.length === 0 || known.includes(client.principal) || !hasAll(client, rights)) return;
-  // A principal includes the client's address, and one user's many hosts must not fill the entries.
+  // Compare user names: a principal includes the client's address, and one user's many hosts must not fill all entries.
   const accessOf = (principal: string): ClientAccess => node.security.accessOfPrincipal(principal);
   const [name] = accessOf(client.principal).names;
   if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
@@ -82,7 +87,7 @@ export function declarersOf(topology: Topology, queue: Queue): string[] {
 
 /**
  * @returns the first of the principals that has all the rights now; undefined if there are no principals
- * @throws VarveError NOT_AUTHORIZED, for which the engine sets a letter aside
+ * @throws VarveError NOT_AUTHORIZED, on which the engine moves the dead letter to `<queue>/refused`
  */
 export async function requireRights(
   node: Node,

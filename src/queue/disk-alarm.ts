@@ -1,7 +1,9 @@
 /**
- * How much room the shards have. Each node measures its own disk, and tells the others for as long as that is not ample. A shard
- * has the room of the majority that must store its commands, so one full disk among three blocks nobody. Publishers also wait for the
- * node's memory alarm, so `reason` and its watchers cover both.
+ * Tracks the free disk space of the queue shards. Each node measures its own disk, and reports to the others while it
+ * is not 'ample'.
+ * A shard's level is that of the majority that must store its commands, so one full disk among three blocks nobody.
+ * Publishers also
+ * wait for the node's memory alarm, so `reason` and its watchers cover both.
  */
 import type { Channel, DiskLevel, Node } from '../main.js';
 import { check, FUNCTION } from '../arguments.js';
@@ -12,7 +14,7 @@ export const TOPOLOGY_TOPIC = '__queue_topology';
 export const QUEUE_TOPICS: readonly string[] = [SHARD_TOPIC, TOPOLOGY_TOPIC];
 const LEVELS: readonly DiskLevel[] = ['ample', 'low', 'short', 'tight', 'full'];
 const POLL_MS = 200;
-/** A report that is not repeated for this long no longer counts. */
+/** A node's disk report expires unless it is repeated within this time. */
 const REPORT_MS = 3000;
 
 export class DiskAlarm {
@@ -43,7 +45,7 @@ export class DiskAlarm {
     void this.#measure();
   }
 
-  /** Why publishers must wait. */
+  /** Why publishers are blocked; undefined if they are not. */
   get reason(): string | undefined {
     return this.diskReason ?? this.#node.memory.alarm;
   }
@@ -106,7 +108,7 @@ export class DiskAlarm {
     this.#announce();
   }
 
-  /** The disk level of the majority with the most room. A node that is down stores nothing. */
+  /** The disk level of the majority of replicas with the most free space. A node that is down cannot be part of it. */
   #rankOf(replicas: readonly number[]): number {
     const { nodes } = this.#node.cluster.view;
     const up = replicas.filter((id) => nodes.some((node) => node.id === id && node.isUp));

@@ -49,13 +49,17 @@ export { TOPOLOGY_TOPIC };
 const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
 /** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
-/** The further cost per target queue. This limits how far the messages under way can take the shards beyond the memory alarm. */
+/**
+ * The additional memory per target queue. Counting it limits how far in-flight messages can push shards beyond the
+ * memory alarm.
+ */
 const COPY_BYTES = 64;
-/** The memory of a consumer on its node, with the broker's part. */
+/** The memory of a consumer on its node, including the broker's state for it. */
 const CONSUMER_BYTES = 1536;
 /**
- * A client may need an exclusive queue and a consumer to drain a backlog. So a node that is out of memory still allows one of each per
- * this many bytes of its limit.
+ * A node that is out of memory still allows one exclusive queue and one consumer per this many bytes of its limit,
+ * since a client
+ * may need them to drain a backlog.
  */
 const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 const ROOM_BYTES = 64 * 1024;
@@ -249,7 +253,10 @@ export class Engine implements QueueEngine {
     for await (const [message] of this.#browse(queue, true)) yield message;
   }
 
-  /** For operators: the next messages in one state. @throws VarveError UNSUPPORTED_VERSION while an older release leads the shard */
+  /**
+   * For operators: a page of a queue's messages in one state. @throws VarveError UNSUPPORTED_VERSION while an older
+   * release leads the shard
+   */
   async inspect(
     queue: Queue,
     inspection: Omit<Inspection, 'queue'>,
@@ -322,7 +329,7 @@ export class Engine implements QueueEngine {
     check('adjuster', adjuster, FUNCTION);
     if (this.#adjuster !== undefined) throw new VarveError('INVALID_ARGUMENT', 'this engine already has an adjuster');
     this.#adjuster = adjuster;
-    // A failed adjustment is left to the shard's duties, which try again.
+    // Ignore failures: the shard leader's background duties retry the adjustment.
     const follow = (): Promise<unknown> => Promise.allSettled(this.#adjustments.map((each) => each.follow(adjuster)));
     this.#node.access.watch(follow);
     void follow();
@@ -391,14 +398,17 @@ export class Engine implements QueueEngine {
     return this.shards.all.reduce((sum, { lastSession }) => sum + (lastSession?.receivers.size ?? 0), 0);
   }
 
-  /** @param count the current number of objects of this kind, if draining a backlog needs one @throws VarveError OVERLOADED */
+  /**
+   * Throws OVERLOADED if the node is out of memory. @param count how many such objects exist, if a few are allowed for
+   * draining a backlog
+   */
   #checkMemory(refusal: string, count = Infinity): void {
     const { isFull, limitBytes, alarm } = this.#node.memory;
     if (isFull && count * LIMIT_BYTES_PER_DRAINER >= limitBytes)
       throw new VarveError('OVERLOADED', `${refusal}, because ${alarm}`);
   }
 
-  /** Records a refused sequence, or the producer's later messages would make its retry look like a duplicate. */
+  /** Records a refused sequence number, or the producer's later messages would make the retry look like a duplicate. */
   #noteRefusal(queues: readonly Queue[], { producer, sequence }: Message): void {
     if (producer === undefined || this.#node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL) return;
     check('producer', producer, NAME);
@@ -412,7 +422,7 @@ export class Engine implements QueueEngine {
     return this.#confirm(encoded.bytes.length + PUBLISH_BYTES + ids.length * COPY_BYTES, answer);
   }
 
-  /** Counts the bytes as unconfirmed until the answer has come. */
+  /** Counts the published bytes as unconfirmed until `answer` settles. */
   #confirm<T>(bytes: number, answer: Promise<T>): Promise<T> {
     this.#unconfirmedBytes += bytes;
     const onAnswer = (): void => {
@@ -450,7 +460,7 @@ export class Engine implements QueueEngine {
     }
   }
 
-  /** Asks the shard for messages, after this node's earlier commands, and reads them. Each is decoded when it is wanted. */
+  /** Asks the shard for messages, after this node's earlier commands, and reads them. Each is decoded on demand. */
   async #read(queue: Queue, question: ShardQuestion): Promise<BrowsePage & { messageAt(i: number): QueuedMessage }> {
     const { lastSession, handle, reader } = this.shards.of(queue);
     await lastSession?.idle();

@@ -1,8 +1,10 @@
 /**
- * Divides a node's memory among the unsettled deliveries from its shards, which enforce the result (shard/session-holds.ts).
+ * Divides a node's memory among the unsettled deliveries from its shards, which enforce the quotas
+ * (shard/session-holds.ts).
  *
- * Each shard has a fixed share. A consumer that acknowledges in batches needs its whole batch to go on, so the shards that use their
- * share also divide whatever the memory account has free. They stop short of the alarm, which would block publishers.
+ * Each shard has a fixed share. A consumer that acknowledges in batches needs its whole batch to make progress, so
+ * shards that use
+ * their share also split the node's free memory. They stay below the memory alarm, which would block publishers.
  */
 import type { Node } from '../main.js';
 import { TIMES_FREE } from './shard/session-holds.js';
@@ -11,13 +13,14 @@ import { SHARD_TOPIC } from './shard-reader.js';
 import type { ShardSession } from './shard-session.js';
 
 /**
- * Fractions of the memory limit. Deliveries fill the account up to `ceiling`, and may always take `floor`, since they drain backlogs.
- * Only consumers with a prefetch may use `prefetch` more.
+ * Fractions of the memory limit. Deliveries may raise total usage to `ceiling`, and may always use `floor`, since they
+ * drain backlogs.
+ * Consumers with a prefetch may use `prefetch` on top.
  */
 const LIMITS = { ceiling: 0.7, floor: 1 / 8, prefetch: 1 / 16 };
 /** The fraction of a delivery's memory that a quota counts. The rest is the delivery's record in the shard's replica. */
 const COUNTED = 0.75;
-/** A smaller change of a quota is not worth a command. */
+/** A quota change below this fraction is not worth a command to the shard. */
 const TOLERANCE = 1 / 32;
 const WARN_INTERVAL_MS = 600_000;
 
@@ -58,7 +61,7 @@ export class HoldQuotas {
     session.send<'quota'>(['quota', quota]);
   }
 
-  /** The extra bytes that each shard at its share may use. Negative if the shards hold too much. */
+  /** The extra bytes for each shard that is using its share. Negative if the shards hold too much. */
   #spareBytes(shareBytes: number): number {
     const { usedBytes, limitBytes } = this.#node.memory.usage();
     const held = this.#shards.map(({ deliveryBytes }) => deliveryBytes);
@@ -76,7 +79,10 @@ export class HoldQuotas {
   }
 }
 
-/** One shard's part of a quarter of the node's memory limit. Unsettled deliveries get that much, and so do unpacked blocks. */
+/**
+ * One shard's share of a quarter of the node's memory limit: its budget for unsettled deliveries, and also for unpacked
+ * blocks.
+ */
 export function shardShareBytes({ memory, cluster }: Node): number {
   return Math.floor(memory.limitBytes / 4 / (cluster.view.topic(SHARD_TOPIC)?.partitions.length ?? 1));
 }

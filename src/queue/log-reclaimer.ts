@@ -1,6 +1,7 @@
 /**
- * The leader's copying of old messages, so that a shard's log can be trimmed (shard/log-space.ts). Normally it copies only what
- * pays. While the disks are low it copies whatever it takes to free even part of a segment, since publishers are waiting.
+ * Copies old messages forward on the leader, so that a shard's log can be trimmed (shard/log-space.ts). Normally it
+ * copies only when
+ * that frees enough space. On low disks it copies whatever frees even part of a segment, since publishers are waiting.
  */
 import type { Node, RunningMachine } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';
@@ -27,7 +28,7 @@ export class LogReclaimer {
   readonly #options: ReclaimerOptions;
   /** The live bytes at the last count: `live` counts a shared message for each of its queues, and `distinct` counts it once. */
   #counted = { live: -Infinity, distinct: 0 };
-  /** How many bytes had been written at the last snapshot that the reclaimer took. */
+  /** The total bytes written to the log at the reclaimer's last snapshot. */
   #snapshotAt = 0;
 
   constructor(shard: Shard, options: ReclaimerOptions) {
@@ -43,7 +44,7 @@ export class LogReclaimer {
     const live = liveBytes(state);
     const span = space.spanOf(state);
     const least = Math.max(segmentBytes / 2, span * NOISE);
-    // The log is never trimmed beyond its last snapshot.
+    // Take a snapshot if that would free enough, since the log is never trimmed beyond its last snapshot.
     if (space.written - span - this.#snapshotAt > least) return [(running) => this.#snapshot(running)];
     if (alarm.reaches('full', state.index)) return [];
     if (span - live <= least) {

@@ -1,4 +1,7 @@
-/** Setting the engine up on a node: its state machines, its topics, and one engine for all brokers of the node. */
+/**
+ * Sets up the queue engine on a node: its state machines, its topics, and one engine shared by all of the node's
+ * brokers.
+ */
 import {
   type CreateTopicOptions,
   ensureInternalTopic,
@@ -27,9 +30,12 @@ const MIB = 1024 * 1024;
 const SHARD_KIND = 'queue-shard';
 const TOPOLOGY_KIND = 'queue-topology';
 const REPLICAS = 3;
-/** In a cluster that is starting, the topics wait this long for all their replicas. Later they start with fewer, and grow. */
+/**
+ * In a starting cluster, the queue topics wait this long for all their replicas. After that they start with fewer, and
+ * grow later.
+ */
 const ALL_REPLICAS_MS = 10_000;
-/** Space is freed by the segment, so a small disk gets smaller ones. */
+/** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
 const SEGMENT = { maxBytes: 64 * MIB, minBytes: MIB, perDisk: 64 };
 
 const engines = new WeakMap<Node, Promise<QueueEngine>>();

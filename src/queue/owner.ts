@@ -24,7 +24,7 @@ export class Owner implements QueueOwner {
   }
 
   close(): Promise<void> {
-    // A failed deletion means that the session has failed, which deletes its queues anyway.
+    // Ignore failed deletions: they mean that the session has failed, which deletes its queues anyway.
     this.#closing ??= this.#declarations.then(async () => {
       this.#unwatch?.();
       await Promise.allSettled(Array.from(this.#queues.values(), (queue) => this.#engine.delete(queue)));

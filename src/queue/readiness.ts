@@ -1,13 +1,14 @@
 /**
- * The engine's part of `/readyz`. Each check starts a probe of every state machine that has none under way, and reports those
- * that have gone unanswered for longer than an election takes. A node that nobody checks sends no probes.
+ * The queue engine's part of `/readyz`. Each check probes every state machine that has no probe pending, and reports
+ * probes that have
+ * gone unanswered for longer than an election takes. Without checks, no probes are sent.
  */
 import type { Node, ReadinessCheck } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';
 import { type Engine, TOPOLOGY_TOPIC } from './engine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 
-/** The time that counts as a stall, in election timeouts. */
+/** A probe that is unanswered for this many election timeouts counts as a stall. */
 const STALL_ELECTIONS = 5;
 
 export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): ReadinessCheck {
@@ -33,7 +34,7 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     unansweredSince.delete(name);
   }
 
-  /** The engine's topics that were deleted, which a node of an earlier release can still do. */
+  /** Lists the engine's topics that were deleted, which a node of an earlier release still permits. */
   function gone(): string[] {
     return topics.filter(({ topicId }) => view.topicById(topicId) === undefined).map(({ name }) => name);
   }
@@ -43,7 +44,7 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     if (gone().length > 0)
       return { reasons: [`the queues are gone: ${gone().join(' and ')} was deleted. Restore a backup`] };
     for (const shard of engine.shards.all) {
-      // A shard may answer questions while this node's commands are stuck.
+      // Probe both paths: a shard may answer queries while this node's commands are stuck.
       const probe = (): Promise<unknown> => Promise.all([shard.handle.ask(['stats', []]), shard.lastSession?.idle()]);
       probes.set(`${SHARD_TOPIC}-${shard.index}`, probe);
     }
@@ -53,7 +54,8 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     const names = stalled.map(([name]) => name).join(', ');
     return {
       reasons: names === '' ? [] : [`queues are stalled: no answer from ${names} for over ${limitMs} ms`],
-      // Consumers must still connect, to free the space. The node reports its memory alarm itself.
+      // Low disk space is only a warning, since consumers must still connect to free it. The node reports its memory
+      // alarm itself.
       warnings: engine.alarm.reaches('low') ? [`publishers are blocked: ${engine.blocked}`] : [],
     };
   };

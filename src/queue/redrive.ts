@@ -33,8 +33,8 @@ export class Redrive {
   }
 
   /**
-   * @param targetOf may refuse a name with a VarveError
-   * @throws any error after which it is unknown what has happened
+   * @param targetOf may reject a target name by throwing a VarveError
+   * @throws any error that leaves the outcome unknown
    */
   async move(
     candidates: readonly Candidate[],
@@ -90,7 +90,10 @@ export class Redrive {
     return candidates.slice(0, firstOver);
   }
 
-  /** The engine hands out one message of a group at a time, so those take several rounds. */
+  /**
+   * Moves messages to one target. The engine hands out one message per group at a time, so this may take several
+   * rounds.
+   */
   async #moveTo(target: Queue, candidates: readonly Candidate[]): Promise<void> {
     const { maxDeliveries = Infinity } = this.#engine.settingsInForce(this.#source);
     for (let rest = candidates; rest.length > 0; ) {
@@ -104,7 +107,7 @@ export class Redrive {
     }
   }
 
-  /** Taking a message first keeps consumers and other redrives from getting it too. */
+  /** Takes the messages before copying them, which keeps consumers and other redrives from getting them too. */
   async #takeAndCopy(target: Queue, candidates: readonly Candidate[]): Promise<void> {
     const takes = await Promise.allSettled(candidates.map(({ key }) => this.#engine.take(this.#source, key)));
     const deliveries = takes.map((take) => (take.status === 'fulfilled' ? take.value : undefined));
@@ -147,7 +150,7 @@ export class Redrive {
       message: redriven(message, this.#source.name),
     }));
     await this.#engine.commit({ publish });
-    // Ids are never reused, so a queue that its shard still has was there at the commit.
+    // Check that the target still exists. Queue ids are never reused, so it then also existed at the commit.
     await this.#engine.touch(target);
   }
 
@@ -157,7 +160,10 @@ export class Redrive {
   }
 }
 
-/** A message on its way back from a dead-letter queue. With `deadLetterQueue` it is exempt from deduplication, which would lose it. */
+/**
+ * Prepares a message to return from a dead-letter queue. Setting `deadLetterQueue` exempts it from deduplication, which
+ * would drop it.
+ */
 function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
   return { ...message, deadLetterQueue: deadLetterQueue ?? source };
 }

@@ -1,6 +1,7 @@
 /**
- * What the leader of a shard does besides applying commands. Each duty reads committed state and is harmless when repeated, so it
- * does not matter if a deposed leader is still at it while the next one begins.
+ * The background duties of a shard's leader. Each duty reads committed state and is idempotent, so a deposed leader may
+ * safely still
+ * be running it when the next one begins.
  */
 import { BROKER_SAFETY_LEVEL, Pacer, type RunningMachine } from '../main.js';
 import type { Adjustments } from './adjustments.js';
@@ -18,9 +19,12 @@ import { WaitingLetters } from './waiting-letters.js';
 
 const IDLE_MS = 1000;
 const NOTICE_BYTES = 256 * 1024;
-/** Sent notices are removed only when they are this many or this old. Done at once, that write would delay the client's next one. */
+/**
+ * Notices sent to the topology are removed in bulk, at this count or age. An immediate removal would delay the client's
+ * next write.
+ */
 const SENT_NOTICES = { count: 32, ms: 10_000 };
-/** A transaction that is open this long was given up, though its session lives. */
+/** A transaction that stays open this long counts as abandoned, even if its session is alive. */
 const TRANSACTION_MS = 60_000;
 /** How often to look for expired producers, and how many queues one `forget` command covers. */
 const FORGET = { everyMs: 60_000, queues: 32 };
@@ -91,7 +95,7 @@ export class ShardDuties {
     );
   }
 
-  /** Works while `find` finds something; then waits for the signal, or a second. */
+  /** Calls `work` as long as `find` returns items, and otherwise waits for the signal or for a second. */
   async #repeat<Item>(
     find: (machine: ShardMachine) => Item[] | Promise<Item[]>,
     work: (items: Item[], running: Running) => Promise<unknown>,
@@ -102,7 +106,7 @@ export class ShardDuties {
       try {
         const running = this.#shard.handle.local;
         const found = running?.isLeading ? find(running.machine) : [];
-        // Awaiting an array could miss a signal.
+        // Await only a promise: yielding on a ready result could miss a signal.
         const items = Array.isArray(found) ? found : await found;
         await (items.length > 0
           ? work(items, running!)
@@ -129,7 +133,9 @@ export class ShardDuties {
     return Math.abs(this.#options.node.environment.now() - this.#forgotAt) >= FORGET.everyMs && this.#knownVersion >= 3;
   }
 
-  /** A queue forgets producers by itself only when new ones come, which the memory alarm prevents. */
+  /**
+   * Drops expired producers. A queue does that itself only when new producers arrive, which the memory alarm prevents.
+   */
   async #forgetProducers({ queues, archive }: ShardState): Promise<void> {
     const { environment } = this.#options.node;
     const now = environment.now();

@@ -1,6 +1,7 @@
 /**
- * Reads deliveries and messages of a shard. A node with a replica that is in sync reads its own, so bodies cross the network only
- * once; any other asks the leader.
+ * Reads a shard's deliveries and messages. A node with an in-sync replica reads locally, so bodies cross the network
+ * only once; other
+ * nodes ask the leader.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
 import type { FeedPosition, MessageRow, ScanPosition } from './shard/shard-commands.js';
@@ -10,7 +11,7 @@ import type { Lifetime } from './contract/waiting.js';
 
 export const SHARD_TOPIC = '__queue_shards';
 const POLL_MS = 1000;
-/** The limit of one response; a piece is at most CHUNK_BYTES. */
+/** The size limit of one response. A single message piece is at most CHUNK_BYTES. */
 const READ_BYTES = 3 * 1024 * 1024;
 
 type Request = readonly ['feed', FeedPosition] | readonly ['scan', ScanPosition] | readonly ['read', offsets: number[]];
@@ -47,7 +48,9 @@ export class ShardReader {
       : this.#pollScan(local, position);
   }
 
-  /** The encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one has been settled or copied since */
+  /**
+   * Reads the encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one has since been settled or copied forward
+   */
   async read(rows: readonly MessageRow[]): Promise<StoredMessage[]> {
     const offsets: number[] = [];
     // A message that went to many queues is in consecutive rows, and is read once.
@@ -68,7 +71,7 @@ export class ShardReader {
       else {
         const own = pieces.slice(at, at + length);
         at += length;
-        // Pieces from another node take memory, which separate reads of a message share once it is joined.
+        // Join pieces from another node now, so that separate reads of the same message share their memory.
         messages.push(isRemote ? joinPieces(own) : own);
       }
     }

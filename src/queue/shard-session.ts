@@ -1,6 +1,7 @@
 /**
- * This node's session on one shard: its commands in order, and the deliveries to its consumers. When it ends, the shard releases
- * everything that it held, and the engine opens a new one.
+ * This node's session on one shard: it submits commands in order, and receives the deliveries for its consumers. When
+ * it ends, the
+ * shard releases all its unsettled messages, and the engine opens a new session.
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
@@ -30,12 +31,12 @@ import { decodeStored, type StoredMessage, withMessage } from './stored-message.
 import type { Delivery, Message, MessageFilter, Queue } from './contract/types.js';
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
-/** Keeps a `settle` command well below the size of a batch. */
+/** The most deliveries per `settle` command, which keeps it well below the batch size limit. */
 const SETTLE_DELIVERIES = 20_000;
-/** The work of handing on one piece of a message, which a protocol may scan for each of its clients. */
+/** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
 const LAZY_MS = 20;
-/** A timer that is due this soon may be due by the leader's clock. */
+/** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
 
 export interface Encoded {
@@ -43,7 +44,7 @@ export interface Encoded {
   readonly envelope: Envelope;
 }
 
-/** A consumer, or one `get`. */
+/** A recipient of deliveries: a consumer, or a single `get` call. */
 export interface Receiver {
   readonly queue: Queue;
   /** @param copy the message's bytes, if they came from another node */
@@ -53,11 +54,11 @@ export interface Receiver {
   onSettled?(): boolean;
 }
 
-/** Settlements that are not submitted yet. Any other command takes them along. */
+/** Settlements that are not submitted yet. They are sent along with the next command. */
 interface Unsent {
   readonly list: Settlement[];
   count: number;
-  /** The settlements will be sent in this turn of the event loop. */
+  /** True if the settlements will be sent in this turn of the event loop. */
   isDue: boolean;
   timer: Timer | undefined;
   readonly done: Promise<boolean>;
@@ -118,14 +119,14 @@ export class HeldDelivery implements Delivery {
 export class ShardSession {
   readonly lifetime: Lifetime;
   readonly onError: (error: Error) => void;
-  /** Every node knows the commands of version 2. */
+  /** Whether every node supports the commands of shard version 2. */
   readonly isUpgraded: () => boolean;
   readonly receivers = new Map<number, Receiver>();
-  /** The session's id on the shard; undefined until it has a receiver. */
+  /** The session's id on the shard; undefined until it has a consumer or a `get`. */
   id: number | undefined;
   /** The memory of the session's unsettled deliveries, as of the last page of the delivery feed. */
   heldBytes = 0;
-  /** Called for each page of the feed, so at least once a second. */
+  /** Called for each page of the delivery feed, so at least once a second. */
   readonly #onPage: () => void;
   readonly #session: MachineSession<ShardMachine>;
   readonly #handle: MachineHandle<ShardMachine>;
@@ -163,7 +164,7 @@ export class ShardSession {
     return this.#session.ended !== undefined || this.lifetime.isClosed;
   }
 
-  /** Settlements that the shard has not been sent. */
+  /** The number of settlements not yet sent to the shard. */
   get unsentCount(): number {
     return this.#unsent?.count ?? 0;
   }
@@ -184,12 +185,12 @@ export class ShardSession {
     return this.#commands.submitIfNeeded(command, ask) as Promise<AnswerOf<Name>>;
   }
 
-  /** Submits without waiting. The end of the session, or a later command, reports a failure. */
+  /** Submits a command without waiting. A failure shows at the end of the session, or in a later command. */
   send<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): void {
     this.submit(command, body).catch(() => {});
   }
 
-  /** Submits all pieces of a message but the last. @returns that one, for the command that stores it */
+  /** Submits all pieces of a message but the last. @returns the last piece, for the command that stores the message */
   sendChunks({ bytes, envelope: [chunks] }: Encoded): Buffer {
     for (let i = 0; i < chunks; i++)
       this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
@@ -213,7 +214,7 @@ export class ShardSession {
     return unsent.done;
   }
 
-  /** Sends the settlements before the session closes its batch of this turn. */
+  /** Sends delayed settlements now, so that they join the session's batch of this event-loop turn. */
   hurry(): void {
     if (this.#unsent === undefined || this.#unsent.isDue) return;
     this.#unsent.isDue = true;
@@ -227,7 +228,7 @@ export class ShardSession {
     return this.#lastReceiver;
   }
 
-  /** Tells the shard which messages pass a consumer's filter, for as long as that is a receiver: see shard/selection.ts. */
+  /** Tells the shard which messages pass a consumer's filter, until the consumer is removed: see shard/selection.ts. */
   async scan(consumer: number, queue: Queue, filter: MessageFilter): Promise<void> {
     const start = await this.#attached;
     for (let offset = 0, failures = 0; start !== undefined && !this.isEnded && this.receivers.has(consumer); ) {
@@ -340,7 +341,7 @@ export function encode(message: Message, limits?: MessageLimits, room?: Buffer, 
   const bytes = encodeMessage(message, limits, room);
   const chunks = Math.ceil(bytes.length / CHUNK_BYTES) - 1;
   const { body, priority = 0, ttlMs = null, delayMs = 0, group, producer = '', sequence = 0 } = message;
-  // A dead letter that comes back is no duplicate of its earlier self.
+  // Omit the id of a returning dead letter, so that it is not dropped as a duplicate of itself.
   const id = needsId && message.deadLetterQueue === undefined ? (message.id ?? '') : '';
   if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '' && producer === '') {
     return { bytes, envelope: [chunks, body.length] };

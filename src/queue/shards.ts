@@ -21,7 +21,7 @@ export class Shard {
   readonly handle: MachineHandle<ShardMachine>;
   readonly reader: ShardReader;
   lastSession: ShardSession | undefined;
-  /** Every node knows the commands of version 2. */
+  /** Whether every node supports the commands of shard version 2. */
   readonly isUpgraded: () => boolean;
   /** Tells the shard how much this node's consumers may hold, unless the shard already knows. */
   readonly sendQuota: () => void;
@@ -76,7 +76,7 @@ export class Shards {
   readonly #quotas: HoldQuotas;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
-  /** Every number of shards that there has been, the present one last. */
+  /** The history of shard counts, with the current one last. */
   #counts: readonly number[] = [];
   #onAdded: (shard: Shard) => void = () => {};
 
@@ -97,7 +97,7 @@ export class Shards {
     }
   }
 
-  /** Resolves when this node knows a shard that another one has named. @throws VarveError TIMEOUT, CLOSED */
+  /** Resolves when this node knows a shard that another node has referred to. @throws VarveError TIMEOUT, CLOSED */
   async whenKnown(index: number): Promise<void> {
     if (index >= this.all.length) await this.#catchUp();
   }
@@ -105,7 +105,7 @@ export class Shards {
   /** Declares a queue on its shard. @param known the topology's queue with the same name, if any */
   async declare(queue: NewQueue, known: Queue | undefined): Promise<Declared> {
     const [name, settings, owner, adjustment] = queue;
-    // Without a shard count, a fenced shard returns an existing queue but creates none.
+    // Without a shard count, a shard that knows of added shards returns an existing queue but creates none.
     const declareOn = ({ session }: Shard): Promise<Declared | null> =>
       session.submit<'declare'>(['declare', ...queue]);
     let declared =
@@ -133,7 +133,7 @@ export class Shards {
     return shard;
   }
 
-  /** The ids of the queues in each shard, each once. @throws VarveError INVALID_ARGUMENT */
+  /** Groups the queues' ids by shard, without duplicates. @throws VarveError INVALID_ARGUMENT */
   group(queues: readonly Queue[]): (readonly [Shard, number[]])[] {
     if (!Array.isArray(queues)) throw invalid('queues', queues, 'an array');
     const groups = new Map<Shard, Set<number>>();
@@ -144,7 +144,7 @@ export class Shards {
     return Array.from(groups, ([shard, ids]) => [shard, [...ids]]);
   }
 
-  /** @param outdated a number of shards that is known to have been raised */
+  /** Refreshes the list of shards. @param outdated a shard count that is known to be stale */
   async #catchUp(outdated = this.all.length): Promise<void> {
     await this.#node.cluster.sync();
     this.#update();
@@ -155,7 +155,7 @@ export class Shards {
   #update(): void {
     const topic = this.#node.cluster.view.topic(SHARD_TOPIC);
     const counts = topic === undefined ? [] : shardCounts(topic);
-    // The feature level, the replicas or the memory alarm may have changed.
+    // Update the quotas, since the feature level, the replicas or the memory alarm may have changed.
     for (const shard of this.all) if (shard.lastSession?.receivers.size) shard.sendQuota();
     if (counts.length <= this.#counts.length) return;
     this.#counts = counts;

@@ -15,8 +15,9 @@ export type StoredMessage = Buffer | Buffer[];
 
 const joinedByPieces = new WeakMap<Buffer[], WeakRef<ArrayBufferLike>>();
 /**
- * Joined messages by content fingerprint, oldest first. Each shard has its own copy of a message, so only the content tells that two are
- * the same.
+ * Reassembled messages by content fingerprint, oldest first. Each shard has its own copy of a message, so only the
+ * content shows that
+ * two are the same.
  */
 const joinedByFingerprint = new Map<string, WeakRef<ArrayBufferLike>>();
 
@@ -53,7 +54,7 @@ export function decodeStored(stored: StoredMessage): Message {
   return decodeMessage(Array.isArray(stored) ? joinPieces(stored) : stored);
 }
 
-/** Gives the holder its `message`. */
+/** Adds a `message` property to the object. A large message is decoded on demand. */
 export function withMessage<T extends object>(holder: T, stored: StoredMessage): T & { message: Message } {
   const result = holder as T & { message: Message };
   if (!Array.isArray(stored) && stored.readUInt32BE(1) <= SMALL_HEAD_BYTES) {

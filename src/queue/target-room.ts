@@ -12,7 +12,7 @@ interface Free {
 }
 
 export class TargetRoom {
-  /** How often `take` has answered false. */
+  /** How often `take` has returned false. */
   refusals = 0;
   readonly #engine: LimitedQueues;
   readonly #free = new Map<number, Free>();
@@ -21,7 +21,7 @@ export class TargetRoom {
     this.#engine = engine;
   }
 
-  /** Takes room for the message in all of the queues, or in none. Await it before the next call. */
+  /** Reserves room for the message in all of the queues, or in none. Await it before the next call. */
   async take(queues: readonly Queue[], { body }: Message): Promise<boolean> {
     for (const queue of queues) if (!this.#free.has(queue.id)) this.#free.set(queue.id, await this.#measure(queue));
     const all = queues.map(({ id }) => this.#free.get(id)!);

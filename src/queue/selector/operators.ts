@@ -1,11 +1,11 @@
-/** What the operators of a selector compute. `null` is SQL's NULL, and its third truth value, UNKNOWN. */
+/** Implements the operators of message selectors. `null` is both SQL's NULL and its third truth value, UNKNOWN. */
 import type { PropertyValue, SelectorDialect } from '../contract/types.js';
 
 export type Value = PropertyValue | null;
 export type Comparison = '=' | '<' | '<=' | '>' | '>=';
 export type Arithmetic = '+' | '-' | '*' | '/' | '%';
 
-/** The characters that one evaluation may still look at. */
+/** The work budget of one evaluation: how many more characters it may examine. */
 export interface Budget {
   steps: number;
 }
@@ -53,7 +53,9 @@ export function booleanOf(value: PropertyValue): PropertyValue {
   return typeof value === 'string' ? value.length === 4 && value.toLowerCase() === 'true' : value;
 }
 
-/** After a mismatch only the last `%` takes one more character, so the work is at most the product of the two lengths. */
+/**
+ * Matches a LIKE pattern. It backtracks only to the last `%`, so the work is at most the product of the two lengths.
+ */
 export function isLike(text: string, pattern: readonly number[], budget: Budget): boolean | null {
   let next = 0;
   let retryNext = -1;
@@ -82,7 +84,7 @@ export function isLike(text: string, pattern: readonly number[], budget: Budget)
 }
 
 function order(operator: Comparison, a: PropertyValue, b: PropertyValue): boolean {
-  // Unlike ===, these compare a number with a bigint by value.
+  // Unlike ===, <= and >= compare a number with a bigint by value.
   if (operator === '=') return a <= b && a >= b;
   return operator === '<' ? a < b : operator === '<=' ? a <= b : operator === '>' ? a > b : a >= b;
 }

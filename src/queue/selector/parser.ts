@@ -25,7 +25,7 @@ const MAX_LENGTH = 32 * 1024;
 const MAX_DEPTH = 100;
 /** The work limit of one evaluation: a few milliseconds, enough for a few patterns over the largest property. */
 const MAX_STEPS = 4_000_000;
-/** The cost of parsing a token, in the steps of a pattern. */
+/** The cost of parsing a token, in pattern-matching steps. */
 const TOKEN_STEPS = 8;
 const DIALECT = oneOf(['jms', 'jms-strings', 'rocketmq']);
 const CONVERT_PREFIX = 'convert_string_expressions:';
@@ -73,7 +73,7 @@ export function parseSelector(text: string, dialect: SelectorDialect = 'jms'): M
   // Empty the token list, which the closures would keep alive.
   const tokenSteps = TOKEN_STEPS * tokens.splice(0).length;
   return (lookUp, work) => {
-    // `Array.filter` passes an index here.
+    // `work` is a number if the selector is passed directly to `Array.filter`, which passes an index.
     if (typeof work !== 'object') return run({ lookUp, steps: MAX_STEPS }) === true;
     work.steps -= tokenSteps;
     if (work.steps < 0) return false;
@@ -188,7 +188,7 @@ class Parser {
     };
   }
 
-  /** An escape character before anything but a wildcard or itself stands for itself, as in ActiveMQ. */
+  /** Parses a LIKE pattern. As in ActiveMQ, an escape character is literal unless it precedes a wildcard or itself. */
   #pattern(): number[] {
     const characters = [...this.#string()];
     const { at } = this.#token;
@@ -306,7 +306,7 @@ class Parser {
   }
 }
 
-/** Only ASCII is folded: "ın" is a name, though its upper case is "IN". */
+/** Returns a token's keyword. Only ASCII is case-folded: "ın" is a name, though its upper case is "IN". */
 function keywordOf({ kind, text }: Token): string {
   return kind === 'symbol' ? text : kind === 'word' && /^[a-z]+$/i.test(text) ? text.toUpperCase() : '';
 }
@@ -318,7 +318,7 @@ function not(run: Run): Run {
   };
 }
 
-/** @param decisive true for OR, false for AND */
+/** @param decisive the term value that decides the result: true for OR, false for AND */
 function junction(decisive: boolean, terms: readonly Run[]): Run {
   return (scope) => {
     let result: Value = !decisive;

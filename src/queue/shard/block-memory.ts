@@ -1,14 +1,15 @@
 /**
- * The memory of a shard's message lists. A reference is some 30 times larger as an object than packed, and each queue in use has
- * unpacked blocks, so the shard limits their total: beyond it, the block that was unpacked first is packed again.
+ * Limits the memory of a shard's message lists. A message reference is about 30 times larger as an object than packed,
+ * and each busy
+ * queue has unpacked blocks. Beyond the limit, the block that was unpacked first is packed again.
  */
 import { invariant } from '../../main.js';
 import type { HeapItem } from './heap.js';
 import { lowestOffset, type MessageRef, packRefs, unpackRefs } from './message-ref.js';
 
-/** Estimates for V8 on 64 bits: a block without its messages, and an unpacked reference. */
+/** Estimated sizes in 64-bit V8 of a block without its messages, and of an unpacked message reference. */
 const BYTES = { block: 220, object: 180 };
-/** However low the limit is, a few busy queues need not unpack a block for each message. */
+/** The minimum limit on unpacked references, so that a few busy queues need not unpack a block for each message. */
 const MIN_OBJECTS = 512;
 
 /** Consecutive messages of a list. */
@@ -23,12 +24,12 @@ export class Block implements HeapItem {
   /** An upper bound on the block's sort keys, below all keys of the next block. */
   lastDue: number;
   lastSeq: number;
-  /** The lowest offset that the block needs. Valid while it is packed. */
+  /** The lowest log offset of the block's messages. Valid while the block is packed. */
   lowest = Infinity;
   /** The block's memory at the last `count`. */
   bytes = 0;
   objects = 0;
-  /** The block's neighbours in the ring of blocks that have objects. */
+  /** The block's neighbours in the ring of blocks that hold unpacked references. */
   older: Block = this;
   newer: Block = this;
 
@@ -59,7 +60,7 @@ export class BlockMemory {
     this.#set(block, bytes === 0 ? 0 : BYTES.block + bytes, objects);
   }
 
-  /** Uncounts a block that is dropped with its messages. */
+  /** Subtracts a block from the memory total when it is dropped with its messages. */
   forget(block: Block): void {
     this.#set(block, 0, 0);
     invariant(this.bytes >= 0 && this.#objects >= 0, 'a block is forgotten once');
@@ -110,13 +111,13 @@ export function messagesOf({ messages, loose }: Block): MessageRef[] {
   return loose === undefined ? unpackRefs(messages) : unpackRefs(messages).concat(loose).sort(byKey);
 }
 
-/** Reads one reference of a packed block. */
+/** Returns a block's first message, without unpacking the whole block. */
 export function firstOf({ messages, loose }: Block): MessageRef | undefined {
   if (typeof messages !== 'string') return messages[0];
   return (loose ?? []).reduce((a, b) => (byKey(a, b) < 0 ? a : b), unpackRefs(messages, 1)[0]!);
 }
 
-/** The lowest offset that a block's messages need. */
+/** The lowest log offset of a block's messages. */
 export function lowestOf({ messages, lowest }: Block): number {
   if (typeof messages === 'string') return lowest;
   return messages.reduce((offset, message) => Math.min(offset, lowestOffset(message)), Infinity);

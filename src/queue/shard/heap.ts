@@ -1,4 +1,4 @@
-/** A binary min-heap whose items know their place, so that one can be moved or removed. */
+/** A binary min-heap whose items store their own index, so that any item can be moved or removed. */
 
 export interface HeapItem {
   /** When the item is due; Infinity if it is not in the heap. */

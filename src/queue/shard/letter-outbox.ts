@@ -1,9 +1,11 @@
 /**
- * Dead letters on their way between shards. The source numbers them and keeps each one until its targets have it; a target
- * remembers the numbers that it has applied, until the source says that they have left. So a move happens exactly once, however
+ * Holds dead letters in transit between shards. The source numbers them and keeps each until its targets have it; a
+ * target remembers
+ * the numbers that it has applied, until the source reports that they have left the outbox. So each moves exactly once,
+ * however
  * often leaders change. If routing changes between two attempts, a message may reach the targets of both.
  *
- * The letters of one queue leave in order. Those of different queues do not wait for each other.
+ * The dead letters of one queue leave in order. Those of different queues do not wait for each other.
  */
 import { BlockMemory } from './block-memory.js';
 import { MessageList } from './message-list.js';
@@ -21,20 +23,20 @@ export interface Source {
   round: Round | undefined;
 }
 
-/** The letters received from one queue. */
+/** The dead letters that this shard has received from one source queue. */
 export interface Arrivals {
-  /** Letters below this number have left the source's outbox. */
+  /** Dead letters below this number have left the source's outbox. */
   floor: number;
   highest: number;
   readonly numbers: Set<number>;
 }
 
 export class LetterOutbox {
-  /** The number of the last letter of any queue. */
+  /** The number of the latest dead letter, over all queues. */
   last = 0;
   /** The queues with dead letters, by queue id. The one that has waited longest for its turn comes first. */
   readonly sources = new Map<number, Source>();
-  /** Letters received by this shard, by source queue id. */
+  /** Dead letters received by this shard, by source queue id. */
   readonly arrived = new Map<number, Arrivals>();
   /** For each source shard, the number below which all its dead letters have left its outbox. */
   readonly floors = new Map<number, number>();
@@ -93,13 +95,13 @@ export class LetterOutbox {
     if (source.letters.length > 0) this.sources.set(queue, source);
   }
 
-  /** Whether this letter was applied here before. */
+  /** Whether this shard has already applied the dead letter. */
   has([queue, number]: LetterTag): boolean {
     const known = this.arrived.get(queue);
     return number < Math.max(this.floors.get(shardOf(queue)) ?? 0, known?.floor ?? 0) || !!known?.numbers.has(number);
   }
 
-  /** @returns false if this letter was applied here before */
+  /** Records an arriving dead letter. @returns false if this shard has already applied it */
   admit([queue, number, queueFloor, shardFloor]: LetterTag): boolean {
     if (number < this.#raiseFloor(shardOf(queue), shardFloor)) return false;
     const known = this.arrived.get(queue) ?? { floor: queueFloor, highest: 0, numbers: new Set<number>() };
@@ -114,7 +116,7 @@ export class LetterOutbox {
     return true;
   }
 
-  /** Forgets the queues whose letters have all left. @returns the floor of the shard */
+  /** Forgets source queues whose dead letters have all left their outbox. @returns the source shard's new `floor` */
   #raiseFloor(shard: number, floor: number): number {
     const known = this.floors.get(shard) ?? 0;
     if (floor <= known) return known;

@@ -1,16 +1,21 @@
 /**
- * Which part of a shard's log is still needed, and what to copy so that the rest can go. The log is trimmed only from its start,
- * so one old message would keep everything after it. Once the dead bytes after the oldest message exceed the live ones, the oldest
- * messages are copied to the end. Each copied byte thus frees at least one, and a backlog alone is never copied.
+ * Decides which part of a shard's log is still needed, and what to copy so that the rest can be trimmed. The log is
+ * trimmed only from
+ * its start, so one old message would keep everything after it. Once the dead bytes after the oldest message exceed the
+ * live ones, the
+ * oldest messages are copied to the end. Each copied byte thus frees at least one, and a backlog alone is never copied.
  */
 import { lowestOf, messagesOf } from './block-memory.js';
 import { lowestOffset, type MessageRef } from './message-ref.js';
 import { CHUNK_BYTES } from './shard-commands.js';
 import type { ShardState } from './shard-state.js';
 
-/** An estimate of what a command takes besides its body. */
+/** The estimated size of a command without its body. */
 const COMMAND_BYTES = 48;
-/** A log with few size marks (bytes written at an offset) gets one every `bytes`, which keeps the estimates useful on a small disk. */
+/**
+ * While fewer than `count` size samples exist, one is taken every `bytes`, which keeps the estimates useful on a small
+ * disk.
+ */
 const FINE_MARKS = { bytes: 1024 * 1024, count: 1024 };
 /** Blocks counted in one turn of the event loop. */
 const SLICE_BLOCKS = 128;
@@ -22,9 +27,9 @@ export type SpaceSnapshot = readonly [written: number, marks: (readonly [offset:
 export class LogSpace {
   readonly #reclaimBytes: number;
   #written: number;
-  /** `#written` when `record` last returned true. */
+  /** The value of `#written` when `record` last returned true. */
   #lookedAt: number;
-  /** How much had been written at some offsets. They are estimates, and no command depends on them. */
+  /** Samples of (offset, total bytes written). They are estimates, and no command depends on them. */
   readonly #marks: SpaceSnapshot[1];
 
   constructor(reclaimBytes: number, [written, marks]: SpaceSnapshot = [0, [[0, 0]]]) {
@@ -55,7 +60,7 @@ export class LogSpace {
     return true;
   }
 
-  /** The offsets of the pieces to copy next, in order; none while that would not pay. */
+  /** The offsets of the message pieces to copy forward next, in order; empty if copying would free too little. */
   toCopy(state: ShardState): number[] {
     const live = liveBytes(state);
     return this.spanOf(state) - live > Math.max(live, this.#reclaimBytes) ? oldestPieces(state) : [];
@@ -76,7 +81,7 @@ export function liveBytes(state: ShardState): number {
   return live;
 }
 
-/** As `liveBytes`, but each message counts once. That reads all references, so it yields the sum in slices. */
+/** Like `liveBytes`, but counts each message once. It must read all references, so it yields the sum in slices. */
 export function* distinctBytes(state: ShardState): Iterable<number> {
   const first = firstStored(state);
   const seen = new Uint8Array(Math.max(0, Math.ceil((state.last.offset + 1 - first) / 8)));

@@ -1,16 +1,18 @@
 /**
- * Messages sorted by (due, seq), in blocks. Only the blocks in use are objects; the others are packed (message-ref.ts), so a
- * backlog takes a few bytes a message.
+ * A list of messages sorted by (due, seq), in blocks. Only the blocks in use are objects; the others are packed
+ * (message-ref.ts), so
+ * a backlog takes a few bytes per message.
  *
- * Block boundaries and expiry bounds decide in which order messages expire, so snapshots keep them. Whether a block is packed
- * decides nothing, and may differ between replicas.
+ * Block boundaries and expiry bounds determine the order in which messages expire, so snapshots keep them. Whether a
+ * block is packed
+ * does not affect behaviour, and may differ between replicas.
  */
 import { Block, BlockMemory, firstOf, lowestOf, messagesOf } from './block-memory.js';
 import { Heap } from './heap.js';
 import { lowestOffset, type MessageRef, packRefs, relocate, unpackRefs } from './message-ref.js';
 
 const BLOCK_MESSAGES = 128;
-/** A packed block is unpacked once for this many insertions. */
+/** Insertions into a packed block are buffered, and merged into it once there are this many. */
 const LOOSE_MESSAGES = 32;
 
 export type BlockSnapshot = readonly [packed: Buffer, lastDue: number, lastSeq: number, expiry: number];
@@ -102,7 +104,7 @@ export class MessageList {
     return undefined;
   }
 
-  /** Removes what has expired by `now` from the block that expires first. Call it while `expiry <= now`. */
+  /** Removes the expired messages of the block that expires first. Call it repeatedly while `expiry <= now`. */
   expire(now: number): MessageRef[] {
     const block = this.#expiries!.first!;
     const wasPacked = typeof block.messages === 'string';
@@ -130,7 +132,7 @@ export class MessageList {
     for (const block of this.blocks) yield* messagesOf(block);
   }
 
-  /** @param highest the highest key of `copies` */
+  /** Points messages at the new copies of their pieces. @param highest the highest key of `copies` */
   relocate(copies: ReadonlyMap<number, number>, highest: number): void {
     for (const block of this.blocks) {
       if (lowestOf(block) > highest) continue;
@@ -232,7 +234,10 @@ function isAfter(message: Pick<MessageRef, 'due' | 'seq'>, due: number, seq: num
   return message.due > due || (message.due === due && message.seq > seq);
 }
 
-/** Binary search: `holds` is true of a prefix. */
+/**
+ * Binary search: the index of the first item for which `holds` is false. `holds` must be true for a prefix of the
+ * items.
+ */
 export function firstNot<T>(items: readonly T[], holds: (item: T) => boolean): number {
   let low = 0;
   for (let high = items.length; low < high; ) {

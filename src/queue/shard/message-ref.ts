@@ -13,7 +13,7 @@
  * made its objects long-lived, which makes every later minor collection several times slower.
  */
 export class MessageRef {
-  /** The message's place in the queue. */
+  /** The message's sequence number, which orders it in the queue. */
   seq = 0;
   /** The end of the message's delay; 0 when it is ready. */
   due = 0;

@@ -1,12 +1,18 @@
 /**
- * Which sequences of each producer a queue has stored. A message is a repeat only if it lies in a run of stored sequences. A run
- * spans the gaps that its producer leaves, but never a refusal, nor a gap between two sessions: a message may have been lost there.
+ * Tracks which sequence numbers of each producer a queue has stored, as ranges (*runs*). A message is a duplicate only
+ * if it lies in
+ * a run. A run spans the numbers that its producer skips, but never a refused message, nor a gap between two sessions,
+ * where a
+ * message may have been lost.
  *
- * The last run of each recent producer is kept here, and ends with the highest sequence that the queue has seen of it. All other
+ * The last run of each recent producer is kept here, and ends with the highest sequence that the queue has seen of it.
+ * All other
  * runs are in the shard's archive. Version 1 had one run for each producer, from 0, and no archive.
  *
- * With `isProducerUnique`, as for OpenWire's failover sends, the last run is kept for a day so that it outlasts a clock jump. It
- * loses that protection when it moves to the archive: after a refusal, a message over another session, or 1,024 other producers.
+ * With `isProducerUnique`, as for OpenWire's failover sends, the last run is kept for a day so that it outlasts a clock
+ * jump. It
+ * loses that protection when it moves to the archive: after a refusal, a message over another session, or 1,024 other
+ * producers.
  */
 import { textBytes } from '../contract/heap-bytes.js';
 import type { Run, SequenceArchive } from './sequence-archive.js';
@@ -16,8 +22,9 @@ const RECENT_PRODUCERS = 1024;
 const RUN_BYTES = 140;
 const FORGET_MS = 600_000;
 /**
- * How long the latest sequences of a producer with a never-reused name are kept, so that they outlast a jump of the cluster's time. Other
- * producers cannot have this: a jump during a restart looks like downtime, after which they may use their sequences again.
+ * How long the latest sequence numbers of an `isProducerUnique` producer are kept, so that they survive a clock jump.
+ * That is unsafe for
+ * other producers: a jump during a restart looks like downtime, after which they may reuse their sequence numbers.
  */
 const FORGET_UNIQUE_MS = 86_400_000;
 
@@ -46,7 +53,7 @@ export class Producers {
     this.#host = host;
   }
 
-  /** Whether the sequence is stored; if not, the highest one that was seen of the producer, or -1. */
+  /** Returns 'stored' for a duplicate; otherwise the producer's highest sequence number seen, or -1. */
   search(producer: string, sequence: number, now: number): 'stored' | number {
     const last = this.#last(producer, now);
     if (last !== undefined && sequence > last.sequence) return last.sequence;
@@ -123,7 +130,10 @@ export class Producers {
     recent.set(producer, run);
   }
 
-  /** Moves a producer's run to the archive. Archive rows are freed oldest first, so no row may be kept for long. */
+  /**
+   * Moves a producer's sequence range to the archive. Archive rows are freed oldest first, so none may get a long
+   * lifetime.
+   */
   #archive(producer: string, { from = 0, sequence, until }: LastRun, now: number): void {
     this.#host.archive.add(this.#queue, producer, { from, sequence, until: Math.min(until, now + FORGET_MS) });
   }

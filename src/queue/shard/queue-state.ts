@@ -16,9 +16,9 @@ import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
 
-/** How far delivery looks past messages whose group is busy. */
+/** How many messages delivery may skip because their group is busy. */
 const GROUP_LOOKAHEAD = 1000;
-/** Messages that one entry expires or makes ready; the rest follow a millisecond later. */
+/** The most messages that one log entry expires or makes ready; the rest follow a millisecond later. */
 const TIMER_MESSAGES = 10_000;
 /** Expired message ids are ignored at once, but removed from memory only at this interval. */
 const FORGET_IDS_MS = 1000;
@@ -26,10 +26,10 @@ const FORGET_IDS_MS = 1000;
 const QUOTA_RETRY_MS = 1000;
 /** How many sticky groups a queue remembers. */
 const REMEMBERED = 1024;
-/** Estimates of memory. An entry is one of a map with numbers as keys, and an id is counted without its text. */
+/** Estimated memory sizes. `entry` is one entry of a map with numeric keys, and `id` excludes the id's text. */
 const BYTES = { queue: 2400, lane: 600, consumer: 250, hold: 320, entry: 80, group: 140, id: 70, candidate: 100 };
 
-/** A stored message on its way into queues. */
+/** A stored message that is being added to queues. */
 export interface Publication
   extends Pick<MessageRef, 'offset' | 'chunks' | 'size' | 'bodySize' | 'priority' | 'group'> {
   readonly queues: readonly number[];
@@ -41,7 +41,7 @@ export interface Publication
   readonly isProducerUnique?: boolean | undefined;
 }
 
-/** A consumer, or one `get`. */
+/** The holder of a delivery: a consumer, or a single `get` call. */
 export interface Holder {
   readonly session: number;
   readonly id: number;
@@ -58,11 +58,11 @@ export interface Consumer extends Holder {
   limit: number;
   spent: number;
   held: number;
-  /** True between `yield` and `resume`. */
+  /** True between the `yield` and `resume` commands, while the consumer gets no messages. */
   hasYielded?: boolean;
 }
 
-/** An unsettled delivery. A class for the same reason as `MessageRef`. */
+/** An unsettled delivery. Like `MessageRef`, it is a class so that V8 does not allocate it in the old generation. */
 export class Hold implements Holder {
   readonly session: number;
   readonly id: number;
@@ -89,7 +89,7 @@ export interface QueueHost extends ProducersHost {
   /** All unsettled deliveries of the shard, by delivery number. */
   readonly holds: SequenceMap<Hold>;
   readonly blocks: BlockMemory;
-  /** Counts the items that timers and limits deal with. */
+  /** Counts the items that timers and limits have processed, to bound the work per log entry. */
   work: number;
   nextDelivery(): number;
   countHold(hold: Hold, sign: 1 | -1): void;
@@ -99,10 +99,10 @@ export interface QueueHost extends ProducersHost {
   deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void;
 }
 
-/** The scalars of a queue. The times are lower bounds, or Infinity. */
+/** A queue's scalar state. The times are lower bounds, or Infinity. */
 export interface QueueCounters {
   readonly ownerSession: number | undefined;
-  /** The number of the notice that announced the queue. */
+  /** The number of the notice that announced the queue to the topology. */
   readonly notice: number;
   nextSeq: number;
   usedAt: number;
@@ -133,16 +133,16 @@ export class QueueState implements HeapItem {
   readonly consumers: Consumer[] = [];
   /** The unsettled deliveries, by delivery number. */
   readonly holds = new SequenceMap<Hold>();
-  /** Until when each message id is a duplicate, soonest first. */
+  /** Maps each message id to the end of its deduplication window, soonest first. */
   readonly ids = new Map<string, number>();
   /** How many messages of each group are in backoff. Such a group is not delivered. */
   readonly inBackoff = new Map<number, number>();
   readonly producers: Producers;
   /** With `stickyGroups`: the last consumer of each group, least recent first. */
   readonly sticky = new Map<number, Holder>();
-  /** The selections of the filtered consumers. */
+  /** The scan states of the consumers that have a filter. */
   readonly selections = new Set<Selection>();
-  /** With `tickets`: the `due` of each delayed message, by `seq`. */
+  /** In a queue with `tickets`: the due time of each delayed message, by `seq`. */
   readonly #dues = new Map<number, number>();
   /** The holder of each group's messages, and their count. */
   readonly #owners = new Map<number, { readonly holder: Holder; count: number }>();
@@ -201,7 +201,7 @@ export class QueueState implements HeapItem {
     return this.consumers.length > 0 ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
   }
 
-  /** When `advance` may have something to do. */
+  /** The earliest time at which one of the queue's timers may be due. */
   get nextTimer(): number {
     if (this.#mustDropHead) return 0;
     const { timeoutAt, forgetIdsAt } = this.counters;
@@ -227,7 +227,9 @@ export class QueueState implements HeapItem {
     return this.lacksRoom(count + this.waiting.length, bodySize + this.waiting.bodySize);
   }
 
-  /** As `refuses`, by ready messages alone: two queues whose dead letters wait for each other must not block each other. */
+  /**
+   * Like `refuses`, but counts only ready messages, so that two queues that dead-letter to each other cannot deadlock.
+   */
   lacksRoom(count: number, bodySize: number): boolean {
     return (this.#settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(count, bodySize);
   }
@@ -271,7 +273,7 @@ export class QueueState implements HeapItem {
     const at = isRanked ? consumers.findIndex((c) => c.priority < consumer.priority) : -1;
     consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
     if (consumer.selection !== undefined) this.selections.add(consumer.selection);
-    // The owners of sticky groups may now be on standby.
+    // Forget the sticky groups, since their consumers may now be on standby.
     if (consumer.isSingle) this.sticky.clear();
   }
 
@@ -284,7 +286,7 @@ export class QueueState implements HeapItem {
     for (const [group, holder] of this.sticky) if (isSame(holder, consumer)) this.sticky.delete(group);
   }
 
-  /** Takes back what a consumer was given after this delivery. @returns the credits that it had cost */
+  /** Requeues the consumer's deliveries after `lastSeen`. @returns the credits that they had cost */
   recall(consumer: Consumer, lastSeen: number, now: number): number {
     let credits = 0;
     for (const hold of this.holds.values(lastSeen + 1)) {
@@ -301,13 +303,13 @@ export class QueueState implements HeapItem {
     for (const { seq, due } of messagesOf(this.delayed.blocks.at(-1)!)) this.#dues.set(seq, due);
   }
 
-  /** Adds an id, or moves it to the end of the expiry order. */
+  /** Adds a message id for deduplication, or moves it to the end of the expiry order. */
   addId(id: string, until: number): void {
     if (!this.ids.delete(id)) this.#idBytes += BYTES.id + textBytes(id);
     this.ids.set(id, until);
   }
 
-  /** The message with this ticket, and its hold if it has one. */
+  /** Finds the message with this ticket, and its unsettled delivery if it has one. */
   find(ticket: number): { readonly message: MessageRef; readonly hold?: Hold } | undefined {
     const due = this.#dues.get(ticket);
     for (const list of due === undefined ? this.lanes : [this.delayed]) {
@@ -318,7 +320,7 @@ export class QueueState implements HeapItem {
     return undefined;
   }
 
-  /** Settles the message with this ticket. @returns false if it is gone or pinned */
+  /** Settles the message with this ticket. @returns false if it is gone, or held by a prepared transaction */
   redeem(ticket: number, outcome: 'ack' | 'reject', now: number): boolean {
     const { message, hold } = this.find(ticket) ?? {};
     if (message === undefined || hold?.isPinned) return false;
@@ -332,7 +334,10 @@ export class QueueState implements HeapItem {
     return true;
   }
 
-  /** @returns the number of the delivery, if there was a message; 0 if more have expired than one entry removes */
+  /**
+   * Delivers one message. @returns the delivery number; undefined if there is no message; 0 if more messages must
+   * expire first
+   */
   get(holder: Holder, now: number, place?: Place): number | undefined {
     this.counters.usedAt = now;
     this.#expire(now, this.#itemsPerEntry);
@@ -341,7 +346,7 @@ export class QueueState implements HeapItem {
     return message && this.#deliver(holder, 0, message, now);
   }
 
-  /** Registers a hold, also one from a snapshot. */
+  /** Registers an unsettled delivery, whether new or restored from a snapshot. */
   addHold(hold: Hold): void {
     this.holds.add(hold.number, hold);
     this.#host.holds.add(hold.number, hold);
@@ -395,7 +400,7 @@ export class QueueState implements HeapItem {
         this.#requeue(message, 0, now);
         continue;
       }
-      // The message's time to live begins now, however late this entry is.
+      // Start the message's time to live now, however late the timer has fired.
       if (message.expiresAt > 0) message.expiresAt += lateMs;
       if (this.#settings.tickets) {
         this.#returnToLane(message);
@@ -419,7 +424,8 @@ export class QueueState implements HeapItem {
       const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
       this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
-    // The dropped messages may have blocked others, by awaiting a filter check or filling the group lookahead.
+    // Deliver again: the dropped messages may have blocked others, by awaiting a filter check or filling the group
+    // lookahead.
     if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
   }
 
@@ -427,7 +433,7 @@ export class QueueState implements HeapItem {
     return (this.#settings.overflow ?? 'drop-head') === 'drop-head' && this.#exceeds(0, 0);
   }
 
-  /** The limit on work per entry, which did not exist before version 3. */
+  /** The limit on work per log entry, which applies from shard version 3 on. */
   get #itemsPerEntry(): number {
     return this.#host.version < 3 ? Infinity : TIMER_MESSAGES;
   }
@@ -547,7 +553,7 @@ export class QueueState implements HeapItem {
     for (const selection of this.selections) remember(selection, message, false);
   }
 
-  /** Must be called for each message that was taken out of a lane. */
+  /** Must be called for each message that is removed from a ready list. */
   #leaveLane(message: MessageRef): MessageRef {
     if (this.selections.size > 0) for (const selection of this.selections) forget(selection, message);
     return message;

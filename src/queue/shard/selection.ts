@@ -16,7 +16,7 @@ type Candidate = [seq: number, group: number, isMatch: boolean];
 /** A filtered consumer's scan state, indexed by priority. It is plain data, and stored in snapshots. */
 export type Selection = { scanned: number; readonly candidates: Candidate[] }[];
 
-/** The messages of a lane that are to be checked next, in order. */
+/** Yields, in order, the ready messages of one priority that the filter must check next. */
 export function* unchecked(
   selection: Selection,
   priority: number,
@@ -32,7 +32,7 @@ export function* unchecked(
   if (matches < window) yield* lane.after(scanned);
 }
 
-/** @param checked a prefix of what `unchecked` gave at some earlier time */
+/** Records a filter's results. @param checked a prefix of an earlier result of `unchecked` */
 export function select(
   selection: Selection,
   priority: number,
@@ -51,7 +51,9 @@ export function select(
   }
 }
 
-/** @param isMatch false if the message has returned to the ready list, and is unchecked */
+/**
+ * Adds a candidate for a filtered consumer. @param isMatch false for a requeued message, which must be checked again
+ */
 export function remember(selection: Selection, { priority, seq, group }: MessageRef, isMatch: boolean): void {
   const { candidates } = partOf(selection, priority);
   const at = placeOf(candidates, seq);

@@ -13,7 +13,10 @@ const MAX_ROWS = 1_000_000;
 const MIN_CAPACITY = 64;
 const PART_ROWS = 4096;
 
-/** The sequences from `from` to `sequence`. It is empty if `from` is Infinity: `sequence` was refused. */
+/**
+ * A range of stored sequence numbers, [from, sequence]. If `from` is Infinity, the range is empty and `sequence` was
+ * refused.
+ */
 export interface Run {
   readonly from: number;
   readonly sequence: number;
@@ -23,7 +26,7 @@ export interface Run {
 export class SequenceArchive {
   readonly #maxRows: number;
   #rows = new Float64Array(0);
-  /** The newest row of each bucket, and the one before each row; -1: none. */
+  /** Hash chains: the newest row of each bucket, and each row's predecessor; -1 for none. */
   #heads = new Int32Array(0);
   #previous = new Int32Array(0);
   #start = 0;
@@ -49,7 +52,10 @@ export class SequenceArchive {
     this.#push([...keyOf(queue, producer), from, sequence, until]);
   }
 
-  /** Whether a run has this sequence; if not, the highest sequence of all runs, or -1. */
+  /**
+   * Returns 'stored' if an archived range holds this sequence number; otherwise the producer's highest archived one, or
+   * -1.
+   */
   search(queue: number, producer: string, sequence: number, now: number): 'stored' | number {
     if (this.length === 0) return -1;
     const [high, low] = keyOf(queue, producer);

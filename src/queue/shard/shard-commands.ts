@@ -1,6 +1,7 @@
 /**
- * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they only ever grow: a new
- * command or rule needs a new version of the machine. All come through a session.
+ * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they can only be
+ * extended: a new
+ * command or rule needs a new version of the state machine. All commands are submitted through a session.
  */
 import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
 
@@ -10,16 +11,16 @@ import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contr
  * limits the work of one entry.
  */
 export const SHARD_VERSION = 3;
-/** The feature level at which every node knows version 3. */
+/** The feature level from which every node supports shard version 3. */
 export const VERSION_3_LEVEL = 6;
-/** A queue's id modulo this is its shard. */
+/** The most shards. A queue's id modulo this value is the index of its shard. */
 export const MAX_SHARDS = 256;
 /** An encoded message is cut into pieces of this size. All but the last are `chunk` commands. */
 export const CHUNK_BYTES = 512 * 1024;
 /** A delivery costs its consumer one credit, and one more per this many bytes. */
 export const CREDIT_BYTES = 4096;
 
-/** What the state needs of a message; `apply` never reads the message itself. */
+/** The message fields that the shard's state needs, since `apply` never reads the message itself. */
 export type Envelope = readonly [
   chunks: number,
   bodySize: number,
@@ -40,12 +41,12 @@ export type Envelope = readonly [
 export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | number;
 export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
 
-/** What a session's unsettled deliveries may take on its node: see session-holds.ts. */
+/** How much memory a session's unsettled deliveries may take on its node: see session-holds.ts. */
 export interface HoldQuota {
   readonly bytes: number;
   /** The quota that replaces `bytes` for consumers with a prefetch, which may wait for that many messages before they settle any. */
   readonly prefetchBytes: number;
-  /** The node has no replica, so it keeps the bodies in memory too. */
+  /** True if the node has no replica of the shard, and so keeps message bodies in memory too. */
   readonly withBodies: boolean;
 }
 
@@ -54,7 +55,7 @@ export interface ConsumerSettings {
   readonly priority: number;
   readonly isExclusive: boolean;
   readonly isSingle?: boolean;
-  /** The consumer gets only what its session selects: see selection.ts. */
+  /** If true, the consumer gets only the messages that its node has matched against a filter: see selection.ts. */
   readonly isFiltered?: boolean;
   /** The consumer gets messages while it has spent fewer credits than this, or holds none. */
   readonly limit: number;
@@ -65,7 +66,7 @@ export interface ShardCommands {
   /**
    * @param adjustment applies only if the queue is new
    * @param shards the shard count as the sender knows it, if it has been raised
-   * @returns null instead of a new queue, if `locate` has named more shards
+   * @returns null instead of creating a queue, if a `locate` command has reported a higher shard count
    */
   declare(
     name: string,
@@ -74,7 +75,10 @@ export interface ShardCommands {
     adjustment?: QueueAdjustment,
     shards?: number,
   ): Declared | null;
-  /** Whether the queue is here. Senders that know fewer shards create none from now on: see shards.ts. Needs feature level 5. */
+  /**
+   * Whether this shard has the queue. Also stops senders that know fewer shards from creating queues here (shards.ts).
+   * Needs feature level 5.
+   */
   locate(name: string, shards: number): boolean;
   /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | ShardErrorCode;
@@ -89,8 +93,9 @@ export interface ShardCommands {
   /** @returns the message's ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
-   * Publishes a letter of a shard's outbox, once. With `needsQueue`, it is refused if all of the queues have been deleted.
-   * With `withinLimits`, a full queue does not take it; with both, none of the queues does then.
+   * Publishes a dead letter from a shard's outbox, exactly once. With `needsQueue`, it is refused if all of the queues
+   * have been deleted.
+   * With `withinLimits`, a full queue does not take it; with both, one full queue makes all of them refuse it.
    */
   move(
     queues: readonly number[],
@@ -104,12 +109,15 @@ export interface ShardCommands {
   /** Drops the expired producer sequences of these queues and of the archive. */
   forget(queues: readonly number[]): void;
 
-  /** Where the session's deliveries begin. */
+  /** Returns the position at which the session's delivery feed begins. */
   attach(): FeedPosition;
   quota(quota: HoldQuota): void;
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
   flow(consumer: number, prefetch: number, limit: number): void;
-  /** Deliveries after `lastSeen` go back uncounted. @returns a notice if that deleted the queue, or 0 */
+  /**
+   * Cancels a consumer, and requeues its deliveries after `lastSeen` uncounted. @returns the notice number if that
+   * deleted the queue, or 0
+   */
   cancel(consumer: number, lastSeen: number): number;
   /**
    * Pauses a consumer: deliveries after `lastSeen` are requeued uncounted, and it gets none until `resume`. Both commands return the
@@ -117,9 +125,14 @@ export interface ShardCommands {
    */
   yield(consumer: number, lastSeen: number): number;
   resume(consumer: number): number;
-  /** The messages of one priority that were checked, and those of them that match. @returns the offset of the command */
+  /**
+   * Reports which messages of one priority a consumer's filter has checked, and which match. @returns the command's
+   * offset
+   */
   select(consumer: number, priority: number, checked: readonly number[], matches: readonly number[]): number;
-  /** @param place selects one particular message @returns delivery 0 if more messages must expire first */
+  /**
+   * Takes one message. @param place selects a particular message @returns delivery 0 if more messages must expire first
+   */
   get(queue: number, consumer: number, place?: Place): { delivery: number; ready: number } | null | ShardErrorCode;
   settle(settlements: readonly Settlement[]): void;
   /** Settles a message by its ticket. */
@@ -133,7 +146,7 @@ export interface ShardCommands {
   decide(id: string, commit: boolean): boolean;
   finish(id: string, commit: boolean): void;
 
-  /** The topology has the notices up to this number. */
+  /** Records that the topology has applied this shard's notices up to this number. */
   noticed(number: number): void;
   /**
    * Opens a round of dead letters for partitions: see dead-letters.ts.
@@ -142,7 +155,7 @@ export interface ShardCommands {
   seal(queue: number, first: number, proposed: Round): Round | null;
   /** Records that a queue's dead letters have been delivered up to this number. */
   moved(queue: number, number: number): void;
-  /** As `moved`, but the letters with these numbers have no target, and wait in their queue. */
+  /** Like `moved`, but the dead letters numbered in `waiting` have no target, and wait in their queue. */
   defer(queue: number, number: number, waiting: readonly number[]): void;
   /** Returns these waiting dead letters to the outbox. */
   retry(queue: number, waiting: readonly number[]): undefined | ShardErrorCode;
@@ -168,7 +181,10 @@ export interface Declared {
 /** Tells the topology of a new queue, or of the id of a deleted one. Numbered from 1 in each shard. */
 export type Notice = readonly [number: number, queue: Queue | number];
 
-/** Identifies a dead letter. Its queue's letters before `queueFloor` have left the outbox, and so have all letters before `shardFloor`. */
+/**
+ * Identifies a dead letter. Its queue's dead letters below `queueFloor` have left the outbox, and so have all below
+ * `shardFloor`.
+ */
 export type LetterTag = readonly [queue: number, number: number, queueFloor: number, shardFloor: number];
 
 /** A batch of a queue's dead letters, up to number `last`, that is appended to partitions under this producer id. */
@@ -185,7 +201,7 @@ export interface ScanPosition {
   readonly queue: number;
   readonly session: number;
   readonly consumer: number;
-  /** The offset of the consumer's last `select`. */
+  /** The log offset of the consumer's last `select` command. */
   readonly offset: number;
 }
 
@@ -193,11 +209,11 @@ export interface FeedPosition {
   readonly session: number;
   /** A log offset at which the session existed. A replica that has applied it and lacks the session knows that the session has ended. */
   readonly offset: number;
-  /** The number of the last delivery that was looked at. */
+  /** The number of the last delivery that the feed has covered. */
   readonly after: number;
 }
 
-/** Where to read a message, and what a reader is told of it. */
+/** A message's location in the log, with the metadata that a reader gets. */
 export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number, priority: number, seq: number];
 /** One delivery in a session's feed. `spent` is the credit that the consumer had spent, including this delivery. */
 export type DeliveryRow = readonly [number: number, consumer: number, spent: number, message: MessageRow];

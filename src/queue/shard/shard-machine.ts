@@ -19,10 +19,10 @@ import { ShardState } from './shard-state.js';
 import type { QueueStats } from '../contract/types.js';
 import { Signal } from '../contract/waiting.js';
 
-/** Limits of one feed page. */
+/** The limits of one page of the delivery feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
 const PEEK_BYTES = 32 * 1024 * 1024;
-/** Queues share this many signals. */
+/** The number of filter-scan signals, which all queues share. */
 const QUEUE_SIGNALS = 61;
 
 export type ShardPart = StatePart | readonly ['space', SpaceSnapshot];
@@ -31,23 +31,26 @@ export type ShardQuestion =
   | readonly ['peek', queue: number, count: number]
   | readonly ['find', queue: number, ticket: number]
   | readonly ['browse', queue: number, withHeld: boolean, from: BrowsePosition | undefined]
-  // An older leader mistakes these questions' argument for a queue id, and answers UNKNOWN_QUEUE.
+  // An older leader mistakes the argument of the queries below for a queue id, and answers UNKNOWN_QUEUE.
   | readonly ['holders', { readonly session: number }]
   | readonly ['rehearse', { readonly command: ShardCommand; readonly now: number }]
   | readonly ['inspect', Inspection];
 
-/** A consumer that has unsettled deliveries: how many, and when the oldest was made. */
+/** A consumer with unsettled deliveries: its id, their count, and the time of the oldest. */
 export type HolderRow = readonly [consumer: number, held: number, since: number];
 
-/** Orders the messages of one state: [priority, seq] if ready, [due, seq] if delayed, [0, number of the delivery] if held. */
+/**
+ * The sort key of an inspected message: [priority, seq] if ready, [due, seq] if delayed, [0, delivery number] if
+ * unsettled.
+ */
 export type MessageKey = readonly [number, number];
 
-/** Asks for the next messages in one state. */
+/** A request for the next page of a queue's messages in one state. */
 export interface Inspection {
   readonly queue: number;
   readonly state: 'ready' | 'delayed' | 'held';
   readonly after?: MessageKey | undefined;
-  /** Ready messages from this `seq` on are left out. Default: those that come after this call. */
+  /** Ready messages from this `seq` on are left out. By default, those published after this call are. */
   readonly end?: number | undefined;
   readonly limit: typeof FEED;
 }
@@ -61,7 +64,7 @@ export interface InspectedPage extends BrowsePage {
   readonly total: number;
 }
 
-/** What a queue keeps in the log. */
+/** A queue's storage usage in the shard's log. */
 export interface QueueUsage {
   /** The size of all the queue's messages, whatever their state. A message that is in several queues counts in each. */
   readonly storedBytes: number;
@@ -71,7 +74,7 @@ export interface QueueUsage {
 
 export interface BrowsePosition {
   readonly after: Place;
-  /** The first `seq` that came after the first page. */
+  /** Browsing stops before this `seq`, which leaves out messages published after the first page. */
   readonly end: number;
 }
 
@@ -81,7 +84,7 @@ export interface BrowsePage {
   readonly end: number;
 }
 
-/** The next deliveries of a session, the new `after` of its position, and the memory of all that it holds. */
+/** A page of a session's deliveries, with the next `after` position and the memory of all its unsettled deliveries. */
 export type FeedPage = { readonly rows: DeliveryRow[]; readonly after: number; readonly heldBytes?: number } | 'ended';
 
 export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, ShardPart> {
@@ -90,7 +93,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   space: LogSpace;
   /** Fires when there are new deliveries, or a session has ended. */
   readonly delivered = new Signal();
-  /** Signals for the leader's duties. */
+  /** Signals that wake the leader's background duties. */
   readonly hasNotices = new Signal();
   #signalledNotice = 0;
   readonly hasLetters = new Signal();
@@ -182,7 +185,10 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     return { storedBytes, deadLetters: waiting.length + (letters?.length ?? 0) };
   }
 
-  /** A session's next deliveries. Any replica can answer: it has only committed deliveries, and all of them up to its last. */
+  /**
+   * Returns a session's next deliveries. Any replica can answer, since it has a gap-free prefix of the committed
+   * deliveries.
+   */
   feed({ session, offset, after }: FeedPosition): FeedPage {
     const { sessions, ending, holds, last } = this.state;
     if (ending.has(session)) return 'ended';
@@ -225,7 +231,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     yield* snapshotOf(this.state);
   }
 
-  /** Readers see the old state until the new one is whole. */
+  /** Restores a snapshot. Readers see the old state until the new one is complete. */
   async restoreParts(parts: AsyncIterable<ShardPart>): Promise<void> {
     const state = new ShardState(this.state.index, this.#unpackedBytes);
     const restore = restorerOf(state);

@@ -1,6 +1,7 @@
 /**
- * A shard's state as snapshot parts, which are stored. A part is a kind and a list of items, and a kind may repeat. Each `queue`
- * and `source` is followed by the parts that belong to it.
+ * Converts a shard's state to and from snapshot parts, which are a stored format. A part is a kind and a list of items,
+ * and a kind may
+ * repeat. Each `queue` and `source` part is followed by the parts that belong to it.
  */
 import type { BlockSnapshot } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';

@@ -40,8 +40,9 @@ import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '../contract/types.js';
 
 /**
- * The work limit per log entry for timers and for ending sessions, in messages; a queue counts as several. The rest follows a millisecond
- * later.
+ * The work limit per log entry for timers and for ending sessions, in messages; a queue counts as several. Remaining
+ * work continues a
+ * millisecond later.
  */
 const WAKE_WORK = { max: 20_000, queue: 8 };
 
@@ -65,7 +66,7 @@ export interface Transaction {
   readonly session: number;
   publications: readonly Publication[];
   readonly settlements: readonly Settlement[];
-  /** Set only in the deciding shard, once it has applied its part. */
+  /** Set only in the shard that decides the outcome, once it has applied its part. */
   isCommitted: boolean;
 }
 
@@ -73,7 +74,7 @@ type Handler<Name extends CommandName> = (command: CommandOf<Name>, session: Ses
 
 export class ShardState implements QueueHost {
   readonly index: number;
-  /** The last number used of each kind, and the last command's offset. */
+  /** The last command's offset, and the last number assigned to a queue, a delivery and a notice. */
   readonly last = { offset: -1, queue: 0, delivery: 0, notice: 0 };
   readonly queues = new Map<number, QueueState>();
   readonly sessions = new Map<number, Session>();
@@ -86,12 +87,12 @@ export class ShardState implements QueueHost {
   /** No timer runs before this time, because the last timers used up the work limit of their entry. */
   restUntil = 0;
   work = 0;
-  /** The highest shard count that `locate` has named. */
+  /** The highest shard count that a `locate` command has reported. */
   shardCount = 0;
-  /** Notices that the topology may not have yet. */
+  /** Notices of created and deleted queues that the topology may not have yet. */
   notices: Notice[] = [];
   readonly timers = new Heap<QueueState>(({ queue }) => queue.id);
-  /** The ids of queues with filtered consumers that have changed, until the machine has signalled that. Not replicated. */
+  /** The ids of changed queues whose filtered consumers have yet to be signalled. Not replicated. */
   readonly toScan = new Set<number>();
   readonly archive = new SequenceArchive();
   /** The version and session of the command being applied. */
@@ -102,7 +103,7 @@ export class ShardState implements QueueHost {
   #now = 0;
   #queueBytes = 0;
 
-  /** @param unpackedBytes see block-memory.ts */
+  /** @param unpackedBytes the memory limit for unpacked message references (block-memory.ts) */
   constructor(index: number, unpackedBytes?: number) {
     this.index = index;
     this.blocks = new BlockMemory(unpackedBytes);
@@ -119,11 +120,13 @@ export class ShardState implements QueueHost {
     state.countedBytes = bytes;
   }
 
-  /** The answer to a command, in an array, if applying it at this time would change nothing that matters. */
+  /**
+   * Dry-runs a command. Returns `[answer]` if applying it now would change nothing that matters, and otherwise null.
+   */
   rehearse(command: ShardCommand, now: number): [answer: unknown] | null {
     const [name, key] = command;
     const state = name === 'declare' ? this.#byName.get(key) : this.queues.get(key as number);
-    // Using a queue postpones its expiry.
+    // A queue with `expiresMs` always needs the write, since using it postpones its expiry.
     if (state === undefined || state.unusedAt !== Infinity || state.due <= now) return null;
     if (name === 'declare') return [declaredOf(state, false)];
     if (name === 'touch') return [state.stats];
@@ -257,14 +260,15 @@ export class ShardState implements QueueHost {
     }
   }
 
-  /** The session's node may have handed out any of its deliveries, so all count as failed. */
+  /** Ends a session. All its deliveries count as failed, since its node may have passed any of them to a client. */
   endSession(id: number, { time: now, version }: Entry): void {
     const session = this.sessions.get(id);
     if (session === undefined) return;
     this.#now = now;
     this.version = version;
     this.work = 0;
-    // Consumers are removed last, so a single active one is not replaced before its messages are back in order.
+    // Only pause the consumers for now, so that a single active consumer is not replaced before its messages are back
+    // in order.
     for (const consumer of session.consumers.values()) consumer.hasYielded = true;
     this.ending.set(id, 0);
     this.#removeSession(id);
@@ -318,7 +322,7 @@ export class ShardState implements QueueHost {
     return this.version >= 3 && this.work >= WAKE_WORK.max;
   }
 
-  /** The session of this id, which is added if it is new. */
+  /** Returns the session with this id, creating it if necessary. */
   session(id: number): Session {
     let session = this.sessions.get(id);
     if (session === undefined) {
@@ -355,7 +359,7 @@ export class ShardState implements QueueHost {
   }
 
   countHold({ session, message }: Hold, sign: 1 | -1): void {
-    // A prepared transaction outlives its session.
+    // The session may be gone, since a prepared transaction outlives its session.
     this.sessions.get(session)?.holds.count(message, sign);
   }
 
@@ -574,7 +578,7 @@ export class ShardState implements QueueHost {
     if (state.queue.settings.autoDelete && state.consumers.length === 0) this.#delete(state);
   }
 
-  /** Nothing is delivered before all are settled, so that released messages keep their order. */
+  /** Settles deliveries. Nothing is redelivered until all are settled, so that released messages keep their order. */
   #settle(settlements: readonly Settlement[], may: (hold: Hold) => boolean, instead?: Outcome): void {
     const changed = new Set<QueueState>();
     for (const [outcome, numbers] of settlements) {
@@ -645,7 +649,7 @@ function declaredOf({ declared, stats, counters }: QueueState, isNew: boolean): 
   return { queue: declared, isNew, stats, notice: counters.notice };
 }
 
-/** Takes the session's chunks. Undefined if one is missing, because the log refused it. */
+/** Assembles a message from the session's chunks. Undefined if a chunk is missing because the log refused it. */
 function publicationOf(
   session: Session,
   queues: readonly number[],

@@ -1,4 +1,7 @@
-/** This node's copy of the topology, kept current under a lease (topology-leases.ts), and its changes to it. */
+/**
+ * This node's copy of the topology, kept current under a lease (topology-leases.ts). It also submits this node's
+ * changes.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import {
   type Channel,
@@ -126,7 +129,10 @@ export class TopologyCopy implements Topology {
     return (await this.#change(['remove', key, ifUnused])) as 'removed' | 'missing' | 'in-use';
   }
 
-  /** Resolves when this node, and all nodes with a current lease, have reached the milestone. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
+  /**
+   * Resolves when this node and all nodes with a valid lease have applied the change. @throws VarveError
+   * OUTCOME_UNKNOWN, CLOSED
+   */
   complete(milestone: Milestone): Promise<void> {
     return this.#lifetime.retry('the queue topology', async () => {
       const { version } = await this.#request(['complete', milestone]);
@@ -207,7 +213,7 @@ export class TopologyCopy implements Topology {
       const isSame = isDeepStrictEqual(entry, fresh.entries.get(entry.key));
       if (!isSame || replaced.has(entry.parent) || replaced.has(entry.target)) replaced.add(entry.key);
     });
-    // The copy passes through states that the topology never had, so nothing may be routed by it.
+    // Suspend routing: while the difference is applied, the copy passes through states that the topology never had.
     this.#leaseEnd = -Infinity;
     await pacer.each([...replaced].reverse(), (key) =>
       this.#apply({ type: 'entry-removed', entry: entries.get(key!)! }),
@@ -221,7 +227,7 @@ export class TopologyCopy implements Topology {
     this.#version = version;
   }
 
-  /** Watchers get the same object on removal as on addition. */
+  /** Applies a change and notifies watchers. A removal passes them the same object as the addition did. */
   #apply(given: TopologyChange): void {
     let change = given;
     if (given.type === 'entry-removed')
