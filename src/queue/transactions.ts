@@ -21,7 +21,7 @@ import type { Lifetime } from './contract/waiting.js';
 
 /** The most items in a transaction, which keeps `prepare` within one batch. */
 const MAX_ITEMS = 100_000;
-/** What is encoded in one turn of the event loop, and what a message counts besides its bytes. */
+/** The bytes encoded per turn of the event loop, and the overhead counted for each message. */
 const TURN_BYTES = 4 * 1024 * 1024;
 const MESSAGE_BYTES = 512;
 const LIST: Rule = { expected: 'an array', test: Array.isArray };
@@ -70,7 +70,9 @@ export async function commitTransaction(
 }
 
 /**
- * Only the node that prepared a transaction may ask to commit it, and only once: after the decision is forgotten, the answer is false.
+ * Completes a transaction. Only the node that prepared it may ask to commit, and only once: after the decision is
+ * forgotten, the
+ * answer is false.
  * @returns whether it is committed
  */
 export async function completeTransaction(
@@ -87,7 +89,7 @@ export async function completeTransaction(
   return isCommitted;
 }
 
-/** Yields where the event loop should have a turn. */
+/** Splits a transaction by shard, yielding whenever the event loop should get a turn. */
 function* partsOf(
   transaction: QueueTransaction,
   shards: Shards,

@@ -1,6 +1,7 @@
 /**
- * A node without a replica of a shard copies its messages from the leader, so deliveries that wait for a paused consumer take memory.
- * Beyond a limit for the whole node, the consumers that have taken none for longest give theirs back.
+ * Limits the memory of deliveries that wait for a paused consumer on a node without a replica, which copies messages
+ * from the leader.
+ * Beyond a node-wide limit, the consumers that have been stalled longest return their messages.
  */
 import type { Lifetime } from './contract/waiting.js';
 
@@ -8,18 +9,18 @@ const MAX_BYTES = 64 * 2 ** 20;
 const instances = new WeakMap<Lifetime, WaitingCopies>();
 
 export interface CopyHolder {
-  /** Releases its copies, if it can. */
+  /** Returns the waiting messages to their queue, if possible. */
   giveBack(): void;
 }
 
 export class WaitingCopies {
   #bytes = 0;
-  /** How many deliveries share each copy. */
+  /** How many deliveries share each copied message. */
   readonly #copies = new Map<Buffer, number>();
-  /** Copies per holder, ordered by when the holder last released one or got its first. */
+  /** The number of copies per consumer, ordered by when it last released one or got its first. */
   readonly #holders = new Map<CopyHolder, number>();
 
-  /** One instance per engine. */
+  /** Returns the engine's single instance. */
   static of(lifetime: Lifetime): WaitingCopies {
     if (!instances.has(lifetime)) instances.set(lifetime, new WaitingCopies());
     return instances.get(lifetime)!;

@@ -1,7 +1,9 @@
 /**
- * Finds the waiting dead letters that have a target by now, and returns them to the outbox. It asks the routers again after each
- * change of the topology, and now and then without one. While letters wait for room, it also makes a brief pass every second, which
- * ends at the first page that finds none. Letters that must go on waiting cost no write.
+ * Returns waiting dead letters to the outbox once they have a target. It asks the routers again after each topology
+ * change, and
+ * periodically. While dead letters wait for room, it also makes a brief pass every second, which ends at the first page
+ * that finds no
+ * room. Dead letters that must keep waiting cost no write.
  */
 import type { RunningMachine } from '../main.js';
 import type { Topology } from './contract/types.js';
@@ -19,18 +21,23 @@ const ROOM_MS = 500;
 /** After a pass over the waiting dead letters, the next starts no sooner than this many times its duration. */
 const REST = 5;
 
-/** One pass over the letters that wait in a queue at its start. */
+/** One pass over the dead letters that were waiting in a queue when the pass began. */
 interface Pass {
   /** The topology's change count. */
   readonly changes: number;
   readonly began: number;
-  /** The numbers of the last dead letter that the pass has looked at, and of the last one that it will. */
+  /** The number of the last dead letter checked so far, and of the last one that the pass will check. */
   after: number;
   end: number;
   busyMs: number;
-  /** Free room for the current part of the pass. It is not measured again, since returned letters may not have arrived yet. */
+  /**
+   * Free room in the target queues for this part of the pass. It is not measured again, since returned letters may
+   * still be in transit.
+   */
   room: TargetRoom;
-  /** When a letter last lacked room; undefined if none has since the last look from the start. */
+  /**
+   * When a dead letter last found its target full; undefined if none has since the pass restarted from the beginning.
+   */
   fullAt: number | undefined;
   isBrief: boolean;
 }
@@ -49,7 +56,7 @@ export class WaitingLetters {
     topology.watch(() => this.#changes++);
   }
 
-  /** The queues that have letters to look at. */
+  /** The queues whose waiting dead letters are due for a check. */
   next({ state }: ShardMachine): QueueState[] {
     const now = this.#lifetime.environment.monotonic();
     const due: QueueState[] = [];
@@ -80,7 +87,7 @@ export class WaitingLetters {
     return due;
   }
 
-  /** Looks at the next letters of each queue. */
+  /** Checks the next page of each queue's waiting dead letters. */
   async look(queues: readonly QueueState[], running: RunningMachine<ShardMachine>): Promise<void> {
     const { environment } = this.#lifetime;
     for (const state of queues) {

@@ -19,7 +19,8 @@ export interface AbortedRange {
 }
 
 /**
- * Keeps the aborted transactions whose markers compaction has not removed from the read. The others have no records left, and a
+ * Filters out aborted transactions whose markers compaction has removed from the batches read. They have no records
+ * left, and a
  * consumer that waited for their markers would drop the producer's next transactions.
  */
 export function withMarkers<T extends { readonly lastOffset: number }>(
@@ -49,8 +50,9 @@ export function withMarkers<T extends { readonly lastOffset: number }>(
 }
 
 /**
- * Leaves out what aborted transactions wrote, as Kafka's consumer does: shown batches in offset order, it follows which
- * producers are inside an aborted transaction, from its first offset to the producer's next abort marker.
+ * Filters out aborted records as Kafka's consumer does. Given batches in offset order, it tracks which producers are
+ * inside an aborted
+ * transaction, from its first offset to the producer's next abort marker.
  */
 export class AbortedRecords {
   /** The aborted ranges, sorted by first offset. */
@@ -62,7 +64,7 @@ export class AbortedRecords {
     this.#ranges = ranges;
   }
 
-  /** True when the records of this batch were aborted. Every batch must be shown, control batches too. */
+  /** Whether this batch's records were aborted. Must be called for every batch, including control batches. */
   skips(bytes: Buffer, position: number): boolean {
     if (!hasProducerAt(bytes, position)) return false;
     const lastOffset = lastOffsetAt(bytes, position);

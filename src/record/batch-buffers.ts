@@ -6,7 +6,7 @@
 export class BatchBuffers {
   readonly #maxBytes: number;
   readonly #stock: Buffer[] = [];
-  /** Buffers on loan. Only these are taken back, and only once. */
+  /** The buffers currently handed out. Only these can be returned, and only once. */
   readonly #lent = new WeakSet<ArrayBufferLike>();
   #stockBytes = 0;
 

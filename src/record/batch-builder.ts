@@ -41,9 +41,9 @@ type Bytes = Uint8Array | string | null | undefined;
 
 /** Memory for the batches of a `BatchBuilder`. */
 export interface BatchBuilderOptions {
-  /** First size of the buffer. Default 1 KiB; set it to the expected batch size when that is known. */
+  /** The buffer's initial size. Default 1 KiB; set it to the expected batch size if that is known. */
   readonly initialBytes?: number;
-  /** Where buffers come from; without it they are allocated. */
+  /** The pool that supplies buffers. Without one, they are allocated. */
   readonly buffers?: BatchBuffers;
 }
 
@@ -134,7 +134,7 @@ export class BatchBuilder {
     }
   }
 
-  /** @returns the position after the record; −1 when a string did not take the bytes that `keySize` or `valueSize` say */
+  /** @returns the position after the record; −1 if a string's encoded length differs from `keySize` or `valueSize` */
   #encode(
     timestampDelta: number,
     offsetDelta: number,
@@ -180,10 +180,11 @@ export class BatchBuilder {
 
   /**
    * Completes an uncompressed batch and empties the builder.
-   * @param producer of an idempotent producer (KIP-98): `log.appendProduced` stores such a batch once, however often it
-   *   is given it. Default: none.
-   * @throws VarveError INVALID_ARGUMENT when no record was appended, or for a producer that no header can name; the
-   *   records stay
+   * @param producer an idempotent producer's id, epoch and sequence (KIP-98): `log.appendProduced` then stores the
+   * batch only once.
+   *   Default: none.
+   * @throws VarveError INVALID_ARGUMENT if no record was appended, or the producer fields are out of range; the records
+   * are kept
    */
   finish(producer?: BatchProducer): Buffer {
     const { buf, end } = this.#seal('none', producer);
@@ -266,7 +267,7 @@ export class BatchBuilder {
     return completeBatch(buf.subarray(0, end));
   }
 
-  /** The buffer, with room for `bytes` more. */
+  /** Returns the buffer, grown if necessary to fit `bytes` more. */
   #room(bytes: number): Buffer {
     const needed = this.#pos + bytes;
     const buf = this.#buf;
@@ -294,7 +295,7 @@ export class BatchBuilder {
   }
 }
 
-/** Bytes of a key or value if it is ASCII; −1 for null. */
+/** The byte length of a key or value, assuming that strings are ASCII; −1 for null. */
 function lengthOf(bytes: Bytes, what: string): number {
   if (typeof bytes === 'string' || bytes instanceof Uint8Array) return bytes.length;
   if (bytes == null) return -1;
@@ -304,13 +305,13 @@ function lengthOf(bytes: Bytes, what: string): number {
   );
 }
 
-/** @returns bytes written; for a string that is not ASCII this differs from its length, and less than all may be written */
+/** @returns the bytes written; for a non-ASCII string this differs from its length, and the string may be cut short */
 function writeBytes(buf: Buffer, pos: number, bytes: Uint8Array | string, size: number): number {
   if (typeof bytes !== 'string') {
     buf.set(bytes, pos);
     return size;
   }
-  // Short strings, as keys are, take less time here than the call into native code.
+  // Short strings, such as typical keys, are copied faster in JavaScript than by a native call.
   if (bytes.length <= SHORT_STRING_LENGTH) {
     let i = 0;
     for (; i < bytes.length; i++) {

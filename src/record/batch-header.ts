@@ -1,6 +1,7 @@
 /**
- * Writing the header of a record batch, which record-batch.ts draws. Length and CRC come last: the CRC covers all that is after
- * it, so whoever changes anything from the attributes on writes it anew.
+ * Writes the header of a record batch (layout: record-batch.ts). Length and CRC are written last. The CRC covers
+ * everything from the
+ * attributes on, so any change there requires a new CRC.
  */
 import { crc32c } from '../disk/addon.js';
 import {
@@ -39,7 +40,7 @@ export interface BatchHeaderFields {
     | undefined;
 }
 
-/** Writes a header to the front of a buffer, but for its length and CRC. */
+/** Writes a batch header at the start of the buffer, except for its length and CRC. */
 export function writeBatchHeader(buf: Buffer, fields: BatchHeaderFields): void {
   stampBatch(buf, 0, fields.baseOffset, fields.epoch);
   buf[MAGIC_AT] = MAGIC;

@@ -8,8 +8,9 @@ export interface BatchProducer {
   /** The producer epoch, from 0 to 32767. A higher one fences the producer's earlier incarnations, and its sequences start at 0 again. */
   readonly producerEpoch: number;
   /**
-   * Sequence of the batch's first record, from 0 to 2^31 − 1: that of the batch before plus its number of records, and 0
-   * again after 2^31 − 1. A gap is refused with OUT_OF_ORDER_SEQUENCE.
+   * The sequence number of the batch's first record: that of the previous batch plus its record count, wrapping to 0
+   * after 2^31 − 1.
+   * A gap is refused with OUT_OF_ORDER_SEQUENCE.
    */
   readonly baseSequence: number;
   /** The batch belongs to a transaction, which `log.appendMarker` ends. Default false. */
@@ -37,7 +38,7 @@ function checkNumber(name: string, value: unknown, max: number): void {
   throw invalid(name, value, `an integer from 0 to ${max}; ${all}`);
 }
 
-/** The sequence `count` after this one; they wrap at 2^31 − 1. */
+/** Adds `count` to a sequence number, wrapping to 0 after 2^31 − 1. */
 export function sequenceAfter(sequence: number, count: number): number {
   const after = sequence + count;
   return after > MAX_INT32 ? after - MAX_INT32 - 1 : after;

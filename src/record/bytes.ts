@@ -1,9 +1,9 @@
-/** The same bytes as a Buffer, which knows how to read integers. No copy. */
+/** Wraps the bytes in a Buffer, without copying them. */
 export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** The class of a Buffer's own views. */
+/** The internal class that Buffer uses for its views. */
 const View = (Buffer as unknown as Record<symbol, new (memory: ArrayBufferLike, at: number, length: number) => Buffer>)[
   Symbol.species
 ]!;

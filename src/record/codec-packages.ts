@@ -1,4 +1,4 @@
-/** The native compression packages. One that does not load, as in a bundled program, disables its codec and nothing else. */
+/** Loads the native compression packages. If one fails to load, as in a bundled program, only its codec is disabled. */
 import { VarveError } from '../errors.js';
 import { requireNative } from '../package-files.js';
 import type { Compression } from './types.js';

@@ -82,7 +82,7 @@ const lz4: Codec = {
   decompressSync: decompressLz4FrameSync,
 };
 
-/** The part of node:zlib that is there from Node.js 22.15 on. */
+/** The zstd functions that node:zlib has from Node.js 22.15 on. */
 interface NodeZstd {
   zstdCompress(plain: Buffer, options: object, done: (error: Error | null, packed: Buffer) => void): void;
   zstdCompressSync(plain: Buffer, options: object): Buffer;
@@ -123,7 +123,8 @@ function nodeZstd(library: NodeZstd): Codec {
 function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
   const encoder = library && new library.Encoder(ZSTD_LEVEL);
   const decoder = library && new library.Decoder();
-  // The library has no output limit; `checkZstdFrame` keeps the output within one block of ours.
+  // Check the size afterwards: the library has no output limit, and `checkZstdFrame` lets the output exceed ours by up
+  // to one block.
   const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
     if (plain.length > boundBytes) throw outputTooLarge('zstd', packed.length, boundBytes);
@@ -155,7 +156,8 @@ const zstd = 'zstdCompress' in zlib ? nodeZstd(zlib as unknown as NodeZstd) : ad
 const CODECS: { readonly [name in Compression]: Codec } = Object.freeze({ none, gzip, snappy, lz4, zstd });
 
 /**
- * @throws VarveError INVALID_ARGUMENT for any other name: callers without types can pass one; UNSUPPORTED_PLATFORM if the codec's
+ * @throws VarveError INVALID_ARGUMENT for an unknown name, which untyped callers can pass; UNSUPPORTED_PLATFORM if the
+ * codec's
  * package does not load
  */
 export function codecFor(compression: Compression): Codec {

@@ -107,7 +107,7 @@ export function decodeControlBatch(buf: Buffer, pos = 0, limit = buf.length): Co
   return record;
 }
 
-/** True for a control batch of Raft's, as opposed to a transaction marker. */
+/** True for one of Raft's control batches, as opposed to a transaction marker. */
 export function isRaftBatchAt(buf: Buffer, pos: number): boolean {
   return isControlAt(buf, pos) && !hasProducerAt(buf, pos);
 }
@@ -118,19 +118,22 @@ export function stampAt(buf: Buffer, pos: number): number | undefined {
   try {
     return decodeControlBatch(buf, pos).stamp;
   } catch {
-    // A foreign control batch.
+    // Another program wrote this control batch.
     return undefined;
   }
 }
 
-/** A header of the batch at `pos`; undefined if it has none of this name, or is not one of Raft's. */
+/**
+ * A record header of the Raft control batch at `pos`; undefined if there is no such header, or it is another kind of
+ * batch.
+ */
 export function raftHeaderAt(buf: Buffer, pos: number, key: string): Buffer | undefined {
   if (!isRaftBatchAt(buf, pos)) return undefined;
   try {
     const value = decodeControlBatch(buf, pos).headers?.find((header) => header.key === key)?.value;
     return value ? Buffer.from(value) : undefined;
   } catch {
-    // A foreign control batch.
+    // Another program wrote this control batch.
     return undefined;
   }
 }
@@ -150,7 +153,7 @@ function corrupt(pos: number, what: string): VarveError {
   return new VarveError('CORRUPT_BATCH', `control batch at position ${pos}: ${what}`);
 }
 
-/** The log start that the control batch at `position` asks for; undefined if it asks for something else. */
+/** The new log start in the control batch at `position`; undefined if it is not a LogStart batch. */
 export function decodeLogStart(bytes: Buffer, position: number): number | undefined {
   const { type, value } = decodeControlBatch(bytes, position);
   if (type !== ControlKind.LogStart || value.length !== 8) return undefined;

@@ -36,7 +36,7 @@ const NO_OPTIONS: DecodeOptions = Object.freeze({});
 /** Decoding imposes no batch size limit, since the bytes are in memory already. */
 const ANY_SIZE = Number.MAX_SAFE_INTEGER;
 
-/** Where the records of a batch lie once they are uncompressed. */
+/** The location of a batch's records after decompression. */
 interface Section {
   readonly bytes: Buffer;
   readonly start: number;

@@ -1,9 +1,10 @@
 /**
- * Batches without records. Compaction leaves them in place of what it removed, so that every offset stays covered by a
- * batch; one that a producer wrote keeps its producer id, epoch and sequence, from which duplicates are told.
+ * Batches without records. Compaction leaves them in place of removed batches, so that every offset stays covered. An
+ * emptied producer
+ * batch keeps its producer id, epoch and sequence, which are needed to detect duplicates.
  *
- * As Kafka writes them (an emptied batch of its own cleaner): record count 0, no codec, base timestamp −1. One that stands for
- * removed transaction markers has the transactional bit, and no producer (open-transactions.ts).
+ * The layout is that of Kafka's log cleaner: record count 0, no codec, base timestamp −1. An empty batch that replaces
+ * transaction markers has the transactional bit, and no producer (open-transactions.ts).
  */
 import { completeBatch, writeBatchHeader } from './batch-header.js';
 import {
@@ -48,14 +49,15 @@ export function isEmptyAt(buf: Buffer, pos: number): boolean {
   return recordCountAt(buf, pos) === 0 && producerIdAt(buf, pos) < 0 && !isControlAt(buf, pos);
 }
 
-/** True for an empty batch among whose offsets were transaction markers. */
+/** True for an empty batch that replaces removed transaction markers. */
 export function hasRemovedMarkersAt(buf: Buffer, pos: number): boolean {
   return isTransactionalAt(buf, pos) && isEmptyAt(buf, pos);
 }
 
 /**
- * The batch at `pos` without its records: offsets, epoch, producer fields and the largest timestamp stay. It leaves its
- * transaction, which must have ended, so that it needs no marker.
+ * Returns the batch at `pos` without its records, keeping its offsets, epoch, producer fields and max timestamp. It is
+ * no longer
+ * transactional, so it needs no marker; its transaction must have ended.
  */
 export function emptied(buf: Buffer, pos: number): Buffer {
   const batch = Buffer.from(buf.subarray(pos, pos + BATCH_HEADER_BYTES));

@@ -1,7 +1,9 @@
 /**
- * How far a batch may grow when it is decompressed. Compressed bytes come from producers, so a few of them must not
- * become a full memory: an absolute bound, and a ratio that only counts above a size that is harmless anyway (a
- * megabyte of equal bytes compresses ten-thousandfold, and is a fair thing to send).
+ * Limits how far a batch may grow on decompression, so that a few bytes from a producer cannot exhaust memory. There is
+ * an absolute
+ * limit, and a ratio limit that applies only above a harmless size, since a megabyte of equal bytes legitimately
+ * compresses
+ * ten-thousandfold.
  */
 import { VarveError } from '../errors.js';
 import { checkOptionNames } from '../arguments.js';
@@ -36,7 +38,7 @@ export function limitsOf(given: Partial<DecompressionLimits> | undefined): Decom
     maxRatio: given.maxRatio ?? maxRatio,
     ratioFreeBytes: given.ratioFreeBytes ?? ratioFreeBytes,
   };
-  // A NaN limit would never be exceeded.
+  // Also reject NaN, since such a limit would never be exceeded.
   const wrong = Object.entries(limits).find(([, value]) => !(value >= 0));
   if (wrong === undefined) return limits;
   throw new VarveError(
@@ -47,7 +49,7 @@ export function limitsOf(given: Partial<DecompressionLimits> | undefined): Decom
 
 /** The largest record batch that readers accept, whoever wrote it (maxBatchBytes may be lower). */
 export const MAX_STORED_BATCH_BYTES = 20 * 1024 * 1024;
-/** The largest batch that nodes below feature level 5 accept, and the clients of their releases. */
+/** The largest batch that nodes below feature level 5, and the clients of those releases, accept. */
 export const MAX_LEVEL_4_BATCH_BYTES = 4 * 1024 * 1024;
 
 /** The largest output allowed for `packedBytes` of input. */

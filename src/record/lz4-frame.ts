@@ -93,7 +93,7 @@ function blockSizeFor(plainBytes: number): { code: number; bytes: number } {
   return chosen;
 }
 
-/** @param blocks plain bytes and their prefixed compressed form, in turn */
+/** @param blocks alternating entries: a block's plain bytes, then its size-prefixed compressed form */
 function writeFrame(plainBytes: number, blockSizeCode: number, blocks: readonly Buffer[]): Buffer {
   const header = Buffer.alloc(WRITTEN_HEADER_BYTES);
   header.writeUInt32LE(MAGIC, 0);
@@ -119,7 +119,7 @@ function writeFrame(plainBytes: number, blockSizeCode: number, blocks: readonly 
   return Buffer.concat(parts);
 }
 
-/** Takes a frame apart and its contents together again; the caller decompresses the blocks in between. */
+/** Splits an LZ4 frame into blocks and joins their output. The caller decompresses each block. */
 class FrameReader {
   readonly #packed: Buffer;
   readonly #boundBytes: number;
@@ -162,7 +162,10 @@ class FrameReader {
     this.#pos = pos + 1;
   }
 
-  /** The next block: a copy when stored, else ready for the library's block decoder. Undefined at the end mark. */
+  /**
+   * The next block: a copy if it is stored uncompressed, otherwise input for the library's block decoder. Undefined at
+   * the end mark.
+   */
   next(): { bytes: Buffer; stored: boolean } | undefined {
     const packed = this.#packed;
     this.#need(this.#pos, 4);
@@ -190,7 +193,7 @@ class FrameReader {
   }
 
   take(plain: Buffer): void {
-    // No writer makes empty blocks, and a frame full of them would cost time for nothing.
+    // Reject empty blocks: no writer produces them, and a frame full of them would waste time.
     if (plain.length === 0) throw undecodable('lz4', 'a block decompresses to nothing');
     this.#output.push(plain);
     this.#outputBytes += plain.length;

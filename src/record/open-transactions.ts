@@ -1,10 +1,11 @@
 /**
- * Follows which transactions are open in a sequence of batches, to keep this invariant of every log:
+ * Tracks which transactions are open in a sequence of batches, to check this invariant of every log:
  *
- *   No transaction is open at an empty batch that stands for removed markers.
+ *   No transaction is open at an empty batch that replaces removed markers.
  *
- * Compaction removes a marker only where that holds. Whoever joins batches of two copies of a log (a follower, a repair, a backup)
- * checks it: an open transaction there has records that the other copy has dropped, and its marker may be gone.
+ * Compaction removes a marker only where that holds. Code that joins batches from two copies of a log (a follower, a
+ * repair, a backup)
+ * checks it: a transaction that is open there has records that the other copy has dropped, and its marker may be gone.
  */
 import { hasRemovedMarkersAt } from './empty-batch.js';
 import { hasProducerAt, isControlAt, isTransactionalAt, producerIdAt } from './record-batch.js';

@@ -1,8 +1,9 @@
 /**
- * Gives a producer's batches another codec. Their records and headers stay as they are, so sequences, timestamps and transactions
- * are not affected.
+ * Recompresses a producer's batches with another codec. Their records and headers stay as they are, so sequences,
+ * timestamps and
+ * transactions are not affected.
  *
- * Batches that the log would refuse are returned unchanged. The log then names the fault, or recognizes a retry.
+ * Batches that the log would refuse are returned unchanged, so that the log reports the error or recognizes a retry.
  */
 import { walkRecords } from '../disk/addon.js';
 import { VarveError } from '../errors.js';
@@ -44,8 +45,8 @@ export function hasOtherCodec(bytes: Buffer, start: number, end: number, compres
 }
 
 /**
- * @returns a new run; the given one if it is invalid
- * @throws VarveError BATCH_TOO_LARGE if it outgrows a limit; UNSUPPORTED_PLATFORM if the codec does not load
+ * @returns the recompressed batches; the input itself if it is invalid
+ * @throws VarveError BATCH_TOO_LARGE if the result exceeds a limit; UNSUPPORTED_PLATFORM if the codec does not load
  */
 export async function recompress(
   run: Buffer,
@@ -60,7 +61,7 @@ export async function recompress(
     let given: Buffer;
     let plain: Buffer;
     try {
-      // The new CRC must not hide corruption.
+      // Validate first, so that the new CRC cannot hide corruption.
       const size = validateProducedBatch(run, pos, run.length, maxBatchBytes);
       given = run.subarray(pos + BATCH_HEADER_BYTES, pos + size);
       plain = await codecFor(compressionOf(codecAt(run, pos))!).decompress(given, limits);
@@ -72,11 +73,11 @@ export async function recompress(
     const newest = walkRecords(plain, 0, plain.length, recordCountAt(run, pos), baseTimestampAt(run, pos), needsKeys);
     if (newest === undefined) return run;
 
-    // Only a first batch is compressed inline: a run may have thousands of small ones.
+    // Compress only the first batch on the event loop, since there may be thousands of small ones.
     const packed = await (pos === 0 ? compress(codec, plain) : codec.compress(plain));
-    // Readers refuse a batch that inflates too far.
+    // Readers refuse a batch that exceeds their decompression limits.
     const isReadable = plain.length <= outputBoundBytes(DEFAULT_DECOMPRESSION_LIMITS, packed.length);
-    // Compression can add a few bytes, which is no reason to refuse a batch that fits.
+    // Keep the original if compression would push a batch that fits over the size limit.
     const isKept = !isReadable || (plain === given && BATCH_HEADER_BYTES + packed.length > maxBatchBytes);
     const records = isKept ? given : packed;
     const size = BATCH_HEADER_BYTES + records.length;

@@ -45,7 +45,7 @@ export const BASE_SEQUENCE_AT = 53;
 export const RECORD_COUNT_AT = 57;
 
 export const BATCH_HEADER_BYTES = 61;
-/** Bytes that `length` does not count: base offset and length itself. */
+/** The bytes that a batch's `length` field does not count: the base offset and the field itself. */
 export const LENGTH_OVERHEAD = 12;
 /** The position of the first byte that the CRC covers. */
 export const CRC_START = ATTRIBUTES_AT;
@@ -57,8 +57,8 @@ export const LOG_APPEND_TIME_BIT = 0x08;
 export const TRANSACTIONAL_BIT = 0x10;
 export const CONTROL_BIT = 0x20;
 /**
- * The base timestamp says from when on the batch's tombstones may be removed (KIP-534); deltas count from it all the
- * same.
+ * If set, the base timestamp is the time from which the batch's tombstones may be removed (KIP-534). Timestamp deltas
+ * still count from it.
  */
 export const DELETE_HORIZON_BIT = 0x40;
 
@@ -124,7 +124,7 @@ export function readBatchHeader(buf: Buffer, pos: number): BatchHeader {
   };
 }
 
-/** `readInt32BE`, for the fields that every walk over batches reads: its argument checks keep it from being inlined. */
+/** An inlinable `readInt32BE` for hot paths. Node's version has argument checks that prevent inlining. */
 function int32At(buf: Buffer, at: number): number {
   if (!(at >= 0 && at + 4 <= buf.length)) return buf.readInt32BE(at);
   return (buf[at]! << 24) | (buf[at + 1]! << 16) | (buf[at + 2]! << 8) | buf[at + 3]!;
@@ -170,7 +170,7 @@ export function isTransactionalAt(buf: Buffer, pos: number): boolean {
   return (attributesAt(buf, pos) & TRANSACTIONAL_BIT) !== 0;
 }
 
-/** From when on tombstones of the batch may be removed; undefined before their first compaction. */
+/** The time from which the batch's tombstones may be removed; undefined before their first compaction. */
 export function deleteHorizonAt(buf: Buffer, pos: number): number | undefined {
   return (attributesAt(buf, pos) & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestampAt(buf, pos);
 }
@@ -191,7 +191,7 @@ export function maxTimestampAt(buf: Buffer, pos: number): number {
   return readSafeInt64(buf, pos + MAX_TIMESTAMP_AT, 'max timestamp');
 }
 
-/** True for batches of an idempotent producer, and for transaction markers: ids below 0 are none. Looks at the sign only. */
+/** Whether the batch has a producer id, as idempotent batches and transaction markers do. Reads only the sign bit. */
 export function hasProducerAt(buf: Buffer, pos: number): boolean {
   return buf[pos + PRODUCER_ID_AT]! < 0x80;
 }
@@ -218,7 +218,7 @@ export function compressionOf(codec: number): Compression | undefined {
   return COMPRESSIONS[codec];
 }
 
-/** The leader's stamp, in place: base offset and leader epoch. Neither is covered by the CRC. */
+/** Writes the base offset and leader epoch in place. The CRC covers neither. */
 export function stampBatch(buf: Buffer, pos: number, baseOffset: number, epoch: number): void {
   writeInt64(buf, pos + BASE_OFFSET_AT, baseOffset);
   buf.writeInt32BE(epoch, pos + EPOCH_AT);

@@ -5,7 +5,10 @@ import type { RecordInput } from './types.js';
 
 const RECORD_FIELDS = ['key', 'value', 'headers', 'timestamp'];
 
-/** A misspelled field would be stored as null. `offset` is allowed so that read records can be appended. */
+/**
+ * Rejects unknown fields, since a misspelled one would be stored as null. `offset` is allowed so that read records can
+ * be appended.
+ */
 function checkFields(record: RecordInput, at: number): void {
   for (const name in record) {
     switch (name) {
@@ -24,7 +27,9 @@ function checkFields(record: RecordInput, at: number): void {
   }
 }
 
-/** Callers without types: a string is iterable too, and its letters would be stored as empty records. */
+/**
+ * Checks records from untyped callers. A string is iterable too, and its characters would be stored as empty records.
+ */
 export function checkRecords(records: unknown): void {
   if (!Array.isArray(records)) {
     throw new VarveError(

@@ -15,7 +15,7 @@ import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable
 const HEADER = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0, 0, 0, 0, 1, 0, 0, 0, 1]);
 const MAGIC_BYTES = 8;
 const COMPATIBLE_AT = 12;
-/** Snappy itself works in pieces of this size: larger blocks gain nothing. */
+/** Snappy compresses in pieces of this size internally, so larger blocks gain nothing. */
 const BLOCK_BYTES = 64 * 1024;
 /** Snappy's highest compression ratio: a copy of 64 bytes encoded in 3. */
 const MAX_RATIO = 22;
@@ -64,7 +64,7 @@ function join(blocks: readonly Buffer[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The raw blocks of a stream, after their sizes and what they will become have been checked. */
+/** Splits a stream into raw blocks, after checking their compressed and uncompressed sizes. */
 function blocksOf(packed: Buffer, limits: DecompressionLimits): Buffer[] {
   const boundBytes = outputBoundBytes(limits, packed.length);
   const blocks: Buffer[] = [];
@@ -93,7 +93,7 @@ function blocksOf(packed: Buffer, limits: DecompressionLimits): Buffer[] {
   return blocks;
 }
 
-/** The varint (of unsigned 32 bits) that a raw block begins with. */
+/** Reads a raw block's uncompressed size from its leading 32-bit varint. */
 function plainBytesOf(block: Buffer): number {
   let value = 0;
   for (let i = 0; i < 5 && i < block.length; i++) {

@@ -32,7 +32,7 @@ export interface TransactionMarker {
   readonly coordinatorEpoch: number;
 }
 
-/** A whole marker batch, stamped. */
+/** Encodes a complete transaction marker batch, with its offset and leader epoch. */
 export function encodeMarker(
   producerId: number,
   producerEpoch: number,
@@ -52,8 +52,9 @@ export function encodeMarker(
 }
 
 /**
- * What the control batch at `pos` says about its producer's transaction; undefined for any other control batch, and for one that
- * compaction has emptied. The batch is already stored, so it is not validated.
+ * Decodes the transaction marker at `pos`; undefined for any other control batch, or for one that compaction has
+ * emptied. The batch is
+ * already stored, so it is not validated.
  */
 export function decodeMarker(buf: Buffer, pos: number): TransactionMarker | undefined {
   if (recordCountAt(buf, pos) !== 1) return undefined;

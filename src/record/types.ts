@@ -1,6 +1,4 @@
-/**
- * Records as people use them. The bytes they become (Kafka's RecordBatch, magic 2) are drawn in record-batch.ts.
- */
+/** The record types of the public API. record-batch.ts shows their encoding (Kafka's RecordBatch, magic 2). */
 export const COMPRESSIONS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const;
 
 /** A compression codec. Its position in COMPRESSIONS is its number in the batch attributes. */
@@ -12,7 +10,7 @@ export interface Header {
   readonly value: Uint8Array | null;
 }
 
-/** A record to append. Strings are stored as UTF-8; null and undefined are both the null of the format. */
+/** A record to append. Strings are stored as UTF-8, and both null and undefined are stored as null. */
 export interface RecordInput {
   /** Records with the same key go to the same partition. Default: none. */
   readonly key?: Uint8Array | string | null;

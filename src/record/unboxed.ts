@@ -1,7 +1,9 @@
 /**
- * An integer that came out of floating-point arithmetic or an array of doubles, in V8's small form if it fits. Until code is optimized,
- * such a value is a heap number. Once one is stored in a field, V8 keeps that field of every object of the class in a box of its own,
- * and each use of an offset then costs a cache miss.
+ * Converts an integer from floating-point arithmetic or a Float64Array to V8's small-integer form, if it fits. In
+ * unoptimized code such
+ * a value is a heap number. Storing one in a field makes V8 box that field in every object of the class, and each use
+ * of an offset
+ * then costs a cache miss.
  */
 export function unboxed(integer: number): number {
   return Math.trunc(integer);

@@ -97,7 +97,7 @@ export function validateStoredBatch(buf: Buffer, pos: number, limit: number, max
   return size;
 }
 
-/** A batch with a producer id needs an epoch and a sequence. One without cannot be transactional. */
+/** A batch with a producer id needs an epoch and a sequence number. A batch without one cannot be transactional. */
 function checkProducer(buf: Buffer, pos: number): void {
   if (hasProducerAt(buf, pos)) {
     const epoch = producerEpochAt(buf, pos);

@@ -1,8 +1,9 @@
 /**
- * Looks inside a producer's batches before they are stored, as a Kafka broker does. A batch that no reader can decode would stop
- * every consumer of its partition, and one with a wrong max timestamp (Sarama sends −1) would escape lookups by time and retention.
+ * Validates the records in a producer's batches before they are stored, as a Kafka broker does. An undecodable batch
+ * would stop every
+ * consumer of its partition, and a wrong max timestamp (Sarama sends −1) would break lookups by time and retention.
  *
- * Compressed records are decompressed for that, and stored as they came.
+ * Compressed records are decompressed for the check, but stored as received.
  */
 import { walkRecords } from '../disk/addon.js';
 import { VarveError } from '../errors.js';
@@ -31,18 +32,25 @@ import { validateProducedBatch } from './validate-batch.js';
 /** The most records that are decoded to explain a fault. The decoder is many times slower than `walkRecords`, and runs on the event loop. */
 const MAX_DESCRIBED_RECORDS = 1_000_000;
 
-/** Runs that this process has built from validated records, and whether each record is known to have a key. */
+/**
+ * Batch buffers that this process has built from validated records, and whether all their records are known to have
+ * keys.
+ */
 const validRuns = new WeakMap<Buffer, boolean>();
 
-/** Spares `validateRecords` decompressing a run that has just been compressed. Its records must not change any more. */
+/**
+ * Marks batches as valid, so that `validateRecords` need not decompress what was just compressed. They must not change
+ * afterwards.
+ */
 export function noteValidRecords(run: Buffer, hasKeys: boolean): Buffer {
   validRuns.set(run, hasKeys);
   return run;
 }
 
 /**
- * Validates the records of a run of batches that passed `validateProducedBatch`, and corrects their max timestamps in place. The
- * run as a whole may decompress to no more than one batch may, which bounds the time that an append takes.
+ * Validates the records of batches that passed `validateProducedBatch`, and corrects their max timestamps in place. All
+ * batches
+ * together are held to the decompression limit of one batch, which bounds the time that an append takes.
  * @throws VarveError INVALID_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
 export function validateRecords(buf: Buffer, start: number, end: number, needsKeys: boolean, name: string): void {
@@ -100,7 +108,7 @@ export function stampLogAppendTime(batches: Uint8Array, timestamp: number): void
   }
   const buf = asBuffer(batches);
   for (let pos = 0, next = 0; pos < buf.length; pos = next) {
-    // The new CRC must not hide corruption.
+    // Validate first, so that the new CRC cannot hide corruption.
     next = pos + validateProducedBatch(buf, pos, buf.length, Number.MAX_SAFE_INTEGER);
     buf.writeInt16BE(attributesAt(buf, pos) | LOG_APPEND_TIME_BIT, pos + ATTRIBUTES_AT);
     writeInt64(buf, pos + MAX_TIMESTAMP_AT, timestamp);

@@ -32,7 +32,10 @@ const SET_ASIDE_PATTERN = /^\d{20}(?:\.\d{1,16})?\.log\.\d+\.truncated$/;
 /** Partitions are numbered 0 … 2^31 − 1. */
 const MAX_PARTITION = 0x7fff_ffff;
 
-/** Identifies a segment of one log, in file names and journal records. With `tag` 0, the file name has no tag. */
+/**
+ * Identifies a segment of one log, in file names and journal records. `tag` tells apart files with the same base; 0
+ * means no tag.
+ */
 export interface SegmentName {
   readonly base: number;
   readonly tag: number;
@@ -52,7 +55,7 @@ export function isRewritten(name: SegmentName): boolean {
   return name.tag >= FIRST_REPAIR_TAG;
 }
 
-/** The name for a segment's repaired copy, unless it is taken. */
+/** The next candidate name for a repaired copy of the segment. It may already be in use. */
 export function repairedName({ base, tag }: SegmentName): SegmentName {
   return { base, tag: Math.max(FIRST_REPAIR_TAG, tag) + 1 };
 }
@@ -110,7 +113,7 @@ export function deletedDirectory(directory: string): string {
   return directory + DELETED_SUFFIX;
 }
 
-/** The log whose directory this was; undefined for any other name. */
+/** Parses the directory name of a deleted log; undefined for any other name. */
 export function parseDeletedDirectory(name: string): ReturnType<typeof parsePartitionDirectory> {
   return name.endsWith(DELETED_SUFFIX) ? parsePartitionDirectory(name.slice(0, -DELETED_SUFFIX.length)) : undefined;
 }
@@ -126,7 +129,7 @@ export function logFileName(name: SegmentName): string {
   return `${segmentStem(name)}.log`;
 }
 
-/** The files of a tagged segment that Kafka's tools look for under the plain name. Empty segments have none. */
+/** The links that give a tagged segment's files the plain names that Kafka's tools expect. Empty segments have none. */
 export function aliasesOf(segment: SegmentName & { readonly length: number }): { file: string; alias: string }[] {
   if (segment.tag === 0 || segment.length === 0) return [];
   const [stem, plain] = [segmentStem(segment), segmentStem({ base: segment.base, tag: 0 })];
@@ -134,8 +137,9 @@ export function aliasesOf(segment: SegmentName & { readonly length: number }): {
 }
 
 /**
- * Finds the aliases (links under Kafka's plain segment names) among a directory's files. One whose original is gone may be the last copy,
- * and does not count.
+ * Finds the aliases (links under Kafka's plain segment names) among a directory's files. A link whose original is gone
+ * is excluded,
+ * since it may be the last copy.
  */
 export function aliasesAmong(
   files: readonly { readonly name: string; readonly isFile: boolean }[],
@@ -150,14 +154,14 @@ export function txnIndexFileName(base: number): string {
   return `${segmentStem({ base, tag: 0 })}.txnindex`;
 }
 
-/** The segment base that a file name stands for; undefined for any other file. */
+/** Parses the segment base offset from a `.txnindex` file name; undefined for any other file. */
 export function parseTxnIndexFileName(file: string): number | undefined {
   const match = TXN_INDEX_PATTERN.exec(file);
   const base = match === null ? Number.NaN : Number(match[1]);
   return Number.isSafeInteger(base) ? base : undefined;
 }
 
-/** The segment that a file name stands for; undefined for any other file. */
+/** Parses a segment's `.log` file name; undefined for any other file. */
 export function parseLogFileName(file: string): SegmentName | undefined {
   const match = LOG_FILE_PATTERN.exec(file);
   if (match === null) return undefined;

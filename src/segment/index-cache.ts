@@ -1,11 +1,13 @@
 /**
- * Bounds the memory of a store's loaded indexes, in two steps. The oldest dense index is thinned, which still answers every lookup after
- * a short walk, so that many readers of old data do not reload each other's indexes. The oldest thinned one keeps only its tail.
+ * Bounds the memory of a store's loaded indexes, in two steps. First, the oldest full index is thinned; it still
+ * answers every lookup
+ * after a short walk, so many readers of old data do not evict each other's indexes. Then the oldest thinned index
+ * keeps only its tail.
  */
 
 /** The memory limit of each index pool, dense and thinned. A full segment of small batches takes about 1.3 MiB dense and 80 KiB thinned. */
 const POOL_BYTES = 64 * 1024 * 1024;
-/** Indexes this small, about the size of a tail, are not counted. */
+/** Indexes up to this size, about that of an index reduced to its last entries, are not counted. */
 const UNCOUNTED_BYTES = 1024;
 
 export interface Shrinkable {

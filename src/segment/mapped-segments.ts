@@ -1,11 +1,11 @@
 /**
- * Which segments hold memory at present (a mapping, loaded indexes), over all logs of a store, and which of them gives it
- * up when there are too many: one that was not used for a while and has no unsynced bytes. It is mapped again at its next
- * use. Views that are held keep their own mapping.
+ * Limits how many segments of a store are mapped or have loaded indexes. Beyond the limit, it evicts a segment that was
+ * not used
+ * recently and has no unsynced bytes; its next use maps it again. Views that are held keep their own mapping.
  *
- * The choice is second chance (an approximation of least recently used) because uses are frequent: noting one sets a
- * flag. When everything must stay (unsynced bytes everywhere) there are more than the limit until a checkpoint
- * has synced them.
+ * Eviction uses the second-chance algorithm, because uses are frequent and recording one only sets a flag. If all
+ * segments have
+ * unsynced bytes, the limit is exceeded until a checkpoint has synced them.
  */
 import { IndexCache } from './index-cache.js';
 
@@ -16,7 +16,7 @@ export interface Evictable {
   evict(): boolean;
 }
 
-/** Eviction candidates examined per new mapping: enough to find one, and cheap when none can go. */
+/** Eviction candidates examined per new mapping: enough to find one, and cheap when none can be evicted. */
 const STEPS_PER_ADDITION = 64;
 
 export class MappedSegments {

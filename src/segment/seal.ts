@@ -32,10 +32,13 @@ export interface SegmentSeal {
   readonly checksum: number;
 }
 
-/** The seal of a segment's first `length` bytes, from which a builder can continue. Checkpoints store these. */
+/**
+ * A partial seal: the checksum state after a segment's first `length` bytes, from which a builder can continue.
+ * Checkpoints store these.
+ */
 export type SealMark = readonly [length: number, end: number, batches: number, maxTimestamp: number, checksum: number];
 
-/** About the most that must be read back to seal a truncated segment. */
+/** The distance between partial seals, which is about the most that must be read back to seal a truncated segment. */
 const MARK_INTERVAL_BYTES = 4 * 1024 * 1024;
 /**
  * How many partial seals are kept: few, since every checkpoint of the log writes them. After a truncation below the oldest, the whole
@@ -89,7 +92,10 @@ export class SealBuilder {
     this.#maxTimestamp = Math.max(this.#maxTimestamp, maxTimestamp);
   }
 
-  /** The marks that are valid for a segment of `length` bytes, including the present state unless the segment was truncated. */
+  /**
+   * The partial seals that are valid for a segment of `length` bytes, including the current state unless the segment
+   * was truncated.
+   */
   marks(length: number): SealMark[] {
     return [...this.#marks, this.#mark()].filter((mark) => mark[0] <= length);
   }

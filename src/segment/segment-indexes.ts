@@ -19,7 +19,7 @@ import { invariant } from '../errors.js';
 import { MAX_RELATIVE_OFFSET, OffsetIndex, type OffsetIndexLimits } from '../index/offset-index.js';
 import { TimeIndex } from '../index/time-index.js';
 
-/** A thinned index has the first entry of each stretch of this many segment bytes. */
+/** A thinned index keeps one entry, the first, per this many segment bytes. */
 const THIN_BYTES = 64 * 1024;
 /**
  * A checkpoint writes index entries to the files once they span this many segment bytes. Until then the checkpoint row holds them,
@@ -30,7 +30,7 @@ const TAIL_ENTRIES = 16;
 /** A segment up to this length gets no index state in the checkpoint: indexing it takes one small read. */
 export const UNMARKED_BYTES = 4096;
 
-/** The valid start of an index file. `last` is the position or timestamp of its last entry. */
+/** The valid prefix of an index file. `last` is the position or timestamp of its last entry. */
 type SavedPart = readonly [bytes: number, crc: number, last: number];
 type Saved = readonly [offsets: SavedPart, times: SavedPart];
 
@@ -46,7 +46,10 @@ const NOTHING_SAVED: Saved = [
 
 export interface IndexMark {
   readonly saved: Saved;
-  /** The thinned tail, in the files' layouts, as base64. The last time entry has the largest timestamp. */
+  /**
+   * The thinned last entries of both indexes, in the file layouts, as base64. The last time entry has the largest
+   * timestamp.
+   */
   readonly offsets: string;
   readonly times: string;
 }
@@ -59,7 +62,7 @@ export function isIndexMark(value: unknown): value is IndexMark {
   return hasParts && typeof offsets === 'string' && typeof times === 'string';
 }
 
-/** Entries that are to be written after those of `from`. */
+/** Index entries to append to the files, which take them from the saved state `from` to `to`. */
 export interface IndexSave {
   readonly from: Saved;
   readonly to: Saved;
@@ -82,7 +85,7 @@ export class SegmentIndexes {
   /** The offset index, which is replaced when entries are loaded or dropped. */
   offsets: OffsetIndex;
   times: TimeIndex;
-  /** Largest timestamp so far and the last offset of the batch that brought it; −1: none. */
+  /** The largest timestamp so far, and the last offset of the batch that has it; −1 if none. */
   #maxTimestamp = -1;
   #maxTimestampOffset = -1;
   #saved = NOTHING_SAVED;
@@ -130,7 +133,7 @@ export class SegmentIndexes {
     return indexes;
   }
 
-  /** The indexes have unsaved changes. */
+  /** Whether the indexes have unsaved changes. */
   get dirty(): boolean {
     return this.#version !== this.#savedVersion;
   }
@@ -148,7 +151,7 @@ export class SegmentIndexes {
     return this.offsets.memoryBytes + this.times.memoryBytes;
   }
 
-  /** Whether the entries in memory lead to this offset with a short walk. */
+  /** Whether the entries in memory locate this offset with only a short walk over batch headers. */
   covers(offset: number): boolean {
     const { offsets } = this;
     if (this.#isWhole || offset <= offsets.baseOffset) return true;
@@ -176,14 +179,14 @@ export class SegmentIndexes {
     this.#maxTimestampOffset = lastOffset;
   }
 
-  /** An entry for a batch that must be found without walking over what precedes it. */
+  /** Forces an index entry, for a batch that must be found without walking over the bytes before it. */
   addEntry(position: number, baseOffset: number): void {
     if (position > this.offsets.lastPosition && baseOffset > this.offsets.baseOffset && this.#reaches(baseOffset)) {
       this.offsets.append(baseOffset, position);
     }
   }
 
-  /** The segment now ends at `endOffset`. Timestamps from the last entry's batch on must be added again. */
+  /** Truncates the indexes at `endOffset`. The caller must add the timestamps again from the last entry's batch on. */
   truncateTo(endOffset: number): void {
     this.offsets.truncateTo(endOffset);
     this.times.truncateTo(endOffset);
@@ -209,7 +212,7 @@ export class SegmentIndexes {
     this.offsets = offsets;
     this.times = times;
     this.#isWhole = true;
-    // A crash has left entries that no checkpoint counts.
+    // Mark the indexes as changed if a crash has left extra entries in the files that no checkpoint covers.
     if (offsetBytes!.length > offsetPart!.length || timeBytes!.length > timePart!.length) this.#version++;
     return true;
   }
@@ -238,7 +241,7 @@ export class SegmentIndexes {
     this.#isWhole = false;
   }
 
-  /** @param save a pending save that will be durable before the mark is */
+  /** Returns the index state for a checkpoint row. @param save a pending save that will be durable before the row is */
   mark(save?: IndexSave): IndexMark {
     const saved = save?.to ?? this.#saved;
     const { offsets, times } = this.#thinned(this.offsets.count, saved[0][2]);
@@ -247,13 +250,15 @@ export class SegmentIndexes {
     return { saved, offsets: offsets.toBytes().toString('base64'), times: times.toBytes().toString('base64') };
   }
 
-  /** What is to be appended to the files of a segment that was never truncated; undefined when nothing is. */
+  /**
+   * Plans the entries to append to the index files of a segment that was never truncated; undefined if nothing is due.
+   */
   planSave(extent: 'if due' | 'all'): IndexSave | undefined {
     const isDue = extent === 'all' ? this.dirty : this.offsets.lastPosition - this.#saved[0][2] >= SAVE_BYTES;
     return isDue ? this.#plan(this.#saved, extent === 'all') : undefined;
   }
 
-  /** Replaces both files, durably. */
+  /** Replaces both index files durably. */
   save(disk: Disk, stem: string): Promise<void> {
     invariant(this.#isWhole, `${stem}: a part of the indexes is saved as the whole`);
     return this.write(disk, stem, this.#plan(NOTHING_SAVED, true));
@@ -294,8 +299,9 @@ export class SegmentIndexes {
   }
 
   /**
-   * Thins the first `count` entries, and keeps the last of them. The result reaches back to `position`, and covers at least the
-   * tail.
+   * Returns a thinned selection of the first `count` entries, always including the last. It reaches back to `position`,
+   * and has at
+   * least TAIL_ENTRIES entries if that many exist.
    */
   #thinned(count: number, position: number): { readonly offsets: OffsetIndex; readonly times: TimeIndex } {
     const all = this.offsets;
@@ -330,14 +336,15 @@ export class SegmentIndexes {
   }
 
   #addTime(times = this.times): void {
-    // An offset that is too low only makes a search begin too early.
+    // Cap the offset to fit an entry. One that is too low only makes a search begin earlier.
     const offset = Math.min(this.#maxTimestampOffset, this.offsets.baseOffset + MAX_RELATIVE_OFFSET);
     if (offset >= 0) times.append(this.#maxTimestamp, offset);
   }
 
   /**
-   * False for an offset too far above the base for an entry: what lies there is found by walking. Only batches that claim
-   * billions of records get there, with one run at most: the segment is rolled after it.
+   * Whether the offset is close enough to the segment's base for an index entry; later batches are found by walking.
+   * Only batches that
+   * claim billions of records get that far, and the segment is rolled after one such append.
    */
   #reaches(offset: number): boolean {
     return offset - this.offsets.baseOffset < MAX_RELATIVE_OFFSET;

@@ -1,13 +1,19 @@
 /**
- * The topology's leader, as the other nodes see it. Each node polls for changes, and an answer that brings it up to date is a
- * lease: it may route until LEASE_MS after it asked. A change is complete when every node has reported it or has no lease left.
+ * Serves the topology from its leader, under leases. Each node polls for changes, and an answer that brings it up to
+ * date is a lease:
+ * it may route until LEASE_MS after it asked. A change is complete when every node has reported it or its lease has
+ * expired.
  *
- * The leader confirms its leadership after a poll has arrived, so every lease began before the next leader did. That one
- * therefore assumes a lease for each node that it has not heard from, counted from its own start. Clocks need not agree, but must
+ * The leader confirms its leadership after a poll has arrived, so every lease began before the next leader did. A new
+ * leader
+ * therefore assumes a lease for each node that it has not heard from, counted from its own start. Clocks need not
+ * agree, but must
  * run at about the same rate.
  *
- * A node that got a lease was heard afterwards by another one: by the leader that granted it or, if it led itself, by a voter. So polls
- * say how long each node has been silent, and once all others have said so, a frozen node's lease counts from when it was last heard.
+ * A node that got a lease was heard afterwards by another node: by the leader that granted it or, if it led itself, by
+ * a voter. So polls
+ * report how long each node has been silent, and once all others have reported, a frozen node's lease counts from when
+ * it was last heard.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../../main.js';
 import { firstBySize } from '../contract/arguments.js';
@@ -15,12 +21,12 @@ import type { TopologyMachine } from './topology-machine.js';
 import type { TopologyChange } from '../contract/types.js';
 import { type Lifetime, Signal } from '../contract/waiting.js';
 
-/** Nodes at feature level 4 hold a lease for 2,800 ms. */
+/** The lease duration, which also covers the 2,800 ms for which nodes at feature level 4 hold a lease. */
 export const LEASE_MS = 2850;
 const POLL_MS = 500;
 const PAGE_BYTES = 1024 * 1024;
 
-/** A version of the topology, or the one that has a shard's notice. */
+/** Identifies a topology change: by version number, or by the shard's notice that caused it. */
 export type Milestone = number | readonly [shard: number, notice: number];
 
 /** How long the sender has not heard from each node, together with the leader epoch that it knew at the time. */
@@ -34,7 +40,10 @@ export type TopologyRequest =
 export interface TopologyPage {
   /** The leader's topology version. */
   readonly version: number;
-  /** The changes after the version that was polled, or a part of the contents. Undefined: ask for the contents, from 0. */
+  /**
+   * The changes after the polled version, or a page of the full topology. If undefined, the poller must fetch the full
+   * topology from 0.
+   */
   readonly changes: TopologyChange[] | undefined;
 }
 
@@ -45,7 +54,7 @@ interface Term {
   readonly leases: Map<number, { readonly version: number; readonly until: number }>;
   /** For each node that has polled: when it last heard each of the others. */
   readonly heard: Map<number, Map<number, number>>;
-  /** The contents that each node is reading. */
+  /** The snapshot of the full topology that each node is currently fetching. */
   readonly readers: Map<number, { readonly version: number; readonly contents: TopologyChange[] }>;
 }
 
@@ -97,7 +106,7 @@ export class TopologyLeases {
     this.#polledAt.set(node, this.#now);
     if (silences?.[0] === this.#handle.epoch)
       heard.set(node, new Map(silences[1].map(([id, ms]) => [id, this.#now - ms])));
-    // A node that is ahead has seen a history that an unclean recovery has discarded.
+    // Treat a node that is ahead as version 0: it has seen a history that an unclean recovery has discarded.
     leases.set(node, { version: version > machine.changeCount ? 0 : version, until: this.#now + LEASE_MS });
     readers.delete(node);
     this.#polled.fire();

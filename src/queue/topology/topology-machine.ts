@@ -11,9 +11,9 @@ import { Signal } from '../contract/waiting.js';
 
 /** How many recent changes are kept. A node that is further behind reads the whole topology again. */
 const RECENT_CHANGES = 8192;
-/** Recent changes keep what was removed in memory, up to this much. */
+/** The memory limit for removed queues and entries that the list of recent changes keeps alive. */
 const RECENT_REMOVED_BYTES = 4 * 1024 * 1024;
-/** The memory of a queue or entry in the maps, besides its own. */
+/** The memory that the index maps need for each queue or entry. */
 const INDEX_BYTES = 120;
 const PART_CHANGES = 256;
 
@@ -27,7 +27,7 @@ export interface TopologyAnswer {
   readonly result: TopologyEntry | undefined | 'removed' | 'missing' | 'in-use';
 }
 
-/** Snapshot parts, which are stored: the head, and then what exists. */
+/** The stored snapshot parts: a header, and then all existing queues and entries. */
 type TopologyPart = { readonly version: number; readonly notices: [number, number][] } | TopologyChange[];
 
 /** All queues and entries, in the order in which they were added. */
@@ -74,9 +74,9 @@ export class TopologyMachine implements PartedStateMachine<TopologyCommand, Topo
   /** The topology's version. It is not called `version`, which names the version of a machine's rules. */
   changeCount = 0;
   catalog = new Catalog();
-  /** The number of the last notice of each shard. */
+  /** The number of the last notice applied from each shard. */
   notices = new Map<number, number>();
-  /** The last changes. Not replicated state: empty after a restore. */
+  /** The most recent changes. They are not replicated, so the list is empty after a restore. */
   recent: TopologyChange[] = [];
   /** How often this replica has become leader. */
   timesLed = 0;
@@ -101,7 +101,7 @@ export class TopologyMachine implements PartedStateMachine<TopologyCommand, Topo
     return { version: this.changeCount, result };
   }
 
-  /** The answer to a command, in an array, if it would change nothing. */
+  /** Dry-runs a command. Returns `[answer]` if it would change nothing, and otherwise null. */
   answer(command: TopologyCommand): [TopologyAnswer] | null {
     const result = this.catalog.resultIfUnchanged(command);
     return result === undefined ? null : [{ version: this.changeCount, result }];
