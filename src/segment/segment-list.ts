@@ -39,7 +39,9 @@ export class SegmentList {
     return low;
   }
 
-  /** Index of the segment that holds the byte at `place`: the last one that starts at or before it. */
+  /**
+   * The index of the segment that holds byte `place` of the log as a whole: the last one that starts at or before it.
+   */
   indexOfPlace(place: number): number {
     const segments = this.#segments;
     let high = segments.length - 1;
@@ -69,7 +71,7 @@ export class SegmentList {
     this.#version++;
   }
 
-  /** True when these are segments of the list, one after the other, and not the active one. */
+  /** Whether these are consecutive segments of the list, none of them the active one. */
   holds(segments: readonly Segment[]): boolean {
     const first = this.#segments.indexOf(segments[0]!);
     const isThere = segments.every((segment, i) => this.#segments[first + i] === segment);
@@ -77,7 +79,7 @@ export class SegmentList {
   }
 
   /**
-   * Replaces consecutive segments by one with the same offsets, and shifts the places of later segments.
+   * Replaces consecutive segments by one with the same offsets, and shifts the byte positions of later segments.
    * @returns the shift in bytes
    */
   replace(segments: readonly Segment[], by: Segment): number {

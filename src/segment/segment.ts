@@ -32,15 +32,18 @@ import type { Evictable, MappedSegments } from './mapped-segments.js';
 import type { SealBuilder } from './seal.js';
 import type { SegmentIndexes } from './segment-indexes.js';
 
-/** The read size of a walk over headers: an index interval if the batches are small, else little more than one header. */
+/**
+ * The read size for a walk over batch headers: an index interval if batches are small, otherwise little more than one
+ * header.
+ */
 const WINDOW_BYTES = { dense: 4096, sparse: 512 };
 /** This many bytes at the end of a segment with unsynced appends are assumed to be in the page cache. */
 const HOT_BYTES = 4 * 1024 * 1024;
-/** A read of old data that is longer than this always goes through the reading thread, which maps its pages and reads ahead. */
+/** Longer reads of old data always go through the background read thread, which loads their pages and reads ahead. */
 const INLINE_READ_BYTES = 256 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** A corrupted range [from, to) of once durable bytes. */
+/** A corrupted range [from, to) of bytes that had been durable. */
 export interface DamagedRange {
   readonly from: number;
   readonly to: number;
@@ -54,14 +57,14 @@ export interface DamagedRange {
 export interface SegmentSource {
   readonly mapped: MappedSegments;
   openFile(segment: Segment): SegmentFile;
-  /** What the index files hold, with the segment's unsaved entries; undefined when one is missing or cannot be right. */
+  /** Loads the index files and adds the segment's unsaved entries; undefined if a file is missing or invalid. */
   readIndexesSync(segment: Segment): SegmentIndexes | undefined;
   readIndexes(segment: Segment): Promise<SegmentIndexes | undefined>;
   emptyIndexes(segment: Segment): SegmentIndexes;
   /** Rebuilds by scanning the file off the event loop. Undefined if the segment itself is corrupted. */
   rebuildIndexes(segment: Segment): Promise<SegmentIndexes | undefined>;
   onRebuilt(segment: Segment): void;
-  /** A read found something wrong with the segment. @returns whether other replicas can repair it */
+  /** Reports that a read found corruption in the segment. @returns whether other replicas can repair it */
   onFault(segment: Segment): boolean;
 }
 
@@ -69,7 +72,7 @@ export interface SegmentParts {
   readonly name: SegmentName;
   /** Path of the .log file. */
   readonly path: string;
-  /** Place of the segment's first byte in the log as a whole. */
+  /** The byte position of the segment's start in the log as a whole. */
   readonly place: number;
   /** Bytes of whole batches. */
   readonly length: number;
@@ -98,36 +101,40 @@ export class Segment implements SegmentName, Evictable {
   place: number;
   length: number;
   end: number;
-  // These fields are initialized with numbers, so that V8 updates them in place; otherwise each append allocates two.
+  // The fields below are initialized with numbers, so that V8 updates them in place instead of allocating on each
+  // append.
   maxTimestamp = -1;
   /** Times of the first and last append, by this node's clock. */
   firstAppend: number;
   lastAppend = 0;
   isActive: boolean;
-  /** The segment has ended and its index files are durable, so opening it needs only its checkpoint row. */
+  /** True if the segment is rolled and its index files are durable, so opening it needs only its checkpoint row. */
   sealed: boolean;
   /** Whether the segment has stored bytes that no sync of the file covers yet. */
   dirty = false;
-  /** Syncs in progress, which prevent eviction. */
+  /** The number of syncs in progress, which prevent eviction. */
   pins = 0;
-  /** Bytes from here on were stored through this mapping: they are likely to be in memory. */
+  /** Bytes from this position on were appended through the current mapping, so they are likely to be in memory. */
   residentFrom: number;
   recentlyUsed = false;
-  /** Builds the seal over every batch of the active segment. Undefined if the checkpoint had no partial seal. */
+  /**
+   * Computes the active segment's seal (checksum) as batches are appended. Undefined if the checkpoint had no partial
+   * seal.
+   */
   sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
   #file: SegmentFile | undefined;
   #indexes: SegmentIndexes | undefined;
-  /** An index entry did not match its batch. */
+  /** True if an index entry did not match its batch, so the indexes must be rebuilt. */
   #indexesAreWrong = false;
-  /** A scan met a fault in the log itself. */
+  /** True if a scan found corruption in the segment itself, and not only in its indexes. */
   #isUnscannable = false;
   #loading: Promise<void> | undefined;
   #cuts = 0;
   #isHeld = false;
   #closed = false;
-  /** A view or copy of the file from `#windowStart` on, in which headers are looked at. */
+  /** A view or copy of the file from `#windowStart` on, used for reading batch headers. */
   #window = NO_BYTES;
   #windowStart = 0;
 
@@ -161,12 +168,12 @@ export class Segment implements SegmentName, Evictable {
     return this.#file !== undefined;
   }
 
-  /** The whole indexes: loaded, or made by a walk over the headers, at the first use. */
+  /** The complete indexes. On first use they are loaded, or rebuilt from the batch headers. */
   get indexes(): SegmentIndexes {
     return this.#indexesFor(undefined);
   }
 
-  /** The part of the indexes that is in memory. An active segment always has the tail. */
+  /** The part of the indexes that is in memory. For an active segment, that always includes the last entries. */
   get loadedIndexes(): SegmentIndexes | undefined {
     return this.#indexes;
   }
@@ -203,7 +210,7 @@ export class Segment implements SegmentName, Evictable {
     return this.path.slice(0, -'.log'.length);
   }
 
-  /** @throws VarveError the error of `corrupt`, once a page of the mapping could not be read */
+  /** @throws VarveError CORRUPT_LOG or DISK_FAILED (see `corrupt`), once a page of the mapping could not be read */
   view(position: number, length: number, mayCopy = true): Buffer {
     const { file } = this;
     const view = file.view(position, length, mayCopy);
@@ -229,7 +236,7 @@ export class Segment implements SegmentName, Evictable {
     if (this.#indexes !== undefined) await this.prepareLookup(this.end - 1);
     if (!this.#hasIndexesFor(this.end - 1) || !this.#cutIndexes(this.#indexes!)) {
       this.#setIndexes(undefined);
-      // Until a segment is sealed, its files may lack the last entries.
+      // Force a rebuild for an unsealed segment, whose index files may lack the last entries.
       this.#indexesAreWrong = !this.sealed;
       await this.prepareLookup();
     }
@@ -376,7 +383,10 @@ export class Segment implements SegmentName, Evictable {
     return position + this.batchSizeAt(position);
   }
 
-  /** What is wrong with the header at `position`. The accessors below are for headers that have passed this. */
+  /**
+   * Describes what is wrong with the header at `position`, if anything. The accessors below require a header that has
+   * passed this check.
+   */
   faultAt(position: number, expected: number): string | undefined {
     const at = this.#seek(position);
     return headerFault(this.#window, at, at + this.length - position, expected);
@@ -407,7 +417,7 @@ export class Segment implements SegmentName, Evictable {
     }
   }
 
-  /** The whole batch at [position, end). Ask `isPoisoned` after looking at it. */
+  /** Returns the whole batch at [position, end). Check `isPoisoned` after reading it. */
   batchAt(position: number, end: number): Buffer {
     return this.file.view(position, end - position, true);
   }
@@ -416,7 +426,7 @@ export class Segment implements SegmentName, Evictable {
     return this.#damageAt(position) !== undefined;
   }
 
-  /** Requests a check of the segment if it is repairable. @returns whether it is */
+  /** Requests a verification of the segment if other replicas can repair it. @returns whether they can */
   reportFault(): boolean {
     return this.#source.onFault(this);
   }
@@ -449,12 +459,15 @@ export class Segment implements SegmentName, Evictable {
     return this.base;
   }
 
-  /** Position from which a walk finds `offset`: that of the last index entry at or below it that matches its batch. */
+  /**
+   * The position at which to start a search for `offset`: that of the last index entry at or below it that matches its
+   * batch.
+   */
   #startFor(offset: number): number {
     const { offsets } = this.#indexesFor(offset);
     for (let entry = offsets.entryFor(offset); entry >= 0; entry--) {
       const position = offsets.positionAt(entry);
-      // Corrupted bytes cannot prove an index entry wrong.
+      // Skip entries in a corrupted range, where a mismatch would not prove the index wrong.
       if (this.#damageAt(position) !== undefined) continue;
       const at = this.#seek(position);
       if (startsBatch(this.#window, at, at + this.length - position, offsets.offsetAt(entry))) return position;
@@ -463,7 +476,7 @@ export class Segment implements SegmentName, Evictable {
     return 0;
   }
 
-  /** Moves the window over the header at `position`, as far as the segment has one. @returns its index in the window */
+  /** Moves the read window to cover the header at `position`. @returns the header's index in the window */
   #seek(position: number): number {
     const at = position - this.#windowStart;
     if (at >= 0 && at + BATCH_HEADER_BYTES <= this.#window.length) return at;
@@ -596,7 +609,7 @@ export function cutDamage(damaged: readonly DamagedRange[], length: number, end:
     .map((range) => ({ ...range, endOffset: Math.min(range.endOffset ?? end, end) }));
 }
 
-/** True when a whole batch that an index entry with `offset` names lies at `position`, as far as its header tells. */
+/** Whether the header at `position` describes a whole batch that matches an index entry for `offset`. */
 function startsBatch(bytes: Buffer, position: number, length: number, offset: number): boolean {
   if (position + BATCH_HEADER_BYTES > length || magicAt(bytes, position) !== MAGIC) return false;
   const size = batchSizeAt(bytes, position);

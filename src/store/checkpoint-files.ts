@@ -23,7 +23,10 @@ import type { LogState } from '../journal/log-state.js';
 import { diffRows } from '../journal/row-patch.js';
 import type { TimeSlice } from './time-slice.js';
 
-/** A file grows to this multiple of its snapshot. More means fewer bytes written, and more to parse after a crash. */
+/**
+ * A checkpoint file is rewritten once it reaches this multiple of its snapshot. Higher values write less, but slow down
+ * recovery.
+ */
 const MAX_GROWTH = 3;
 
 /** The logs' states, keyed by `logKey`. */
@@ -83,7 +86,7 @@ export class CheckpointFiles {
     this.#rows = rows;
   }
 
-  /** The checkpoint of a clean close, which every release can read. */
+  /** Writes the checkpoint of a clean close, in a format that every release can read. */
   async writeLast(head: CheckpointHead, rows: Rows, slice: TimeSlice): Promise<void> {
     invariant(head.sequence > this.#sequence, `checkpoint ${head.sequence} follows checkpoint ${this.#sequence}`);
     await this.#disk.replaceFile(CHECKPOINT_FILE, await encodeSnapshot(head, rows, Format.Closed, slice));

@@ -33,14 +33,15 @@ import { TimeSlice } from './time-slice.js';
 import { invariant } from '../errors.js';
 
 const PARALLEL_LOGS = 4;
-/** Logs synced in parallel at close, when no append waits for the journal. */
+/** How many logs are synced in parallel at close, when no append waits for the journal. */
 const CLOSING_LOGS = 16;
-/** A partial checkpoint takes 1/PARTS of the changed logs, and at least this many. */
+/** A partial checkpoint covers 1/PARTS of the changed logs, but at least PART_LOGS of them. */
 const PART_LOGS = 32;
 const PARTS = 8;
 /**
- * Epoch files are for tools only, and cost two fsyncs each. A failover outdates thousands, so a checkpoint writes only this many. The
- * others wait until their log has changed again, or is closed.
+ * The most leader-epoch files that one checkpoint writes. They serve only tools, cost two fsyncs each, and a failover
+ * outdates
+ * thousands. The rest wait until their log changes again or is closed.
  */
 const EPOCH_FILES = 32;
 /** The most directories of deleted logs that one checkpoint removes. Each costs an fsync. */
@@ -56,7 +57,7 @@ export interface CheckpointerParts {
   readonly bootId: string;
   readonly journalLsn: number;
   readonly journalChecksum: number;
-  /** Sequence and first journal file of the checkpoint that opening the store wrote. */
+  /** The sequence number and first journal file of the checkpoint written at opening. */
   readonly sequence: number;
   readonly journalFile: number;
   readonly logs: ReadonlyMap<string, PartitionLog>;
@@ -90,15 +91,18 @@ export class Checkpointer {
   #coveredTicket = 0;
   #count = 0;
   #takenCount = 0;
-  /** The epochs last written, by log directory. */
+  /** The contents of each log's leader-epoch file as last written, by log directory. */
   readonly #epochFiles = new Map<string, LogState['epochs']>();
-  /** `stateKey` of each log when the last checkpoint took it. */
+  /** Each log's `stateKey` when a checkpoint last captured it. */
   readonly #stateKeys = new WeakMap<PartitionLog, string>();
-  /** The position that each log's row covers. Default: `#covered`. */
+  /** The journal position that each log's checkpoint row covers. Default: `#covered`. */
   readonly #places = new WeakMap<PartitionLog, Place>();
   /** Logs that no checkpoint has looked at since they were opened, with the state that they were opened with. */
   readonly #openedWith = new WeakMap<PartitionLog, LogState>();
-  /** The emptied directories of deleted logs, each with the last journal file that may name its log, once that is known. */
+  /**
+   * The emptied directories of deleted logs, each with the last journal file that may refer to its log, once that is
+   * known.
+   */
   readonly #tombstones = new Map<string, number | undefined>();
 
   constructor(parts: CheckpointerParts) {
@@ -132,7 +136,7 @@ export class Checkpointer {
     return this.#parts.journal.lastTicket === this.#coveredTicket;
   }
 
-  /** Notes a newly opened log. If it still matches its row, the next checkpoint skips it. */
+  /** Registers a newly opened log. If it still matches its checkpoint row, the next checkpoint skips it. */
   opened(log: PartitionLog, state: LogState): void {
     if (!log.recovery.clean || log.segments.writeback.hasNews) return;
     this.#stateKeys.set(log, log.stateKey);
@@ -154,7 +158,7 @@ export class Checkpointer {
     const { closing = false, inPart = false } = options;
     // The checkpoint names a journal file, which must exist first.
     await journal.started;
-    // Appends have stopped, so this flush commits everything in unreplicated logs.
+    // Appends have stopped, so this flush also advances the high watermark of unreplicated logs to their end.
     if (closing) await journal.flush();
     const journalFile = journal.currentFileNumber;
     const ticket = journal.lastTicket;
@@ -215,7 +219,7 @@ export class Checkpointer {
 
     this.#count++;
     if (left.length === 0) this.#coveredTicket = ticket;
-    // Skipped logs keep their position, which may be the default that is about to change.
+    // Pin the journal position of skipped logs, since they may be using the default, which is about to change.
     for (const log of left) this.#places.set(log, this.#placeOf(log));
     this.#covered = covered;
     for (; this.#journalFile < covered.journalFile; this.#journalFile++) journal.recycle(this.#journalFile);
@@ -235,13 +239,16 @@ export class Checkpointer {
     if (!closing) await this.#removeTombstones();
   }
 
-  /** Called after a checkpoint. No deletion overlaps one, so it has flushed all records of the deleted logs. */
+  /**
+   * Removes the directories of deleted logs. Called after a checkpoint, which never overlaps a deletion and so has
+   * flushed their records.
+   */
   async #removeTombstones(): Promise<void> {
     const { disk, journal } = this.#parts;
     let removed = 0;
     for (const [directory, lastFile] of this.#tombstones) {
       if (lastFile === undefined) {
-        // A durable mark may still wait for the next group, which may begin a file.
+        // Allow for one more journal file, since a pending durable mark of the log may be written there.
         this.#tombstones.set(directory, journal.currentFileNumber + 1);
       } else if (lastFile < this.#covered.journalFile && removed++ < TOMBSTONES) {
         await removeDeleted(disk, directory, this.#sequence);
@@ -254,8 +261,9 @@ export class Checkpointer {
     const state = this.#openedWith.get(log);
     this.#openedWith.delete(log);
     if (log.stateKey !== this.#stateKeys.get(log)) return false;
-    // Opening may have changed the state. The check is deferred to here, since most logs change before their first checkpoint
-    // anyway.
+    // Compare the states too, since opening may have changed the log. That is deferred to here because most logs change
+    // before their first
+    // checkpoint anyway.
     if (state === undefined || encodeLogState(log.state()).equals(encodeLogState(state))) return true;
     this.#stateKeys.delete(log);
     return false;
@@ -270,7 +278,7 @@ export class Checkpointer {
     return this.#places.get(log) ?? this.#covered;
   }
 
-  /** Removes the logs with the newest rows from `changed`, and returns them. */
+  /** Removes the most recently checkpointed logs from `changed`, and returns them. */
   #leaveNewest(changed: PartitionLog[]): PartitionLog[] {
     const count = Math.max(PART_LOGS, Math.ceil(changed.length / PARTS));
     if (count >= changed.length) return [];
@@ -300,7 +308,7 @@ export class Checkpointer {
     );
   }
 
-  /** An untouched log that was closed cleanly already has its epoch file. */
+  /** Whether to write the log's leader-epoch file. An unchanged log that was closed cleanly already has it. */
   #needsEpochs({ log, state }: LogWork): boolean {
     return (!log.isUntouched || !log.recovery.clean) && !sameEpochs(this.#epochFiles.get(log.directory), state.epochs);
   }
@@ -311,7 +319,7 @@ export class Checkpointer {
     const steps = [() => log.segments.writeback.run(work)];
     if (snapshot !== undefined) steps.push(() => log.producers.write(snapshot));
     if (needsEpochs) steps.push(() => this.#writeEpochs(log));
-    // Parallel steps share directory syncs.
+    // At close, run the steps in parallel so that they share directory syncs.
     return inParallel(steps, closing ? steps.length : 1, (step) => step());
   }
 
@@ -336,7 +344,8 @@ function older(a: Place, b: Place): Place {
 
 function takeWork(log: PartitionLog, snapshot: SnapshotWork | undefined, closing: boolean): LogWork {
   const { stateKey, segments, options } = log;
-  // A short segment has no offset entries, and its files would cost thousands of little-used logs most of their syncs.
+  // Skip the index files of a short segment: it has no offset entries, and they would be most of the syncs of thousands
+  // of idle logs.
   const savesAll = closing && segments.list.active.length > options.indexIntervalBytes;
   return { log, work: segments.writeback.take(savesAll ? 'all' : 'if due'), state: log.state(), stateKey, snapshot };
 }

@@ -1,9 +1,11 @@
 /**
- * Compacts the logs of a store: one log at a time, after a checkpoint or where none was due, the one with the largest share of
- * bytes not yet compacted first; or on request (`log.compact`).
+ * Compacts the logs of a store, one at a time, starting with the largest uncompacted share. It runs after each
+ * checkpoint interval,
+ * and on request (`log.compact`).
  *
- * What can go wrong: a pass that cannot go on ends, and says why in its report; the log is left alone until something asks for it
- * again or the store is reopened; where there was no space, until the next checkpoint. A failed write fails the store.
+ * A pass that cannot continue ends, with the reason in its report. The log is then skipped until compaction is
+ * requested again or the
+ * store is reopened; after a full disk, only until the next checkpoint. A failed write fails the store.
  */
 import type { Disk } from '../disk/disk.js';
 import type { Environment } from '../environment.js';
@@ -33,7 +35,10 @@ export class Compactor {
   /** Logs whose last pass found no space: tried again after the next checkpoint. */
   readonly #full = new Set<CompactibleLog>();
   readonly #turns = new SerialQueue();
-  /** The logs that were due at the last ranking, the most urgent last. A ranking visits every log, so it serves many passes. */
+  /**
+   * The logs that were due at the last ranking, the most urgent last. Ranking visits every log, so one ranking serves
+   * many passes.
+   */
   #due: CompactibleLog[] = [];
   #isBusy = false;
   #passes = 0;

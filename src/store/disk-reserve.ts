@@ -1,15 +1,18 @@
 /**
- * The reserve: space kept allocated in the file `reserve`, so that a store on a full disk can still free space. It covers
- * what must go on then: a checkpoint, the journal's next file, the first chunk of a truncation's new segment.
+ * The reserve: disk space kept allocated in the file `reserve`, so that a store on a full disk can still free space. It
+ * covers the
+ * writes that must continue then: a checkpoint, the journal's next file, and the first chunk of a truncation's new
+ * segment.
  *
  *   held ── one of these finds no space ──▶ given up ── there is space for all of it again ──▶ held
  *
- * Producers and leaders' batches are taken while it is held and the journal has space for its next file; otherwise they
- * get DISK_FULL, before any of it is used. Whether there is space again is asked twice a second, and whenever the store
- * has deleted something.
+ * Appends from producers and leaders are accepted while the reserve is held and the journal has space for its next
+ * file; otherwise
+ * they fail with DISK_FULL, before any of it is used. Free space is checked twice a second, and after each deletion.
  *
- * A segment that cannot grow refuses its own append and nothing else; that is noted too, for whoever waits for space.
- * So is a lack of file descriptors or address space, which counts as over when nothing has met it for half a second.
+ * A segment that cannot grow fails only its own append, but is recorded for callers that wait for space. So is a lack
+ * of file
+ * descriptors or address space, which counts as over after half a second without another occurrence.
  *
  * On copy-on-write file systems allocated space is only a hint, and so is the reserve.
  */
@@ -24,7 +27,9 @@ import { isStoreEntry, RESERVE_FILE } from './recovery/own-files.js';
 import { JOURNAL_DIRECTORY } from './recovery/data-directory.js';
 
 const ASK_AGAIN_MS = 500;
-/** More free space than an append ever needs: when space is short, a segment allocates no more than this. */
+/**
+ * An amount of free space that is enough for any append, since a segment allocates less than this when space is short.
+ */
 const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
 /** A segment's first allocation. */
 const FIRST_CHUNK_BYTES = 64 * 1024;
@@ -56,7 +61,7 @@ export class DiskReserve {
   #refusal: VarveError | undefined;
   /** Free bytes when a segment last failed to grow. */
   #lackedAt: number | undefined;
-  /** Why the reserve is not held. */
+  /** The resource that was lacking when the reserve could not be allocated. */
   #reserveLacks: Shortage = 'space';
   /** A transient shortage. `isRecent`: it occurred since the last timer tick. */
   #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
@@ -74,7 +79,7 @@ export class DiskReserve {
     return this.#refusal;
   }
 
-  /** True while appends are refused, or the last one that needed space got none. */
+  /** True while appends are refused, or if the last append that needed disk space failed to get it. */
   get isFull(): boolean {
     return this.shortage !== undefined;
   }
@@ -101,7 +106,7 @@ export class DiskReserve {
     this.#timer?.ref();
     return new Promise((resolve, reject) => {
       this.#waiters.push({ resolve, reject });
-      // The journal tries again for its next file by itself, but on a thread that keeps no process alive.
+      // Keep polling: the journal retries its next file itself, but on a thread that does not keep the process alive.
       this.#askAgain();
     });
   }
@@ -227,7 +232,7 @@ export class DiskReserve {
       this.#timer = undefined;
       if (this.#passing?.isRecent) this.#passing.isRecent = false;
       else this.#passing = undefined;
-      // There is nothing to evaluate before the reserve was first allocated.
+      // Re-evaluate only while the reserve is held; before its first allocation there is nothing to evaluate.
       if (this.#held) this.#judge();
       void this.restore();
       if (this.isFull) this.#askAgain();
@@ -237,7 +242,7 @@ export class DiskReserve {
   }
 }
 
-/** An opening on a disk that is nearly full may need the reserve of the run before. */
+/** Frees the previous run's reserve if a nearly full disk needs that space to open the store. */
 export async function makeRoomForOpening(disk: Disk, { journalFileBytes, reserveBytes }: StoreOptions): Promise<void> {
   const size = await disk.fileSize(RESERVE_FILE);
   if (size === undefined) return;
@@ -247,9 +252,10 @@ export async function makeRoomForOpening(disk: Disk, { journalFileBytes, reserve
 }
 
 /**
- * Settings that can't fit the disk are refused before anything is touched. What the directory holds already counts as
- * space: it may be old files of the journal, or records that can be deleted.
- * @throws VarveError INVALID_ARGUMENT (never fits), DISK_FULL (does not fit beside what is there)
+ * Checks that the settings fit the disk, before anything is changed. The directory's own files count as available
+ * space, since they may
+ * be old journal files or deletable records.
+ * @throws VarveError INVALID_ARGUMENT (can never fit), DISK_FULL (does not fit beside the disk's other contents)
  */
 export async function checkFits(disk: Disk, path: string, options: StoreOptions): Promise<void> {
   const { journalFileBytes, reserveBytes } = options;
@@ -271,7 +277,10 @@ export async function checkFits(disk: Disk, path: string, options: StoreOptions)
   );
 }
 
-/** Foreign directories are not entered: they may be unreadable, as lost+found is. */
+/**
+ * The total size of the store's own files. Foreign directories are skipped, since they may be unreadable, as lost+found
+ * is.
+ */
 async function ownBytes(disk: Disk): Promise<number> {
   let bytes = 0;
   for (const { name, isDirectory } of await disk.readDirectory('')) {

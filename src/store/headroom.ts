@@ -1,9 +1,11 @@
 /**
- * Headroom: space kept allocated in the file `headroom`, for logs that must write in order to shrink. A queue is one: its
- * acknowledgements are records, and its old messages are copied forward before a segment can go.
+ * Headroom: disk space kept allocated in the file `headroom`, for logs that must write in order to shrink. A queue's
+ * log is an example:
+ * acknowledgements are records, and old messages are copied forward before a segment can be deleted.
  *
- * When the disk fills, the file is dropped. Until it fits again, only those logs take records, so that nothing else uses up the
- * space. The reserve (disk-reserve.ts) stays behind it, for the store itself. Nothing is kept until somebody calls `check`.
+ * When the disk fills, the file is deleted. Until it fits again, only such logs accept records, so that nothing else
+ * uses up the
+ * space. The store's own reserve (disk-reserve.ts) is separate. No headroom is allocated until `check` is first called.
  */
 import { SHORTAGE_TEXT, shortageOf } from '../disk/disk-errors.js';
 import type { Disk } from '../disk/disk.js';
@@ -18,7 +20,7 @@ const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
 /** How many journal files are in use in steady state. */
 const JOURNAL_FILES = 3;
-/** The journal keeps every file that it ever needed, so on a small disk it is checkpointed before it exceeds this share. */
+/** A running journal keeps every file it creates, so on a small disk a checkpoint runs before it exceeds this share. */
 const JOURNAL_SHARE = 1 / 8;
 
 /**
@@ -51,7 +53,7 @@ export class Headroom {
   journalMaxBytes: number;
   readonly #parts: HeadroomParts;
   readonly #topics = new Set<string>();
-  /** The size of the file; undefined before the first check. */
+  /** The size of the headroom file; undefined before the first check. */
   #heldBytes: number | undefined;
   #checking: Promise<DiskRoom> | undefined;
 
@@ -64,7 +66,7 @@ export class Headroom {
     return this.refusal === undefined || this.#topics.has(topic) ? undefined : this.refusal;
   }
 
-  /** Measures the disk, and takes or gives up the headroom accordingly. */
+  /** Measures the disk, and allocates or releases the headroom accordingly. */
   check(topics: readonly string[]): Promise<DiskRoom> {
     for (const topic of topics) this.#topics.add(topic);
     this.#checking ??= this.#check().finally(() => (this.#checking = undefined));
@@ -81,7 +83,7 @@ export class Headroom {
     const { freeBytes, totalBytes } = await disk.freeSpace();
     const usable = Math.max(0, totalBytes - options.reserveBytes - JOURNAL_FILES * options.journalFileBytes);
     const part = Math.min(MAX_PART_BYTES, Math.floor(usable / PARTS));
-    // Copying never needs more space than the logs hold.
+    // Copying old messages forward never needs more space than the logs hold.
     const wanted = Math.min(part, options.journalFileBytes + this.#logBytes);
     const floor = wanted / 8;
     const isFull = reserve.shortage === 'space';
@@ -135,7 +137,7 @@ export class Headroom {
   }
 }
 
-/** The oldest of the free files of a journal that has outgrown its share of the disk. */
+/** Returns the oldest spare journal files, to be deleted if the journal has outgrown its share of the disk. */
 export async function surplusJournalFiles(
   disk: Disk,
   options: StoreOptions,

@@ -51,9 +51,9 @@ export interface LogRegistryParts {
   readonly overtake: <T>(run: () => Promise<T>) => Promise<T>;
   /** The error for appends to a topic, if they are refused. */
   readonly refusalFor: (topic: string) => VarveError | undefined;
-  /** A log was opened with this state. */
+  /** Called when a log was opened with this state. */
   readonly opened: (log: PartitionLog, state: LogState) => void;
-  /** A log was deleted, and its directory is gone for good. */
+  /** Called when a log was deleted irreversibly. */
   readonly deleted: (directory: string) => void;
   /** Syncs a log into its own files. @returns its state; undefined if the store has failed */
   readonly makeDurable: (log: PartitionLog) => Promise<LogState | undefined>;
@@ -100,7 +100,7 @@ export class LogRegistry {
     const fresh = newLogState(topic, partition, topicId);
     this.#opening.set(key, fresh);
     try {
-      // Syncs happen outside the queue, so that logs opened concurrently share them.
+      // Create and sync the directory outside the store's lock, so that logs opened concurrently share syncs.
       const isNew = !this.states.has(key);
       if (isNew) await this.#makeDirectory(key, fresh);
       const open = (): Promise<OpenedLog> => this.#open(key, fresh, options, given);
@@ -131,7 +131,7 @@ export class LogRegistry {
       const state = this.states.get(key);
       if (state === undefined) return;
       const log = this.logs.get(key);
-      // A log that only the store still has open is deleted without a sync, which would need space on a possibly full disk.
+      // A log whose close failed is deleted without a sync, which would need space on a possibly full disk.
       if (log?.isClosed !== true) this.#checkNotOpen(key, `${state.topic}-${partition}`);
       const directory = partitionDirectory(state.topic, partition, topicId);
       try {
@@ -269,8 +269,8 @@ export class LogRegistry {
   }
 
   /**
-   * Creates the log's directory. From here on the store knows the log, even if opening it fails, because the directory's name has the
-   * topic id.
+   * Creates the log's directory. The store then knows the log even if opening it fails, because the directory name
+   * fixes its topic id.
    */
   async #makeDirectory(key: string, state: LogState): Promise<void> {
     const directory = partitionDirectory(state.topic, state.partition, state.topicId);
@@ -289,7 +289,8 @@ export class LogRegistry {
         `${topic}-${partition} exists under several topic ids: specify one (topicId)`,
       );
     }
-    // If this partition was deleted under the topic's id, it needs another id until the store is reopened.
+    // Reuse the topic's id, unless this partition was deleted under it; then it needs another id until the store is
+    // reopened.
     const other = states.find(({ topicId }) => !this.#deleted.has(logKey(topicId, partition)));
     return (same[0] ?? other)?.topicId ?? this.#parts.host.environment.randomBytes(16).toString('hex');
   }

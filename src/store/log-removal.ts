@@ -1,7 +1,9 @@
 /**
- * Deleting a whole log. Its directory gets another name, in one step: from then on there is no such log, whatever checkpoint
- * and journal still say of it. Its files go at once; the directory stays, empty, as long as a journal file that names
- * the log may be replayed. Foreign files in it are kept.
+ * Deletes a whole log by atomically renaming its directory. From then on the log does not exist, whatever the
+ * checkpoint and journal
+ * say. Its files are removed at once; the empty directory stays as long as a journal file that refers to the log may be
+ * replayed.
+ * Foreign files in it are kept.
  */
 import type { DirectoryEntry, Disk } from '../disk/disk.js';
 import { isDiskFull } from '../disk/disk-errors.js';
@@ -26,10 +28,11 @@ export async function deleteLog(disk: Disk, directory: string): Promise<void> {
 }
 
 /**
- * Removes a deleted log's directory once nothing refers to it. With foreign files in it, the directory gets a name that recovery ignores:
- * under its present one it would hide a later replica of the same partition.
+ * Removes a deleted log's directory once nothing refers to it. If it holds foreign files, it is renamed so that
+ * recovery ignores it;
+ * under its current name it would hide a later replica of the same partition.
  * @param deleted the renamed directory
- * @param sequence the current checkpoint's sequence number, which makes that name unique
+ * @param sequence the current checkpoint's sequence number, which makes the new name unique
  */
 export async function removeDeleted(disk: Disk, deleted: string, sequence: number): Promise<void> {
   const entries = await disk.readDirectory(deleted);

@@ -60,7 +60,7 @@ export interface StoreStats {
     readonly evictions: number;
   };
   readonly compaction: CompactionStats;
-  /** Appends are refused with DISK_FULL at present, or the last one that needed space was. */
+  /** True while appends are refused with DISK_FULL, or if the last append that needed space was. */
   readonly full: boolean;
   /** While `full`: the resource that is lacking. */
   readonly shortage?: Shortage | undefined;
@@ -96,11 +96,11 @@ export class Store {
   /** @internal */
   readonly sideFiles: SideFiles;
   #failed: VarveError | undefined;
-  /** The store failed with accepted data that was not known to be durable. */
+  /** True if the store failed while accepted data was not known to be durable. */
   #lost = false;
   #refusal: Error | undefined;
   #closing: Promise<void> | undefined;
-  /** The checkpoint that waits for its turn. */
+  /** The kind of checkpoint that is queued, if any. */
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
   /** Set while the store waits for the journal's first file. */
   #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
@@ -141,7 +141,7 @@ export class Store {
       previousChecksum: found.journalEnd.checksum,
       fileBytes: options.journalFileBytes,
       maxGroupBytes: options.journalGroupMaxBytes,
-      // The journal begins to sync at half of the bounds, so that appends need not wait while the disk keeps up.
+      // Start syncing at half of the async limits, so that appends need not wait as long as the disk keeps up.
       asyncMaxMs: Math.max(1, Math.floor(options.asyncMaxMs / 2)),
       asyncMaxBytes: Math.floor(options.asyncMaxBytes / 2),
       ...directFlushThresholds(options),
@@ -197,7 +197,7 @@ export class Store {
     this.#timer.unref();
   }
 
-  /** Opens the data directory that `disk` has locked. The disk is closed when that fails. */
+  /** Opens the data directory that the runtime's disk has locked. On failure, the disk is closed. */
   static async open(standsOn: StoreRuntime, given: Partial<StoreOptions> = {}): Promise<Store> {
     const runtime = { environment: systemEnvironment, ...standsOn };
     try {
@@ -229,7 +229,7 @@ export class Store {
     }
   }
 
-  /** Why the store accepts nothing any more; undefined while it does. */
+  /** The error that permanently failed the store; undefined while it is healthy. */
   get failed(): Error | undefined {
     return this.#failed;
   }
@@ -248,9 +248,8 @@ export class Store {
   }
 
   /**
-   * Deletes a log and all that it holds, for good; nothing happens when there is none. One that is open is deleted by its
-   * own `delete`.
-   * @throws VarveError INVALID_ARGUMENT while it is open; DISK_FULL: it is still there; DISK_FAILED, CLOSED
+   * Deletes a log and its data permanently; does nothing if there is no such log. For an open log, use `Log.delete`.
+   * @throws VarveError INVALID_ARGUMENT if the log is open; DISK_FULL: it was not deleted; DISK_FAILED, CLOSED
    */
   deleteLog(topicId: string, partition: number): Promise<void> {
     return this.#registry.delete(topicId, partition);
@@ -298,7 +297,7 @@ export class Store {
   }
 
   /**
-   * Resolves when there is space again after a DISK_FULL: what was refused may be tried again.
+   * Resolves when there is space again after a DISK_FULL, so that refused calls may be retried.
    * @throws VarveError DISK_FAILED, CLOSED
    */
   async whenSpace(): Promise<void> {
@@ -326,16 +325,17 @@ export class Store {
   }
 
   /**
-   * Makes everything accepted durable, leaves the clean mark, releases the directory. Idempotent.
-   * @throws VarveError `failed`, mostly DISK_FAILED, when not everything could be made durable: on a full disk, or because
-   *   the store had failed before. Then there is no mark, and the directory is released all the same
+   * Makes all accepted data durable, writes the clean-shutdown marker, and releases the directory. Idempotent.
+   * @throws VarveError `failed`, usually DISK_FAILED, if some data could not be made durable: on a full disk, or
+   * because the store had
+   *   already failed. The marker is then not written, but the directory is still released
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** Schedules a checkpoint. `in part` is enough to free the oldest journal files. */
+  /** Schedules a checkpoint. A partial one ('in part') is enough to free the oldest journal files. */
   #queueCheckpoint(extent: 'in part' | 'whole' = 'whole'): void {
     if (this.#refusal !== undefined) return;
     const isQueued = this.#queuedCheckpoint !== 'none';
@@ -437,7 +437,8 @@ export class Store {
     let state: LogState | undefined;
     // Closing a log may use the reserve, since a full disk would otherwise fail the store.
     await this.#reserve.lend(async () => {
-      // A reopened log may reuse the names of set-aside files, so neither checkpoint file may still refer to them.
+      // A reopened log may reuse the names of removed segment files, so neither checkpoint file may still refer to
+      // them.
       const { writeback } = log.segments;
       if (writeback.hasSetAside) await this.#checkpointer.run();
       if (writeback.holdsNames) await this.#checkpointer.run();
@@ -476,7 +477,7 @@ export class Store {
     const accepting = this.#refusal === undefined;
     this.#refusal ??= closed;
     this.#runtime.environment.cancel(this.#timer);
-    // The running task may be blocked on a journal that waits for space.
+    // Release the reserve, since the running task may be blocked on a journal that is waiting for space.
     if (this.#reserve.refusal !== undefined) this.#reserve.giveUp();
     this.stopWaiting();
     this.#reclaimer.stop();

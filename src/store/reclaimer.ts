@@ -1,11 +1,14 @@
 /**
- * Frees what only garbage still holds. A view keeps its segment mapped, and a mapping keeps a deleted file's space and its own
- * address space. Only a garbage collection can tell that nobody holds a view, and a process may not run one for hours, so this
- * class requests it.
+ * Triggers garbage collections to free deleted segments. A view keeps its segment mapped, and a mapping keeps a deleted
+ * file's disk
+ * space and address space. Only a garbage collection releases unreachable views, and a process may not run one for
+ * hours.
  *
- * It asks for an incremental collection first. A forced one follows if that frees nothing, or at once if the store is short of
- * something. Those stop the process and make V8 compile hot code again, so they take at most 1% of its time except in a shortage, and
- * become rarer while a reader really holds a view.
+ * It asks for an incremental collection first. A full one follows if that frees nothing, or at once if the store is
+ * short of a
+ * resource. Full collections stop the process and make V8 recompile hot code, so they take at most 1% of its time
+ * except in a
+ * shortage, and become rarer while a reader really holds a view.
  */
 import type { Disk } from '../disk/disk.js';
 import type { Environment, Timer } from '../environment.js';
@@ -30,7 +33,7 @@ export class Reclaimer {
   #timer: Timer | undefined;
   #stopped = false;
   #needsAddressSpace = false;
-  /** Pinned bytes at the last check. */
+  /** The size of deleted files that were still mapped at the last check. */
   #pinnedBytes = 0;
   /** When the last garbage collection ended, by the monotonic clock. */
   #collectedAt = Number.NEGATIVE_INFINITY;
@@ -38,7 +41,7 @@ export class Reclaimer {
   #pauseMs = POLL_MS;
   /** When the last incremental garbage collection was requested. */
   #hintedAt = Number.NEGATIVE_INFINITY;
-  /** The last incremental collection has freed nothing so far. */
+  /** True while the last incremental collection has freed nothing. */
   #isHintFruitless = false;
 
   constructor(parts: ReclaimerParts) {
@@ -60,7 +63,7 @@ export class Reclaimer {
     this.#timer.unref();
   }
 
-  /** A segment could not be mapped: all others are unmapped, as far as they can be. */
+  /** Called when a segment could not be mapped. Unmaps as many other segments as possible. */
   needAddressSpace(): void {
     if (!this.#needsAddressSpace) this.#pauseMs = POLL_MS;
     this.#needsAddressSpace = true;

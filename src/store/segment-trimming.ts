@@ -26,7 +26,7 @@ export async function trimSegments(disk: Disk, states: Iterable<LogState>): Prom
       const size = (await disk.fileSize(path)) ?? 0;
       if (size > segment.length) await disk.truncateFile(path, segment.length, { syncLater: true });
       for (const { file, alias } of aliasesOf(segment)) {
-        // A short segment has no index, and some file systems have no links.
+        // Ignore failures: a short segment has no index file, and some file systems have no hard links.
         await disk.link(`${directory}/${file}`, `${directory}/${alias}`).catch(() => {});
       }
     }

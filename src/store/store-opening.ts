@@ -72,12 +72,15 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
     opening: sequence,
     logs: [...found.states.values()],
   };
-  // The checkpoint is written twice, so that both files are from this opening. An older one would be of no use: the files that
-  // its part of the journal names may be gone, and after an unclean stop the generations went up without a record. The second one
-  // says that the journal has begun, before anything is acknowledged: a journal that is not there then was lost.
+  // Write the checkpoint twice, so that both files are from this opening. An older one would be useless: the files that
+  // its journal records
+  // name may be gone, and recovery raised the generations without a journal record. The second copy states that the
+  // journal has started,
+  // before anything is acknowledged, so a missing journal is detected as a loss.
   const first = encodeCheckpoint(checkpoint, Format.Open);
   const second = encodeCheckpoint({ ...checkpoint, journalStarted: true }, Format.Open);
-  // A damaged file must not take the place of the only good one.
+  // Keep the old checkpoint as `.previous` only if it was the valid one, so that a corrupted file cannot replace the
+  // only good copy.
   await disk.replaceFile(CHECKPOINT_FILE, first, { keepPrevious: found.checkpointFile === CHECKPOINT_FILE });
   crashPoint('recovery');
   await disk.removeFiles(found.leftOver);
@@ -89,7 +92,7 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
     markStarted: async () => {
       crashPoint('recovery');
       await disk.replaceFile(CHECKPOINT_FILE, second, { keepPrevious: true });
-      // Remove the volatile file only now, because an interrupted opening needs the same evidence again.
+      // Remove the shared-memory file of log ends only now, because an interrupted opening would need it again.
       disk.volatileFile.remove();
       if (cleanMark !== undefined) await disk.removeFiles([CLEAN_FILE]);
       for (const name of surplus) disk.dropFile(`${JOURNAL_DIRECTORY}/${name}`);

@@ -55,7 +55,7 @@ async function openChecked(
   const resolved = resolveStoreOptions(options);
   const { create, trace, maxOpenFiles, temporary } = resolved;
   checkOwner(resolved);
-  // Without the addon, fail before a directory is created.
+  // Choose the backend first, so that a missing addon fails before any directory is created.
   const backend = chooseBackend(resolved);
   await checkRoot(root, create, check);
   if (create) await makeRoot(root, temporary);
@@ -64,8 +64,8 @@ async function openChecked(
 }
 
 /**
- * Makes and formats an empty data directory for one node of a cluster; one that is formatted for it already is left as it
- * is.
+ * Creates and formats an empty data directory for one node of a cluster. A directory already formatted for that node is
+ * left as it is.
  */
 export async function formatStore(
   path: string,
@@ -133,8 +133,9 @@ async function checkRoot(root: string, create: boolean, check: FormatCheck): Pro
 }
 
 /**
- * Makes the directory and its missing parents, each durable in its parent. One by one: Node's recursive mkdir never ends
- * where a parent exists and nothing can be made in it, as in /proc.
+ * Creates the directory and its missing parents durably, one at a time. Node's recursive mkdir loops forever if a
+ * parent exists but
+ * nothing can be created in it, as in /proc.
  */
 export async function makeRoot(root: string, isTemporary = false): Promise<void> {
   try {
@@ -169,7 +170,7 @@ async function exists(path: string): Promise<boolean> {
   }
 }
 
-/** Without a boot id an unclean stop is taken for a power cut. */
+/** The boot id, or '' if unknown. Without one, an unclean stop is treated as a power cut. */
 function knownBootId(root: string): string {
   if (process.platform !== 'linux') return '';
   try {

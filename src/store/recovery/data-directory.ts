@@ -92,7 +92,7 @@ export function checkEmpty(names: readonly string[], path: string): void {
   if (other !== undefined) throw notEmpty(path, other);
 }
 
-/** A directory that has lost its meta.json is never formatted. @throws VarveError DIRECTORY_MISMATCH */
+/** Refuses to format a directory that holds data but has lost its meta.json. @throws VarveError DIRECTORY_MISMATCH */
 export function checkNoData(names: readonly string[], path: string): void {
   const found = names.find(isStoreEntry);
   if (found !== undefined) throw notEmpty(path, found);
@@ -135,7 +135,7 @@ export async function readCleanMark(disk: Disk): Promise<number | undefined> {
   const bytes = await disk.readFile(CLEAN_FILE);
   if (bytes === undefined) return undefined;
   const parsed = parseJson(bytes);
-  // An unreadable mark matches no checkpoint.
+  // For an unreadable clean-shutdown marker, return a number that matches no checkpoint.
   return typeof parsed?.checkpoint === 'number' ? parsed.checkpoint : Number.POSITIVE_INFINITY;
 }
 

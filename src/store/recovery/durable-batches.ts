@@ -4,7 +4,7 @@
  */
 import type { EpochIndex } from '../../index/epoch-index.js';
 
-/** A batch begins, or the durable bytes end, at this position with this offset. */
+/** A known batch boundary: a batch begins, or the durable bytes end, at this position and offset. */
 export interface BatchBoundary {
   readonly position: number;
   readonly offset: number;
@@ -22,7 +22,10 @@ export class DurableBatches {
     this.#boundaries = boundaries;
   }
 
-  /** Why a batch contradicts the known facts, or undefined. Positions must not decrease. */
+  /**
+   * Explains how a batch contradicts the known epochs or boundaries; undefined if it does not. Call it with increasing
+   * positions.
+   */
   contradiction(
     position: number,
     size: number,

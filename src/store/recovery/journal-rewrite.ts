@@ -1,7 +1,8 @@
 /**
- * Recovery's second reading of the journal: writes the bytes that survive every truncation into their segments. Neighbouring
- * pieces are put together, so that a segment is written in large steps; memory is bounded. The files are synced when all has
- * been done to them (log-recovery.ts).
+ * Recovery's second pass over the journal: writes the bytes that survived all truncations into their segments. Adjacent
+ * pieces are
+ * merged into large writes, in bounded memory. The files are synced later, after all other changes to them
+ * (log-recovery.ts).
  */
 import type { Disk } from '../../disk/disk.js';
 import type { JournalGroup } from '../../disk/journal-reader.js';
@@ -12,7 +13,7 @@ import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
 const FLUSH_BYTES = 8 * 1024 * 1024;
 const TOTAL_BYTES = 64 * 1024 * 1024;
 
-/** What is to be written for one log: its surviving pieces in journal order, and the file of each segment. */
+/** The writes for one log: its surviving journalled ranges in journal order, and the file of each segment. */
 export interface RewritePlan {
   readonly pieces: readonly Piece[];
   /** Path of the .log file by segment base; pieces of segments without one are dropped (they lie below the log start). */
@@ -27,9 +28,10 @@ interface Run {
 
 /**
  * @param plans by `logKey`
- * @param anew an earlier process may have failed to write these bytes, and its page cache has survived
+ * @param anew true if the page cache has survived, so it may hold bytes that an earlier process failed to write back
  * @returns a function that writes one log's buffered pieces, and must be called before that log's files are read.
- *   Only so many files can stay open until their sync; any others would be synced after every change
+ * Writing is
+ *   deferred because only so many files can stay open until their sync
  */
 export async function rewriteJournalled(
   disk: Disk,

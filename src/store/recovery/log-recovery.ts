@@ -38,10 +38,10 @@ import { endOfBatches, writeAgain } from './unsure-pages.js';
 
 const DEFAULT_INDEX_INTERVAL_BYTES = 4096;
 const LOOKED_BYTES = 64 * 1024;
-/** The most bytes below the durable mark that recovery reads to check them. */
+/** The most bytes below the checkpoint's durable position that recovery reads to check them. */
 const CHECKED_BYTES = 16 * 1024;
 
-/** The segment of the durable mark, and its indexes up to there. */
+/** The segment in which the recovery scan resumes, and its indexes up to the checkpoint's durable position. */
 interface Resumption {
   readonly row: SegmentState;
   readonly indexes: SegmentIndexes;
@@ -55,7 +55,7 @@ export interface ResolvedFiles {
   readonly tail: readonly SegmentName[];
   /** Names of the files that were set aside. */
   readonly setAside: readonly string[];
-  /** Where the scan resumes; undefined if it cannot begin at the mark. */
+  /** Where the scan resumes; undefined if it cannot start at the checkpoint's durable position. */
   readonly resumption: Resumption | undefined;
   /** Paths of files written since `resolveFiles` and not yet synced. */
   readonly written?: readonly string[];
@@ -64,8 +64,9 @@ export interface ResolvedFiles {
 export type RecoveryContext = Pick<RecoveryReport, 'pageCacheSurvived' | 'checkpoint' | 'journalGroups'>;
 
 /**
- * The log's last tail, as the previous process recorded it (tail-witness.ts). 'unsupported': the directory was last used by release
- * 0.1.0, which recorded none.
+ * The log's end, as the previous process recorded it in shared memory (tail-witness.ts). 'unsupported': the directory
+ * was last used by
+ * release 0.1.0, which recorded none.
  */
 export type Witnessed = Tail | 'missing' | 'unsupported';
 
@@ -92,7 +93,8 @@ export async function resolveFiles(
     if (name !== undefined) files.push(name);
   }
   const durableEnd = fold.durable?.offset ?? fold.state.end;
-  // A segment's tag is its truncation generation. One that never reached the journal belongs to a truncation that did not happen.
+  // A file's tag is its truncation generation. Ignore files of a later generation than the journal's: that truncation
+  // never became durable.
   const removed = new Set(fold.removed.map(logFileName));
   const candidates = files.filter((file) => file.tag <= fold.generation && !removed.has(logFileName(file)));
   const firstByBase = new Map(candidates.toReversed().map((file) => [file.base, file]));
@@ -116,8 +118,9 @@ export async function resolveFiles(
 }
 
 /**
- * Checks that the file reaches the mark, and its last batches if they are small: later appends have written their block again.
- * Done before the journal is written to the file, which would hide a lost end.
+ * Checks that the file reaches the checkpoint's durable position, and verifies its last batches if they are small,
+ * since later appends
+ * rewrote their block. This must precede writing journalled data to the file, which would hide a lost end.
  */
 async function findResumption(
   disk: Disk,
@@ -127,7 +130,7 @@ async function findResumption(
   const row = state.segments.at(-1);
   if (row?.index === undefined || mark?.segmentBase !== row.base || mark.position !== row.length) return undefined;
   const indexes = SegmentIndexes.fromMark(row.index, row.base, DEFAULT_INDEX_INTERVAL_BYTES);
-  // Indexes that were rebuilt around a fault may not know every timestamp.
+  // Indexes that were rebuilt around a corrupted range may lack the largest timestamp.
   if (indexes === undefined || indexes.maxTimestamp !== row.maxTimestamp) return undefined;
   const path = `${directory}/${logFileName(row)}`;
   const position = indexes.offsets.lastPosition;
@@ -177,16 +180,16 @@ class LogRecovery {
   #segments: SegmentState[] = [];
   #at: ScanStart;
   #lastIndexes: SegmentIndexes | undefined;
-  /** Where each segment is in the checkpoint's row, by base. */
+  /** Each segment's index in the checkpoint row, by base offset. */
   readonly #rowNumbers: ReadonlyMap<number, number>;
   /** The seals of the segments that were scanned, by path. */
   readonly #seals = new Map<string, SealBuilder>();
   readonly #cuts: CutBytes[] = [];
   readonly #setAside: string[];
   #rewrittenBytes = 0;
-  /** The first batch of the last scan that is valid but misplaced. */
+  /** The first batch of the last scan that has a valid CRC but does not belong at its position. */
   #wrong: WrongBatch | undefined;
-  /** A valid but misplaced batch was found after the durable mark, and the log was truncated there. */
+  /** True if the log was truncated at a misplaced batch after the durable position. */
   #hasCutWrong = false;
   readonly #rebuiltIndexes = new Set<string>();
   /** Paths of files that were changed and not synced yet. */
@@ -233,7 +236,7 @@ class LogRecovery {
     this.#configurations.trimStart(fold.logStart);
     this.#hidden.trimStart(this.#segments[0]?.base ?? fold.logStart);
     const lastEpoch = this.#epochs.lastEpoch;
-    // Batches of a term can be on disk before the term is; then no vote was given in it.
+    // A term's batches can reach the disk before the term itself does; in that case no vote was cast in it.
     const hardState = lastEpoch > fold.term ? { term: lastEpoch, vote: 0 } : { term: fold.term, vote: fold.vote };
     // Data loss is recorded in the row until the replica has caught up with a leader. A replica at term 0 has acknowledged
     // nothing.
@@ -247,7 +250,8 @@ class LogRecovery {
       end,
       hwFloor: Math.min(fold.hwFloor, end),
       generation: fold.generation + 1,
-      // Everything is synced now, and `forgot` records any loss. A log without terms has only this flag to keep it.
+      // Everything is synced now, and `forgot` records any loss. A log at term 0 has no `forgot`, so it keeps the
+      // `relaxed` flag instead.
       relaxed: fold.relaxed && hardState.term === 0,
       compactedTo: Math.min(fold.compactedTo, end),
       tombstonesRemovedTo: fold.tombstonesRemovedTo,
@@ -286,12 +290,13 @@ class LogRecovery {
   /** Whether a log that may have acknowledged unsynced batches provably still has all of them. */
   #hasKeptTail(witnessed: Witnessed): boolean {
     if (witnessed === 'missing') return false;
-    // A recorded tail that outlived a reboot was not kept in memory, and may be stale.
+    // After a reboot, a recorded log end cannot have come from memory, so it may be stale.
     if (!this.#pageCacheSurvived) return false;
     if (witnessed === 'unsupported') return !this.#hasCutWrong && this.#segments.at(-1)?.damaged === undefined;
     const { generation, end, lastEpoch } = witnessed;
-    // If the recorded tail is of an older generation, the later truncation is in the journal, and so is all that preceded it. If it is of
-    // a newer one, the journal lacks that truncation, so this log has another history and its end proves nothing.
+    // If the recorded end is from an older generation, the later truncation and all before it are in the journal. If it
+    // is from a newer
+    // one, the journal lacks that truncation, so this log has a different history and its end proves nothing.
     if (generation !== this.#fold.generation) return generation < this.#fold.generation;
     return this.#at.offset >= end && this.#epochs.epochAt(end - 1) === lastEpoch;
   }
@@ -304,14 +309,15 @@ class LogRecovery {
     const { length, compacted } = segment;
     const size = (await this.#disk.fileSize(this.#path(segment))) ?? 0;
     const end = this.#files.segments[index + 1]?.base ?? this.#at.offset;
-    // A segment truncated inside a corrupted range may keep its length.
+    // Compare the end offset too, since a segment truncated inside a corrupted range may keep its length.
     const isKnown = known?.length === length && (state.segments[row + 1]?.base ?? state.end) === end;
     const found = known?.damaged ?? [];
     const damaged = isKnown ? [...found] : cutDamage(found, length, end);
     if (size < length && !damaged.some(({ from, to }) => from <= size && to >= length)) {
       damaged.push({ from: size, to: length, reason: `the file has ${size} of its ${length} bytes` });
     }
-    // For a truncated segment, opening the log cuts the index mark, and finds the largest timestamp with it.
+    // A truncated segment keeps its saved index state, which opening the log cuts and uses to find the largest
+    // timestamp.
     const truncated = known?.index === undefined ? {} : { index: known.index };
     if (known?.sealMarks !== undefined) this.#seals.set(this.#path(segment), this.#checkpointedSeal(segment, length));
     this.#push(segment, length, damaged, isKnown ? known : compacted ? { ...compacted, sealed: true } : truncated);
@@ -345,7 +351,8 @@ class LogRecovery {
       const wrong = this.#wrong;
       at = wrong === undefined ? scan.at : { position: wrong.position, offset: wrong.offset, epoch: before.epoch };
       if (at.position === length && at.offset === endOffset) break;
-      // A damaged segment needs whole index files, and may have more damage below the mark.
+      // Rescan from the start: a corrupted segment needs complete index files, and may have more corruption before the
+      // resume point.
       if (resumed !== undefined) return this.#scanDurable(segment, nextBase);
       const from = at.position;
       const resume = boundaries.find((boundary) => boundary.position > from) ?? { position: length, offset: endOffset };
@@ -368,7 +375,7 @@ class LogRecovery {
     if (!isLast) await this.#saveIndexes(segment, indexes);
     // Corrupted ranges may hold later timestamps than the readable batches.
     const maxTimestamp = damaged.length === 0 ? { maxTimestamp: indexes.maxTimestamp } : {};
-    // A compacted segment keeps its seal, which identifies its bytes more reliably than a scan.
+    // A compacted segment keeps its seal (checksum), which identifies its bytes more reliably than a scan.
     const keepsSeal = !isLast && segment.compacted !== undefined && damaged.length === 0;
     const sealed = keepsSeal ? { sealed: true as const } : {};
     this.#push(
@@ -382,7 +389,7 @@ class LogRecovery {
     if (isLast) this.#lastIndexes = indexes;
   }
 
-  /** Whole batches after the durable end are kept, and written again; the first fault ends the log. */
+  /** Scans beyond the durable end. Whole batches there are kept and rewritten; the first invalid one ends the log. */
   async #scanTail(segment: SegmentName): Promise<void> {
     const indexes = this.#lastIndexes ?? new SegmentIndexes(segment.base, DEFAULT_INDEX_INTERVAL_BYTES);
     const from = this.#at;
@@ -428,7 +435,7 @@ class LogRecovery {
     for (const file of tail) await this.#setFileAside(file);
   }
 
-  /** Records below the log start were deleted and those above it are lost: the log is empty, and starts there. */
+  /** Empties the log at its log start, when the records below it were deleted and those above it are lost. */
   async #restartAtLogStart(): Promise<void> {
     for (const segment of this.#segments) await this.#setFileAside(segment);
     this.#segments = [];
@@ -454,9 +461,11 @@ class LogRecovery {
   }
 
   /**
-   * An epoch lies outside the CRC of its batch. A replica is sent batches of a term only after it has persisted that term, so a
-   * later epoch is corruption, and would make this log look newer than it is in an election. Logs that hold no configuration are
-   * not replicated by us, and may keep their terms elsewhere.
+   * Checks a batch's leader epoch, which its CRC does not cover. A replica persists a term before it receives that
+   * term's batches, so a
+   * later epoch is corruption, and would make this log look newer in an election. Logs without a configuration are
+   * exempt: Varve does
+   * not replicate them, and they may keep their terms elsewhere.
    */
   #epochProblem(epoch: number): string | undefined {
     const { term, configurations } = this.#fold;
@@ -464,7 +473,10 @@ class LogRecovery {
     return `a batch has epoch ${epoch}, above this replica's term ${term}`;
   }
 
-  /** Scans a segment. If `durable` is given, every batch must agree with it; without it, new epochs may begin. */
+  /**
+   * Scans a segment. If `durable` is given, every batch must match its epochs and boundaries; otherwise new epochs may
+   * begin.
+   */
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
     const path = this.#path(segment);
@@ -493,7 +505,9 @@ class LogRecovery {
     );
   }
 
-  /** Below the durable mark, the checkpoint knows what was appended, whatever the file holds now. */
+  /**
+   * Resumes the segment's seal from the checkpoint, which reflects what was appended even if the file is now corrupted.
+   */
   #checkpointedSeal(segment: SegmentName, covered: number): SealBuilder {
     const { state } = this.#fold;
     const marks = this.#rowOf(segment)?.sealMarks?.filter(([length]) => length <= covered);
@@ -501,8 +515,9 @@ class LogRecovery {
   }
 
   /**
-   * The truncation must be durable before new appends, or after another crash an old batch could seem to continue them. Sync even
-   * if there is nothing to truncate: an earlier recovery may have been killed before its sync.
+   * Truncates a segment file durably, or after another crash an old batch could seem to continue new appends. It syncs
+   * even if there is
+   * nothing to truncate, since an earlier recovery may have been killed before its sync.
    */
   async #trim(segment: SegmentName, length: number): Promise<void> {
     const path = this.#path(segment);
@@ -519,7 +534,7 @@ class LogRecovery {
     this.#rewrittenBytes += bytes;
   }
 
-  /** A known segment may have no file, if a power cut lost its directory entry. */
+  /** Sets a segment's file aside if it exists. A power cut may have lost its directory entry. */
   async #setFileAside(name: SegmentName): Promise<void> {
     if ((await this.#disk.fileSize(this.#path(name))) === undefined) return;
     this.#setAside.push(await setAside(this.#disk, this.#directory, name, this.#fold.generation));
@@ -533,7 +548,7 @@ class LogRecovery {
     this.#cuts.push({ segmentBaseOffset: base, position: at.position, bytes: trailingBytes, reason });
   }
 
-  /** Pieces of segments that lie below the log start are not written. */
+  /** Whether the segment is still part of the log. Journalled data of segments below the log start is not written. */
   #isLive(segmentBase: number): boolean {
     return segmentBase >= (this.#files.segments[0]?.base ?? Number.POSITIVE_INFINITY);
   }
@@ -574,7 +589,7 @@ class LogRecovery {
     });
   }
 
-  /** A segment's append times from the checkpoint. The last one is unknown if the segment has grown since. */
+  /** A segment's append times from the checkpoint. The last append time is unknown if the segment has grown since. */
   #timesOf(segment: SegmentName, length: number): Pick<SegmentState, 'firstAppend' | 'lastAppend'> {
     const known = this.#rowOf(segment);
     if (known?.firstAppend === undefined || known.length === 0) return {};

@@ -37,7 +37,7 @@ export function isLogFile(name: string): boolean {
   return hasFinalName(name) || isDiscardedLogFile(name);
 }
 
-/** A file in a partition's directory that was half written or set aside. */
+/** Whether a file in a partition's directory is half written or awaiting deletion. */
 export function isDiscardedLogFile(name: string): boolean {
   return isSetAside(name) || (name.endsWith(TEMPORARY_SUFFIX) && hasFinalName(name.slice(0, -TEMPORARY_SUFFIX.length)));
 }

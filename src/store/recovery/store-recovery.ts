@@ -75,9 +75,9 @@ export interface StoreRecovery {
   readonly journalFiles: readonly string[];
   /** Files to delete once a checkpoint of this result is durable. */
   readonly leftOver: readonly string[];
-  /** Each log directory's remaining files, by `logKey`. It stays true until the log is opened. */
+  /** Each log directory's remaining files, by `logKey`. A listing stays accurate until its log is opened. */
   readonly listings: Map<string, Listing>;
-  /** Directories of deleted logs: the journal may still mention them until a new one has begun. */
+  /** Directories of deleted logs, which the journal may still mention until a new journal file is started. */
   readonly deleted: readonly string[];
 }
 
@@ -130,7 +130,10 @@ export async function recoverStore(
   };
 }
 
-/** The clean mark also covers a later checkpoint from an interrupted opening, which accepted no appends. */
+/**
+ * Whether the clean-shutdown marker covers this checkpoint. It also covers a later one from an interrupted opening,
+ * which accepted no appends.
+ */
 function isMarked({ sequence, journalStarted }: Checkpoint, cleanMark: number | undefined): boolean {
   return sequence === cleanMark || (cleanMark !== undefined && sequence > cleanMark && journalStarted !== true);
 }
@@ -142,7 +145,7 @@ async function loadCheckpoint(
   journalFiles: readonly number[],
 ): Promise<{ readonly checkpoint?: Checkpoint; readonly file?: string }> {
   const [current, previous] = [await disk.readFile(CHECKPOINT_FILE), await disk.readFile(PREVIOUS_CHECKPOINT_FILE)];
-  // A file that has lost its last deltas looks valid on its own.
+  // Compare both copies, since a checkpoint file that has lost its last deltas looks valid on its own.
   const isOutdated = (peekSequence(current) ?? Number.POSITIVE_INFINITY) < (peekSequence(previous) ?? 0);
   let firstError: unknown;
   for (const file of isOutdated ? [PREVIOUS_CHECKPOINT_FILE] : [CHECKPOINT_FILE, PREVIOUS_CHECKPOINT_FILE]) {
@@ -307,7 +310,10 @@ async function recoverLogs(
   return end;
 }
 
-/** Whether the log has little to scan. Under a relaxed flush there may be any amount that the journal does not know of. */
+/**
+ * Whether the log has little to scan. With a relaxed flush mode, it may have any amount of data that is not in the
+ * journal.
+ */
 function isSmall({ state, relaxed, mark, durable }: LogFold): boolean {
   if (relaxed) return false;
   if (durable === undefined) return true;
@@ -315,7 +321,10 @@ function isSmall({ state, relaxed, mark, durable }: LogFold): boolean {
   return durable.segmentBase === (mark?.segmentBase ?? 0) && durable.position - skipped <= SMALL_BYTES;
 }
 
-/** Recovery changes a directory in three ways: it sets files aside, writes indexes, and makes segments that were missing. */
+/**
+ * Whether recovery left the directory's file names unchanged: it set no file aside, wrote no index, and created no
+ * missing segment.
+ */
 function hasSameNames(before: Listing, { segments }: LogState, { setAside, rebuiltIndexes }: RecoveryReport): boolean {
   if (setAside.length > 0 || rebuiltIndexes > 0) return false;
   const names = new Set(before.map(({ name }) => name));
@@ -332,7 +341,8 @@ async function syncLast(disk: Disk, end: JournalEnd | undefined): Promise<void> 
 }
 
 /**
- * The journal must begin with the file that the checkpoint names, unless none was in use when the store was opened.
+ * Checks that the journal begins with the file that the checkpoint names, unless none was in use when the store was
+ * opened.
  * @throws VarveError CORRUPT_JOURNAL
  */
 function checkBeginning(
@@ -350,8 +360,9 @@ function checkBeginning(
 }
 
 /**
- * A checkpoint that was written after the journal had begun names a file that was on disk then. It is not recycled before a
- * newer checkpoint is, so when it is not in use, something took it away.
+ * Checks that the journal exists if the checkpoint says that it had started. Its file is recycled only after a newer
+ * checkpoint, so a
+ * missing file was lost.
  * @throws VarveError CORRUPT_JOURNAL
  */
 function checkStarted(end: JournalEnd | undefined, checkpoint: Checkpoint | undefined, path: string): void {

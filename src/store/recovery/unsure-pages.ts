@@ -1,7 +1,9 @@
 /**
- * Rewrites bytes that an earlier process left only in the page cache, under a relaxed flush mode. Their write-back may have failed, after
- * which the kernel treats the pages as clean and may drop them. They are written again before anything else is done to their files; what
- * the journal holds is written from there (journal-rewrite.ts).
+ * Rewrites bytes that an earlier process left only in the page cache, under a relaxed flush mode. Their write-back may
+ * have failed, after
+ * which the kernel treats the pages as clean and may drop them. They are rewritten before any other change to their
+ * files; journalled
+ * bytes are rewritten from the journal (journal-rewrite.ts).
  */
 import type { Disk } from '../../disk/disk.js';
 import { maxFolioBytes } from '../../disk/folio-size.js';
@@ -11,7 +13,7 @@ import { logFileName } from '../../segment/file-names.js';
 import type { ResolvedFiles } from './log-recovery.js';
 
 const CHUNK_BYTES = 4 * 1024 * 1024;
-/** The size of the first read after the durable mark. Most files have little there. */
+/** The size of the first read after a file's durable position. Most files have little data there. */
 const FIRST_LOOK_BYTES = 4096;
 const LOOK_BYTES = 1024 * 1024;
 
@@ -36,8 +38,9 @@ export async function writeUnsurePages(
 }
 
 /**
- * Reads [from, to) of a file and writes it back, to be synced later. A write past the page cache drops each folio that it touches as a
- * whole, so all of a folio is read before any of it is written. Folios begin at a multiple of their size.
+ * Reads [from, to) of a file and rewrites it, to be synced later. A direct write evicts each folio that it touches as a
+ * whole, so all of
+ * a folio is read before any of it is written. Folios are aligned to their size.
  * @returns the bytes written: fewer if the file is shorter
  */
 export async function writeAgain(
@@ -60,7 +63,10 @@ export async function writeAgain(
   return position - from;
 }
 
-/** Follows the batches' length fields, since zeros may be record data as well as unused space. */
+/**
+ * Finds the end of the batches by following their length fields, since zeros may be record data as well as unused
+ * space.
+ */
 export async function endOfBatches(disk: Disk, path: string, from: number): Promise<number> {
   for (let at = from, look = FIRST_LOOK_BYTES; ; look = Math.min(2 * look, LOOK_BYTES)) {
     const bytes = (await disk.readFile(path, at, look)) ?? Buffer.alloc(0);
