@@ -262,7 +262,7 @@ TEST_CASE("the view is read-only, follows the file as it grows, and has zeros be
   CHECK(std::memcmp(view, expected.data(), expected.size()) == 0);
   CHECK(view[segment->allocated_bytes()] == 0);
   CHECK(view[8 * kMiB - 1] == 0);
-  // However often the segment grew, the file is mapped in one writable and one read-only memory area.
+  // However often it grew, the segment has one writable and one read-only memory area (and one for what lies beyond the file).
   CHECK(areas_of(path) == std::vector<std::string>{"r--s", "rw-s"});
   CHECK_FALSE(segment->poisoned());
 }

@@ -47,9 +47,7 @@ interface Addon {
     minEpoch: number,
     maxBatches: number,
   ): { end: number; validEnd: number; batches: Float64Array };
-  /**
-   * Validates a batch's records (native/src/record/record_walk.h). Returns the max timestamp, or undefined if invalid.
-   */
+  /** Validates a batch's records (native/src/record/record_walk.h). Returns the max timestamp; undefined if invalid. */
   walkRecords(
     bytes: Uint8Array,
     start: number,
@@ -91,10 +89,7 @@ interface Addon {
   segmentPoisoned(segment: NativeSegmentHandle): boolean;
   copySegment(segment: NativeSegmentHandle, position: number, target: Uint8Array): void;
   segmentCached(segment: NativeSegmentHandle, position: number, length: number): boolean;
-  /**
-   * Returns an ArrayBuffer over part of a segment's mapping, or undefined while views keep `maxHeld` closed segments
-   * mapped.
-   */
+  /** An ArrayBuffer over part of a segment's mapping; undefined while views keep `maxHeld` closed segments mapped. */
   segmentWindow(
     segment: NativeSegmentHandle,
     position: number,
@@ -129,9 +124,7 @@ interface Addon {
     relaxedDirectFlushBytes: number,
     directMarkMaxMs: number,
     spareFiles: readonly string[],
-    /**
-     * The journal's progress callback. It receives the current state, so consecutive calls may carry the same values.
-     */
+    /** The journal's progress callback. It receives the current state, so two calls may carry the same values. */
     progress: (
       durableTicket: number,
       error: VarveError | undefined,

@@ -1,13 +1,10 @@
 /**
  * Detects whether the page cache that an earlier process wrote to has survived. It is lost on a reboot, and also when
- * the data
- * directory's file system is remounted, for example after the disk was detached or shut down.
+ * the data directory's file system is remounted, for example after the disk was detached or shut down.
  *
  * On ext4, a remount shows as a new id of the journal thread. Mount ids would not work, since every container start
- * gets new
- * ones for the same file system. Without that thread id (other file systems, no journal, or a container, which sees no
- * kernel
- * threads), only reboots are detected.
+ * gets new ones for the same file system. Without that thread id (other file systems, no journal, or a container, which
+ * sees no kernel threads), only reboots are detected.
  */
 import { readFileSync, readlinkSync, statSync } from 'node:fs';
 import { basename } from 'node:path';

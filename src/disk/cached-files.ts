@@ -1,7 +1,6 @@
 /**
  * Serves file sizes and small reads from the kernel's caches, on the event loop. That costs far less than a trip to the
- * thread
- * pool, and a node with thousands of partitions makes tens of thousands of such calls at startup.
+ * thread pool, and a node with thousands of partitions makes tens of thousands of such calls at startup.
  *
  * Undefined means only that the caller must use the ordinary asynchronous call, which waits for the disk and reports
  * errors.
@@ -20,10 +19,7 @@ function isDeclined(): boolean {
   return calls === 0;
 }
 
-/**
- * The size of a file or directory, if the kernel has it cached. If so, opening the path does not wait for the disk
- * either.
- */
+/** The size of a file or directory, if the kernel has it cached. Opening the path then does not block either. */
 export function cachedSize(path: string): number | undefined {
   const size = isDeclined() ? -1 : (optionalAddon()?.cachedSize(path) ?? -1);
   return size < 0 ? undefined : size;

@@ -45,10 +45,7 @@ export class DeletedFiles {
     setMaxListeners(MAX_FILES, this.#closing.signal);
   }
 
-  /**
-   * Calls `remove`, which must delete the files durably or reject, and settles with it. Their space is freed
-   * afterwards.
-   */
+  /** Calls `remove`, which deletes the files durably or rejects, and settles with it. Their space is freed later. */
   async freeGradually(paths: readonly string[], remove: () => Promise<void>): Promise<void> {
     const files: FileHandle[] = [];
     for (const path of paths) {
@@ -104,8 +101,7 @@ export class DeletedFiles {
 
   /**
    * Frees a file's blocks in steps, using the device half of the time. It starts at the front of the file, because ext4
-   * would
-   * discard already freed space again if it followed the range being freed.
+   * would discard already freed space again if it followed the range being freed.
    */
   async #empty(file: FileHandle): Promise<void> {
     const { size } = await file.stat();
@@ -113,8 +109,7 @@ export class DeletedFiles {
       const beganMs = performance.now();
       await this.#disk.releaseBlocks(file.fd, at, at + STEP_BYTES);
       // A journaling file system discards blocks at its next commit, which would merge the steps. This synchronous
-      // write forces
-      // a commit now; an fsync would also write all of the file's dirty pages.
+      // write forces a commit now; an fsync would also write all of the file's dirty pages.
       await file.write(BLOCK, 0, BLOCK.length, at + STEP_BYTES);
       await this.#pause(performance.now() - beganMs);
     }

@@ -1,7 +1,6 @@
 /**
  * Chooses the records that a direct flush syncs in their segments instead of journalling them, and keeps their durable
- * marks.
- * A port of native/src/journal/direct_flush.cc with the same names; direct_flush.h explains the rules.
+ * marks. A port of native/src/journal/direct_flush.cc with the same names; direct_flush.h explains the rules.
  */
 
 import { FlushPolicy, type LogShare } from './flush-policy.js';
@@ -14,10 +13,7 @@ const SHORT_PER_SHARE = 6;
 /** A threshold value that lets the flush policy decide. */
 export const MEASURED = -1;
 
-/**
- * A run of pending records: in records[from, end), those of `directLogs` are flushed directly and the rest are
- * journalled.
- */
+/** A run of pending records[from, end): those of `directLogs` are flushed directly, and the rest journalled. */
 export interface DirectRun {
   readonly end: number;
   readonly directLogs?: ReadonlySet<number>;

@@ -62,10 +62,7 @@ export function refuseIfHeld(root: string): void {
   if (holder !== undefined) throw locked(root, holder);
 }
 
-/**
- * The id of the process that holds the lock, as far as can be detected: 0 if the id is unknown, undefined if there is
- * no holder.
- */
+/** The pid of the lock's holder, as far as can be detected: 0 if the pid is unknown, undefined if there is none. */
 export function lockHolder(root: string): number | undefined {
   const path = join(root, 'LOCK');
   const flags = LOCKING_FLAGS[process.platform];
@@ -78,10 +75,7 @@ export function lockHolder(root: string): number | undefined {
   }
 }
 
-/**
- * Whether the process has the lock file open. A live pid is not enough: pids are reused, and the store may have been
- * closed.
- */
+/** Whether the process has the lock file open. A live pid is not enough: it may be reused, or its store closed. */
 function hasOpenForWriting(pid: number, file: fs.Stats): boolean {
   return fs.readdirSync(`/proc/${pid}/fd`).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
@@ -113,10 +107,7 @@ async function bindSocket(fd: number): Promise<() => void> {
   return () => server.close();
 }
 
-/**
- * Records this process's id in the lock file. A full disk is ignored, since opening the store may be the way to free
- * space.
- */
+/** Records our pid in the lock file. A full disk is ignored, since opening the store may be the way to free space. */
 function writeProcessId(fd: number): void {
   try {
     fs.ftruncateSync(fd);

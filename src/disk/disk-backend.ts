@@ -1,7 +1,6 @@
 /**
  * The backend behind a data directory's disk (native-disk.ts): segments, the journal, the lock, and platform-specific
- * calls.
- * Two implementations share one file format: the addon (native-backend.ts) and node:fs (portable-backend.ts).
+ * calls. Two implementations share one file format: the addon (native-backend.ts) and node:fs (portable-backend.ts).
  *
  * `path` is relative to the data directory; `file` and `target` are absolute.
  */

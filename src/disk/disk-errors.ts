@@ -8,19 +8,14 @@ interface SystemError extends Error {
   readonly syscall?: string;
 }
 
-/**
- * System calls that change nothing when they fail with ENOSPC. ENOSPC from a write or sync is an ordinary disk failure.
- */
+/** System calls that change nothing when they fail with ENOSPC. ENOSPC from a write or sync is a disk failure. */
 const HARMLESS_WHEN_FULL: ReadonlySet<string> = new Set(['open', 'mkdir', 'rename', 'fallocate']);
 
 const OUT_OF_FILES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE']);
 
 const FORBIDDEN: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
 
-/**
- * Wraps a system error as DISK_FULL or DISK_FAILED, naming the path and system call. Errors with a Varve code are
- * returned as is.
- */
+/** Wraps a system error as DISK_FULL or DISK_FAILED, with path and system call. Varve's own errors pass through. */
 export function diskError(error: unknown, path: string): VarveError {
   if (error instanceof VarveError) return error;
   const { code = 'unknown error', syscall = 'operation', message } = error as SystemError;
@@ -89,10 +84,7 @@ export function shortageText(store: { readonly full: boolean; readonly shortage?
   return store.full ? SHORTAGE_TEXT[store.shortage ?? 'space'] : '';
 }
 
-/**
- * Whether the error means that no file descriptor was available. Accepts a system error, or a VarveError that wraps
- * one.
- */
+/** Whether no file descriptor was available. Accepts a system error, or a VarveError that wraps one. */
 export function isOutOfFiles(error: unknown): boolean {
   const { code, cause } = error as SystemError;
   return OUT_OF_FILES.has(code) || OUT_OF_FILES.has((cause as SystemError | undefined)?.code);

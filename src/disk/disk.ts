@@ -12,9 +12,7 @@
  * except that growing a segment calls fallocate.
  */
 
-/**
- * When the journal syncs a record. Records of all modes form one ordered stream, so a sync covers everything before it.
- */
+/** When the journal syncs a record. All modes share one ordered stream, so a sync covers everything before it. */
 export type FlushMode = 'sync' | 'async' | 'none';
 
 export interface DirectoryEntry {
@@ -57,10 +55,7 @@ export interface NewFile {
   readonly bytes: Uint8Array;
 }
 
-/**
- * A data directory's file in shared memory (volatile-file.ts), which survives the process but not a reboot. No call
- * throws.
- */
+/** A data directory's file in shared memory (volatile-file.ts), which outlives the process. No call throws. */
 export interface VolatileFile {
   /** Reads the file; undefined if it does not exist. */
   read(): Buffer | undefined;
@@ -76,9 +71,7 @@ export interface Disk {
   readonly volatileFile: VolatileFile;
   /** Entries of a directory, sorted by name; an empty list when it does not exist. */
   readDirectory(path: string): Promise<DirectoryEntry[]>;
-  /**
-   * Set by the disk's owner. Called whenever a disk or segment operation runs out of file descriptors or address space.
-   */
+  /** Set by the disk's owner. Called when a disk or segment operation runs out of descriptors or address space. */
   onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
@@ -90,8 +83,7 @@ export interface Disk {
   fileSize(path: string): Promise<number | undefined>;
   /**
    * Replaces a file atomically and durably: temporary file, sync, rename, directory sync. With `keepPrevious`, the old
-   * file is
-   * kept as `<path>.previous`.
+   * file is kept as `<path>.previous`.
    */
   replaceFile(path: string, bytes: Uint8Array, options?: { keepPrevious?: boolean }): Promise<void>;
   /** Like `replaceFile` for each file in order, but each directory is synced only once, at the end. */
@@ -162,8 +154,7 @@ export interface SegmentOptions {
   readonly reserveBytes: number;
   /**
    * How appends reach the page cache: through a mapping, by a system call each, or by whichever is cheaper for the
-   * append's
-   * length. The result is the same; the first two exist for benchmarks. Default 'cheaper'.
+   * append's length. The result is the same; the first two exist for benchmarks. Default 'cheaper'.
    */
   readonly writer?: SegmentWriter;
 }
@@ -184,8 +175,7 @@ export interface SegmentFile {
   readonly reserveBytes: number;
   /**
    * True once a page of the file could not be read or written; later reads may return zeros instead of data. Check it
-   * after
-   * reading a view, and fail the read with DISK_FAILED if it is set.
+   * after reading a view, and fail the read with DISK_FAILED if it is set.
    */
   readonly poisoned: boolean;
   /**
@@ -196,8 +186,7 @@ export interface SegmentFile {
   append(source: Uint8Array, start: number, end: number): number;
   /**
    * A zero-copy view of [position, position + length). It stays valid while held, whatever happens to the segment. The
-   * pages
-   * are read-only, so a write kills the process. `isMapped` (mapped-buffers.ts) recognizes such views.
+   * pages are read-only, so a write kills the process. `isMapped` (mapped-buffers.ts) recognizes such views.
    * @param mayCopy allows a copy where that is cheaper; a copy does not keep the file mapped
    */
   view(position: number, length: number, mayCopy?: boolean): Buffer;
@@ -205,8 +194,7 @@ export interface SegmentFile {
   isCached?(position: number, length: number): boolean;
   /**
    * Loads a stored range into memory on a separate thread, so that views of it do not wait for the disk. An unreadable
-   * page does
-   * not reject the promise, so check `poisoned` afterwards.
+   * page does not reject the promise, so check `poisoned` afterwards.
    * @throws VarveError CLOSED
    */
   touch(position: number, length: number): Promise<void>;
@@ -215,8 +203,7 @@ export interface SegmentFile {
   /**
    * Frees the preallocated space after `size` on the background thread, if the file system can; later appends throw
    * INVARIANT_BROKEN. The file keeps its length and all stored bytes, so mappings stay safe. Does nothing for a segment
-   * that was
-   * opened read-only or with `keepTail`.
+   * that was opened read-only or with `keepTail`.
    */
   releaseTail(): Promise<void>;
   /** Makes what was stored before this call durable, on the background thread. */
@@ -232,8 +219,7 @@ export interface LogIdentity {
   readonly partition: number;
   /**
    * If true, the log's directly flushed `sync` batches count as durable only once their durable mark is synced in the
-   * journal.
-   * Default false.
+   * journal. Default false.
    */
   readonly awaitsMarks?: boolean;
 }
@@ -264,27 +250,21 @@ export interface JournalOptions {
   readonly asyncMaxBytes: number;
   /**
    * The direct flush threshold. Once this many bytes of batches have a waiting caller (`sync`, `flush`), logs with a
-   * large share
-   * of them are synced in their segments instead of being copied into the journal (direct-flush.ts). 0: never.
-   * `MEASURED`: whenever that is cheaper on this device (flush-policy.ts).
+   * large share of them are synced in their segments instead of being copied into the journal (direct-flush.ts). 0:
+   * never. `MEASURED`: whenever that is cheaper on this device (flush-policy.ts).
    */
   readonly directFlushBytes: number;
   /** The direct flush threshold for `async` batches that nobody waits for. `none` batches do not count, since they never cause an fsync. */
   readonly relaxedDirectFlushBytes: number;
-  /**
-   * The longest delay before a direct flush's durable mark is synced to the journal, even if nothing else is written.
-   */
+  /** The longest delay before a direct flush's durable mark is synced, even if nothing else is written. */
   readonly directMarkMaxMs: number;
   /** Names of existing .wal files that may be recycled immediately. */
   readonly spareFiles: readonly string[];
-  /**
-   * Set for replicas: an idle journal then starts its fsync at the end of the event-loop turn, not at the first append.
-   */
+  /** Set for replicas: an idle journal then starts its fsync after the event-loop turn, not at the first append. */
   readonly nextTurn?: (task: () => void) => void;
   /**
    * Called once per group commit, on the event loop: every ticket ≤ `durableTicket` is on disk. `directBytes` is the
-   * running
-   * total of bytes that were synced in their segments instead of being journalled.
+   * running total of bytes that were synced in their segments instead of being journalled.
    */
   readonly onDurable: (durableTicket: number, directBytes: number) => void;
   /** Called once, when a write or sync failed. Nothing becomes durable afterwards. */
@@ -308,8 +288,7 @@ export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
 export interface Journal {
   /**
    * Resolves when the first file's header is on disk; from then on, a missing file means that it was lost. Rejects if
-   * the
-   * journal fails or stops first.
+   * the journal fails or stops first.
    */
   readonly started: Promise<void>;
   registerLog(identity: LogIdentity): number;
@@ -343,15 +322,11 @@ export interface Journal {
   flush(): Promise<void>;
   /** Ticket of the last submitted record; 0 before the first. */
   readonly lastTicket: number;
-  /**
-   * Releases a journal file for reuse. A durable checkpoint must cover all its records, and it must not be the current
-   * file.
-   */
+  /** Releases a journal file, never the current one, for reuse. A durable checkpoint must cover its records. */
   recycle(fileNumber: number): void;
   /**
    * The number of the last file that was synced, or of the first file before any sync. Earlier files change only by
-   * recycling.
-   * Once `started` has resolved, this file's header is on disk.
+   * recycling. Once `started` has resolved, this file's header is on disk.
    */
   readonly currentFileNumber: number;
   stats(): JournalStats;

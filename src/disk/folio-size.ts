@@ -6,10 +6,7 @@ const LARGEST_PAGE_BYTES = 64 * 1024;
 
 let pageBytes: number | undefined;
 
-/**
- * The range that one page table of 8-byte entries maps: 2 MiB with 4 KiB pages, 32 MiB with 16 KiB, 512 MiB with 64
- * KiB.
- */
+/** The range that one page table maps: 2 MiB with 4 KiB pages, 32 MiB with 16 KiB, 512 MiB with 64 KiB. */
 export function maxFolioBytes(): number {
   pageBytes ??= readPageBytes() ?? LARGEST_PAGE_BYTES;
   return pageBytes * (pageBytes / 8);

@@ -1,7 +1,6 @@
 /**
  * Encodes journal groups in JavaScript, byte for byte like native/src/journal/journal_group.cc (layout:
- * journal_format.h). It is
- * independent of the decoder in src/disk/journal-format.ts, so that each checks the other.
+ * journal_format.h). It is independent of the decoder in src/disk/journal-format.ts, so that each checks the other.
  */
 import { VarveError } from '../errors.js';
 import { crc32c } from './addon.js';
@@ -203,10 +202,7 @@ export class JournalGroup {
     this.#barrier = 0;
   }
 
-  /**
-   * Finds the earlier record that `record` can be merged into: contiguous bytes of the same segment, epoch and
-   * generation.
-   */
+  /** The earlier record that `record` can merge into: contiguous bytes of the same segment, epoch and generation. */
   #joinable(record: PendingRecord): PendingRecord | undefined {
     const tail = this.#tails.get(record.log) ?? NO_RECORD;
     if (tail < this.#barrier) return undefined;

@@ -1,7 +1,6 @@
 /**
  * Prepares journal files ahead of need, like native/src/journal/journal_files.h: each is filled with zeros once, and
- * later
- * recycled by renaming.
+ * later recycled by renaming.
  */
 import { VarveError } from '../errors.js';
 import type { JournalSpace } from './disk.js';
@@ -59,9 +58,7 @@ export class JournalFiles {
     return this.#taking ? 'waiting' : 'lacking';
   }
 
-  /**
-   * Starts preparing the journal file with this number. One file is prepared at a time; repeated calls are harmless.
-   */
+  /** Starts preparing the journal file with this number. One file at a time; repeated calls are harmless. */
   request(number: number): void {
     if (this.#state === 'preparing' || (this.#state === 'ready' && this.#number === number)) return;
     if (this.#ending) return;
@@ -196,8 +193,7 @@ export class JournalFiles {
 
   /**
    * Renames the oldest spare file to `name`, or takes the spare that already has that name. Missing files are skipped;
-   * a file
-   * that fails to open stays on the list of spares.
+   * a file that fails to open stays on the list of spares.
    */
   async #openSpare(name: string, path: string): Promise<JournalHandle | undefined> {
     while (this.#spares.size > 0) {

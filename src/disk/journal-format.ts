@@ -8,10 +8,7 @@ import { crc32c } from './addon.js';
 export const JOURNAL_BLOCK_BYTES = 4096;
 /** Type of the records that carry stored batches. */
 export const STORED_RECORD_TYPE = 1;
-/**
- * The record type of durable marks, which state how far a direct flush synced a segment. The store defines all other
- * types.
- */
+/** The record type that states how far a direct flush synced a segment. The store defines all other types. */
 export const DURABLE_MARK_RECORD_TYPE = 6;
 
 const FILE_MAGIC = 0x4c415756; // "VWAL" in little-endian ASCII.

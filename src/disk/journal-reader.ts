@@ -193,8 +193,7 @@ export class JournalReader {
 
   /**
    * Throws if a valid later group shows that the bytes at `position` were once durable. `lsn` is the LSN at `position`;
-   * if it is
-   * undefined because the file's start is unknown, it is derived from each later group.
+   * if it is undefined because the file's start is unknown, it is derived from each later group.
    */
   async #refuseLaterGroup(
     window: FileWindow,

@@ -125,8 +125,7 @@ export class JournalWaiters {
 
 /**
  * A promise that resolves once a journal's first file is on disk. Its rejection may go unobserved, since failures are
- * also
- * reported in other ways.
+ * also reported in other ways.
  */
 class JournalStart {
   readonly promise: Promise<void>;

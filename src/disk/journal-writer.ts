@@ -1,7 +1,6 @@
 /**
  * The journal writer: an asynchronous port of native/src/journal/journal.cc. It uses the same names, so that the two
- * can be read
- * side by side. native/src/journal/journal.h describes ordering, grouping, syncs and failures.
+ * can be read side by side. native/src/journal/journal.h describes ordering, grouping, syncs and failures.
  */
 import { VarveError } from '../errors.js';
 import { inParallel, PARALLEL_FILES } from '../in-parallel.js';
@@ -229,9 +228,7 @@ export class JournalWriter {
     this.#finish(failure);
   }
 
-  /**
-   * Syncs the first file's header on its own, since the journal's end must be on disk even if no group is ever written.
-   */
+  /** Syncs the first file's header alone: the journal's end must be on disk even if no group is ever written. */
   async #openFirstFile(): Promise<void> {
     this.#file = await this.files.take(this.#options.firstFileNumber);
     this.#host.health.check();

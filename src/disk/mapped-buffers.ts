@@ -1,11 +1,9 @@
 /**
  * Identifies the ArrayBuffers that hold a segment's bytes. They are read-only, and a write to a mapped one kills the
- * process, so
- * code that modifies batches in place checks here first.
+ * process, so code that modifies batches in place checks here first.
  *
  * A transferred buffer (byte streams transfer them) becomes a new object over the same pages. Mapped buffers therefore
- * get
- * distinctive lengths, and for an unknown buffer of such a length the kernel is asked whether it is writable.
+ * get distinctive lengths, and for an unknown buffer of such a length the kernel is asked whether it is writable.
  */
 import { optionalAddon } from './addon.js';
 

@@ -1,11 +1,10 @@
 /**
  * The `Disk` of a real data directory. Opening it takes the directory's lock. Infrequent operations use node:fs, and
- * appends use
- * a backend (disk-backend.ts). Each creation, rename and deletion is followed by a directory sync (`#syncDirectories`).
+ * appends use a backend (disk-backend.ts). Each creation, rename and deletion is followed by a directory sync
+ * (`#syncDirectories`).
  *
  * What can go wrong: DIRECTORY_MISSING, DIRECTORY_LOCKED, UNSUPPORTED_PLATFORM at opening; DISK_FULL and DISK_FAILED
- * with
- * path and system call from any call; CLOSED after `close`.
+ * with path and system call from any call; CLOSED after `close`.
  */
 import { closeSync, fstatSync, lstatSync, openSync, readSync, unlinkSync } from 'node:fs';
 import { access, constants, readdir, stat } from 'node:fs/promises';
@@ -399,8 +398,7 @@ class DirectoryDisk implements Disk {
 
   /**
    * Syncs a directory that has already changed, so a failure cannot be reported as harmless. While the store runs, the
-   * call therefore
-   * waits indefinitely for a file descriptor.
+   * call therefore waits indefinitely for a file descriptor.
    */
   async #syncDirectory(directory: string): Promise<void> {
     try {
@@ -451,9 +449,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /**
-   * Runs a write or sync, and fails the store if it fails. Throws without running it if the store has already failed.
-   */
+  /** Runs a write or sync, and fails the store if it fails. Throws at once if the store has already failed. */
   async #finally<T>(path: string, run: () => Promise<T>): Promise<T> {
     const failed = this.#backend.failure;
     if (failed) throw failed;
@@ -468,10 +464,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /**
-   * Applies `change` to a file and syncs it, unless `syncLater` defers the sync. Returns false if the file does not
-   * exist.
-   */
+  /** Applies `change` to a file and syncs it, unless `syncLater` is set. Returns false if the file does not exist. */
   async #change(
     path: string,
     flags: OpenFlags,

@@ -28,10 +28,7 @@ interface Window {
 let slab: ArrayBufferLike = new ArrayBuffer(0);
 let slabUsed = 0;
 
-/**
- * Allocates memory for a copied read. It avoids Node's shared pool, so that the copy can be marked read-only like a
- * mapped view.
- */
+/** Allocates a copied read's memory outside Node's pool, so that it can be marked read-only like a mapped view. */
 function allocate(length: number): Buffer {
   if (slabUsed + length >= slab.byteLength) {
     slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, length)).buffer;

@@ -1,11 +1,10 @@
 /**
  * The journal of the portable backend and of the simulator. Its writer follows native/src/journal/journal.cc step by
- * step, so the
- * same submissions produce the same groups in the same files. Both journals share src/disk/journal-waiters.ts.
+ * step, so the same submissions produce the same groups in the same files. Both journals share
+ * src/disk/journal-waiters.ts.
  *
  * The writer runs as asynchronous steps (wake, write, sync …) instead of a thread. Records submitted before it wakes
- * join the
- * current group; those submitted while it writes or syncs join the next one.
+ * join the current group; those submitted while it writes or syncs join the next one.
  */
 import { VarveError } from '../errors.js';
 import type { FlushMode, Journal, JournalOptions, JournalStats, LogIdentity, SegmentFile } from './disk.js';

@@ -196,10 +196,7 @@ export class PortableSegment implements SegmentFile, JournalSegment {
     return this.#context.health.systemFailure('open', this.path, error);
   }
 
-  /**
-   * Handles a failed write. On a full disk, the partial write is truncated and only this append fails. Other errors
-   * fail the store.
-   */
+  /** Handles a failed write. A full disk undoes and fails only this append; any other error fails the store. */
   #failedWrite(fd: number, error: unknown): VarveError {
     const { health } = this.#context;
     const refusal = health.systemFailure('write', this.path, error);

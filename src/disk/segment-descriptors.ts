@@ -2,8 +2,7 @@
  * A bounded pool of descriptors for a portable store's segment files, which are reopened on demand.
  *
  * Invariant: a file with unsynced writes keeps its descriptor, even after its segment is closed. The kernel reports a
- * write-back
- * error to the descriptors that were open at the time, so a later one might miss it.
+ * write-back error to the descriptors that were open at the time, so a later one might miss it.
  */
 import fs from 'node:fs';
 import { sep } from 'node:path';
@@ -109,8 +108,7 @@ export class SegmentDescriptors {
 
   /**
    * Closes all descriptors of files at or under `from`, as Windows requires, and runs `change`, which renames it to
-   * `to` or
-   * deletes it. `change` must be synchronous, so that no file is reopened meanwhile.
+   * `to` or deletes it. `change` must be synchronous, so that no file is reopened meanwhile.
    */
   async move(from: string, to: string | undefined, change: () => void): Promise<void> {
     const prefix = from + sep;

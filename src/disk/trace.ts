@@ -65,15 +65,12 @@ export interface TraceEvent {
   readonly bytes: Buffer | undefined;
   /**
    * Depends on the kind. Rename: the new path. Create: a hard link's existing file, relative to the link's directory.
-   * Fault: the
-   * kind of call that failed. Latch: why the store failed. Note: its text.
+   * Fault: the kind of call that failed. Latch: why the store failed. Note: its text.
    */
   readonly text: string;
 }
 
-/**
- * Kinds of calls that can be made to fail. 'sync-begin' means the sync itself, and 'open' means opening for writing.
- */
+/** Kinds of calls that can be made to fail. 'sync-begin' means the sync itself; 'open' means opening for writing. */
 const FAILING_KINDS = [
   'create',
   'open',
@@ -94,10 +91,7 @@ const TRACE_ERRORS = ['EIO', 'ENODATA', 'ENOSPC', 'EDQUOT', 'EMFILE', 'EINTR', '
 
 /** Selects a file call that should fail, and its error. */
 export interface TraceFault {
-  /**
-   * The error to inject. 'short write' applies only to writes: half of the bytes are written, and the call returns that
-   * count.
-   */
+  /** The error to inject. 'short write' makes a write store half of its bytes and return that count. */
   readonly error: (typeof TRACE_ERRORS)[number];
   /** The nth matching call from now on fails, counting from 1. */
   readonly call: number;

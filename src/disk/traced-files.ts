@@ -1,7 +1,6 @@
 /**
  * Traced node:fs calls, used only by a store opened with a trace. Each call first checks for an injected fault, and is
- * recorded
- * when it completes.
+ * recorded when it completes.
  */
 import { constants as fsConstants } from 'node:fs';
 import { constants } from 'node:os';

@@ -1,7 +1,6 @@
 /**
  * Keeps written files open until their deferred sync. The kernel reports a write-back error to the descriptors that
- * were open at
- * the time, so a later one might miss it.
+ * were open at the time, so a later one might miss it.
  */
 import { readFileSync } from 'node:fs';
 import type { OpenFile } from './file-calls.js';

@@ -99,8 +99,7 @@ export class EpochIndex {
 
   /**
    * Removes the epochs that ended before the new log start. The epoch of offset start − 1 is kept, since Raft needs it
-   * as the
-   * previous term when it replicates from `start`.
+   * as the previous term when it replicates from `start`.
    */
   trimStart(start: number): void {
     const first = this.#lastAtOrBelow((entry) => entry.startOffset <= start - 1);

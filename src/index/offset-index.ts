@@ -90,9 +90,7 @@ export class OffsetIndex {
     return this.#lastPosition;
   }
 
-  /**
-   * Adds an entry for the batch at `position` that holds `offset`. Both values must exceed those of the previous entry.
-   */
+  /** Adds an entry for the batch at `position` that holds `offset`. Both must exceed those of the previous entry. */
   append(offset: number, position: number): void {
     const relativeOffset = offset - this.baseOffset;
     const last = this.#count - 1;
@@ -112,7 +110,7 @@ export class OffsetIndex {
   }
 
   /**
-   * The offset of an index entry. Entry −1 means the segment's first batch, which has no entry and lies at position 0.
+   * The offset of an index entry. Entry −1 means the segment's first batch, which has no entry and is at position 0.
    */
   offsetAt(entry: number): number {
     return entry < 0 ? this.baseOffset : this.baseOffset + this.#relativeOffsets[entry]!;

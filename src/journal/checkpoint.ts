@@ -20,10 +20,7 @@ import { applyPatch, type RowPatch } from './row-patch.js';
 export const CHECKPOINT_FILE = 'checkpoint';
 export const PREVIOUS_CHECKPOINT_FILE = 'checkpoint.previous';
 
-/**
- * Format versions. Older releases reject `Open`, which has deltas, instead of mistaking its snapshot for the whole
- * checkpoint.
- */
+/** Format versions. Older releases reject `Open`, instead of reading its snapshot and ignoring its deltas. */
 export const Format = { Closed: 1, Open: 2 } as const;
 export type Format = (typeof Format)[keyof typeof Format];
 
@@ -50,13 +47,10 @@ export interface Checkpoint {
   readonly journalChecksum: number;
   /**
    * True if `journalFile` was on disk when the checkpoint was written, so a missing file means data loss. If absent,
-   * the file
-   * may not have been created yet, as in the first checkpoint after opening.
+   * the file may not have been created yet, as in the first checkpoint after opening.
    */
   readonly journalStarted?: boolean;
-  /**
-   * The sequence number of the checkpoint written at opening, as recorded in tail-witness.ts. Absent in release 0.1.0.
-   */
+  /** The sequence number of the checkpoint written at opening (see tail-witness.ts). Absent in release 0.1.0. */
   readonly opening?: number;
   readonly logs: readonly LogState[];
 }

@@ -88,8 +88,7 @@ export class HiddenBatches implements OffsetTranslation {
    */
   check(bytes: Buffer, start: number, end: number, name: string): boolean {
     let expected = this.count;
-    // A log that lost its tail in recovery may resume after hidden batches that it never saw, so the count may jump
-    // once.
+    // A log that lost its tail in recovery may resume after hidden batches that it never saw, so allow one jump.
     let mayJump = this.#offsets.length === 0;
     for (const pos of batchesOf(bytes, start, end)) {
       const stamp = stampAt(bytes, pos);

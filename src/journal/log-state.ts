@@ -1,7 +1,6 @@
 /**
  * A log's row in the checkpoint: the state needed to open the log without reading it. The log is durable up to its
- * *durable
- * mark*, which is the end of the last listed segment: (that segment, its length, `end`, the last epoch).
+ * *durable mark*, which is the end of the last listed segment: (that segment, its length, `end`, the last epoch).
  */
 
 import type { SegmentName } from '../segment/file-names.js';
@@ -14,10 +13,7 @@ import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
 
 export interface SegmentState extends SegmentName {
-  /**
-   * The size of the segment's whole batches. Its offsets extend to the next segment's base, or to `end` for the last
-   * one.
-   */
+  /** The size of the segment's whole batches. Its offsets reach to the next segment's base, or else to `end`. */
   readonly length: number;
   readonly damaged?: readonly DamagedRange[];
   /** The segment's largest timestamp; −1 if no record has one, absent if unknown. */

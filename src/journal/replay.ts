@@ -31,10 +31,7 @@ import {
 } from './journal-records.js';
 import { type LogState, type ProducersInRow, producersInRow } from './log-state.js';
 
-/**
- * A range of journalled bytes that survived all truncations: its place in a segment, and the journal record that holds
- * it.
- */
+/** Journalled bytes that survived all truncations: their place in a segment, and the record that holds them. */
 export interface Piece {
   readonly segmentBase: number;
   readonly position: number;
@@ -47,10 +44,7 @@ export interface Piece {
   readonly record: number;
 }
 
-/**
- * A segment after replay. `tag` is −1 if it was created after the checkpoint; its file, if any, must be looked up in
- * the directory.
- */
+/** A segment after replay. `tag` is −1 if it is newer than the checkpoint; its file is then looked up on disk. */
 export interface FoldedSegment {
   readonly base: number;
   readonly tag: number;
@@ -185,8 +179,7 @@ export class LogFold {
     const tail = this.#tail;
     const { segmentBaseOffset: segmentBase, lastOffset } = record;
     // The journal merges adjacent appends into one record, so a record may begin below the checkpoint's durable
-    // position.
-    // That position and the record's end are both batch boundaries.
+    // position. That position and the record's end are both batch boundaries.
     const isFirst = this.#maybeCovered && tail !== undefined && segmentBase === tail.segmentBase;
     const skip = isFirst ? Math.max(0, tail.position - record.position) : 0;
     const position = record.position + skip;

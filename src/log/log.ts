@@ -27,10 +27,7 @@ export interface AppendedRange {
   readonly lastOffset: number;
   /** Set for an idempotent producer's retry. The range is that of the original batch, and is acknowledged with it. */
   readonly duplicate?: true;
-  /**
-   * For a duplicate: the number of hidden control batches below it, including deleted ones (dense offsets only).
-   * @internal
-   */
+  /** For a duplicate, with dense offsets: the hidden control batches below it, including deleted ones. @internal */
   readonly hiddenBelow?: number;
 }
 
@@ -38,10 +35,7 @@ export interface AppendedRange {
 export interface ReadOptions {
   /** The most bytes to return. At least one whole batch is returned even if it is larger. Default 1 MiB. */
   readonly maxBytes?: number;
-  /**
-   * The read waits until this many bytes are available; 0 returns at once. Default: 1 if `maxWaitMs` is given,
-   * otherwise 0.
-   */
+  /** Waits until this many bytes are available; 0 returns at once. Default: 1 with `maxWaitMs`, otherwise 0. */
   readonly minBytes?: number;
   /** The longest wait for `minBytes`. Default 0; Infinity waits forever. */
   readonly maxWaitMs?: number;
@@ -95,10 +89,7 @@ export interface LogProducers {
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
   /** Describes one producer, or all. `transactionStart` is a client-visible (dense) offset. */
   describe(producerId?: number): ProducerDescription[];
-  /**
-   * Headers that carry producer state in the batch that moves a tiered log's local start (producers/producer-seeds.ts).
-   * @internal
-   */
+  /** Producer state, as headers for the batch that moves a tiered log's local start (producer-seeds.ts). @internal */
   seedHeaders(localStart: number): Header[];
 }
 
@@ -132,9 +123,7 @@ export interface VerifyOptions {
   readonly active?: boolean;
   /** Verifies only the segment that holds this offset. */
   readonly at?: number;
-  /**
-   * For the scrubber: verifies only the segments that begin in [from, to), and calls `onSegment` after each. @internal
-   */
+  /** For the scrubber: verifies only segments that begin in [from, to), calling `onSegment` after each. @internal */
   readonly part?: { readonly from: number; readonly to: number; onSegment(end: number, bytes: number): Promise<void> };
 }
 
@@ -146,10 +135,7 @@ export interface VerifyReport {
   readonly bytes: number;
   /** Newly found corruption, excluding what recovery or an earlier call reported. */
   readonly damaged: readonly DamageReport[];
-  /**
-   * Base offsets of segments whose seal (checksum file) was unreadable, and was rewritten because all their batches are
-   * valid.
-   */
+  /** Base offsets of valid segments whose seal (checksum file) was unreadable and has been rewritten. */
   readonly resealed: readonly number[];
 }
 
@@ -290,8 +276,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   ): AppendedRange;
   /**
    * Appends the marker that ends a producer's transaction in this partition; always synced. The transaction coordinator
-   * calls
-   * this. A repeated call appends another marker, which has no effect.
+   * calls this. A repeated call appends another marker, which has no effect.
    * @param epoch leader epoch; default: that of the last record
    * @throws VarveError PRODUCER_FENCED, COORDINATOR_FENCED, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
    */
@@ -304,15 +289,13 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   ): AppendedRange;
   /**
    * Appends a leader's batches on a follower. The first must start at the log end. Checks structure, CRC, contiguous
-   * offsets, and
-   * that epochs never decrease or exceed `maxEpoch`.
+   * offsets, and that epochs never decrease or exceed `maxEpoch`.
    * @param isValidated the caller has just checked each batch's structure and CRC
    */
   appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated?: boolean): AppendedRange;
   /**
    * Truncates the log at offset `to`. Throws INVARIANT_BROKEN below the high watermark. The truncation is journalled
-   * before any
-   * new byte is stored.
+   * before any new byte is stored.
    */
   truncate(to: number): void;
   /**
@@ -355,10 +338,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   saveRemote(remote: string | undefined): Promise<void>;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
-  /**
-   * Compaction removes transaction markers only if this returns true: every replica can then detect a missed one.
-   * @internal
-   */
+  /** Lets compaction remove transaction markers, if every replica can detect that it missed one. @internal */
   mayRemoveMarkers: (() => boolean) | undefined;
   /** Called when a group commit moved `durable` or `written`, or `generation` changed. */
   onProgress: (() => void) | undefined;
@@ -369,15 +349,12 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
 
   // ---- reading ----
 
-  /**
-   * Returns whole batches from `start` (a batch boundary): at most `maxBytes`, but at least one. It blocks, so call
-   * `warm` first.
-   */
+  /** Whole batches from `start` (a batch boundary): at most `maxBytes`, but at least one. Blocks; call `warm` first. */
   span(start: number, maxBytes: number): LogSpan;
   /**
    * Returns views of the batches from `offset` up to `limit`, without waiting. A replicated log verifies them: the
-   * views end before
-   * a corrupted batch, and `health` changes. @throws VarveError CORRUPT_LOG if the first batch is corrupted
+   * views end before a corrupted batch, and `health` changes. @throws VarveError CORRUPT_LOG if the first batch is
+   * corrupted
    */
   viewsFrom(offset: number, maxBytes: number, limit?: ReadLimit): ReadViewsResult;
   /**

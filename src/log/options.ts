@@ -50,14 +50,12 @@ export interface StoreOptions {
   readonly relaxedDirectFlushBytes: number;
   /**
    * The longest delay, in milliseconds, before a direct flush is recorded in the journal. The batches survive a power
-   * cut at once,
-   * but until then, corruption in them would be mistaken for a torn write. Default 50.
+   * cut at once, but until then, corruption in them would be mistaken for a torn write. Default 50.
    */
   readonly directMarkMaxMs: number;
   /**
    * `append` waits once this many bytes are accepted but not yet durable (under 'sync'). At most `reserveBytes`, unless
-   * that is 0.
-   * Default 64 MiB, or `reserveBytes` if that is less.
+   * that is 0. Default 64 MiB, or `reserveBytes` if that is less.
    */
   readonly pendingMaxBytes: number;
   /** The most idle segment file descriptors kept open. A mapped segment needs none. Default 1024. */
@@ -74,8 +72,7 @@ export interface StoreOptions {
   readonly maxMappedSegments: number;
   /**
    * Disk space reserved for a checkpoint, one journal file and truncations on a full disk. Appends fail with DISK_FULL
-   * before any
-   * of it is used. With 0, pending writes on a full disk wait for space. Default journalFileBytes + 2 MiB.
+   * before any of it is used. With 0, pending writes on a full disk wait for space. Default journalFileBytes + 2 MiB.
    */
   readonly reserveBytes: number;
 }

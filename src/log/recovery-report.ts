@@ -41,9 +41,7 @@ export interface DamageReport {
 /** The result of a log's recovery at opening. */
 export interface RecoveryReport {
   readonly clean: boolean;
-  /**
-   * After an unclean stop: true if no reboot or remount was detected. This does not prove that unflushed data survived.
-   */
+  /** After an unclean stop: true if no reboot or remount was detected. It does not prove unflushed data intact. */
   readonly pageCacheSurvived: boolean;
   /** Sequence number of the checkpoint that recovery began with; 0: there was none. */
   readonly checkpoint: number;
@@ -63,9 +61,7 @@ export interface RecoveryReport {
   readonly cuts: readonly CutBytes[];
   /** Bytes of whole batches beyond the durable mark that recovery kept, by rewriting and syncing them. */
   readonly rewrittenBytes: number;
-  /**
-   * Segment files that recovery renamed and then deleted, because they were truncated away or do not belong to the log.
-   */
+  /** Segment files that recovery renamed and then deleted, because they were truncated away or not part of the log. */
   readonly setAside: readonly string[];
   /** Segments whose index files were rebuilt. */
   readonly rebuiltIndexes: number;

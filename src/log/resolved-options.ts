@@ -1,7 +1,6 @@
 /**
  * Applies defaults to store and log options, validates them once and freezes them. Every error names the option, the
- * given value
- * and the allowed values.
+ * given value and the allowed values.
  */
 import { MEASURED } from '../disk/direct-flush.js';
 import { isDeepStrictEqual } from 'node:util';
@@ -67,9 +66,7 @@ export const DEFAULT_LOG_OPTIONS: Readonly<LogOptions> = {
   deleteRetentionMs: DAY_MS,
 };
 
-/**
- * Options that need a reopen: they determine Raft's commit rule, the size of a segment's mapping and its index layout.
- */
+/** Options that need a reopen: they determine Raft's commit rule, a segment's mapping size and its index layout. */
 const FIXED_WHILE_OPEN = ['flush', 'segmentBytes', 'indexIntervalBytes'] as const;
 
 /** The options to apply to an open log: `wanted`, but with the current values of those that need a reopen. */
@@ -232,9 +229,7 @@ export function resolveLogOptions(given: Partial<LogOptions>): LogOptions {
   return frozen({ ...options, cleanup });
 }
 
-/**
- * Whether `given` resolves to `options`. A fast path, since thousands of partitions resolve the same options in a row.
- */
+/** Whether `given` resolves to `options`. A fast path, since thousands of partitions share the same options. */
 function resolvesTo(given: Partial<LogOptions>, options: LogOptions): boolean {
   return LOG_SETTINGS.every((name) => {
     const value = Object.hasOwn(given, name) ? given[name] : undefined;

@@ -81,8 +81,7 @@ export class Batcher {
 
   /**
    * While held, the current batch stays open beyond this event-loop turn, until it is full or flushed. Releasing the
-   * hold closes it at
-   * once, so that its disk write overlaps with handling the previous batch's results.
+   * hold closes it at once, so that its disk write overlaps with handling the previous batch's results.
    */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld;

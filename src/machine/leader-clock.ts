@@ -1,9 +1,7 @@
 /**
  * The clock for a leader's entry timestamps. It follows the wall clock, unless that is behind the log's time because it
- * was set
- * back or an earlier leader's was ahead. Freezing would stop every timer, so the log's time then advances at half the
- * speed of
- * the monotonic clock until the wall clock has caught up.
+ * was set back or an earlier leader's was ahead. Freezing would stop every timer, so the log's time then advances at
+ * half the speed of the monotonic clock until the wall clock has caught up.
  */
 import type { Environment } from '../environment.js';
 

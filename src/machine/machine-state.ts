@@ -1,7 +1,6 @@
 /**
  * Applies a log's records to a state machine, one at a time, and tracks its position. The state is a pure function of
- * the log;
- * side effects are passed to the caller.
+ * the log; side effects are passed to the caller.
  *
  * An exception stops the machine (MACHINE_FAILED): its state may be half changed, and the other replicas throw at the
  * same entry.
@@ -27,10 +26,7 @@ const MAX_ANSWER_BYTES = 7 * 1024 * 1024;
 
 type SnapshotHead = readonly [time: number, version: number, state: unknown, sessions?: readonly SessionRow[]];
 
-/**
- * The request whose commands are being applied. A request is one batch, so it is always applied within one event-loop
- * turn.
- */
+/** The request whose commands are being applied. It is one batch, so it is applied within one event-loop turn. */
 interface OpenRequest {
   commands: number;
   readonly session: SessionInfo | undefined;
@@ -78,7 +74,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   /**
    * @param start the record's value is bytes[start, end)
    * @returns the machine's answer to a command; for the last record of a request, its `RequestOutcome`; the id of a new
-   * session
+   *   session
    * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION
    */
   apply(
@@ -194,10 +190,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  /**
-   * Restores the time, version and sessions from a snapshot's first value. @returns the machine's own state in that
-   * value
-   */
+  /** Restores the time, version and sessions from a snapshot's first value. @returns the machine's own state */
   #restoreHead(bytes: Buffer): unknown {
     const [time, version, state, sessions] = unpack(bytes) as SnapshotHead;
     this.#raise(version);

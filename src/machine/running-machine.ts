@@ -1,7 +1,6 @@
 /**
  * Runs a state machine on a log. Every replica applies committed records in order; the leader also accepts commands,
- * runs
- * effects, keeps the timer and writes snapshots.
+ * runs effects, keeps the timer and writes snapshots.
  *
  * A single loop runs one step per turn of the event loop, so that heartbeats continue while a long log is applied:
  *
@@ -10,8 +9,7 @@
  *   lead      once everything was applied: timer, snapshots and the log start (snapshotter.ts)
  *
  * If the log stops or the machine throws, the machine ends and all waiters get the error; the replica still stores and
- * votes.
- * If part of the log is corrupted, nothing from there on is applied until it is repaired.
+ * votes. If part of the log is corrupted, nothing from there on is applied until it is repaired.
  */
 import { type Environment, systemEnvironment, turn } from '../environment.js';
 import { VarveError } from '../errors.js';
@@ -50,10 +48,7 @@ export interface MachineOptions {
 }
 
 const DEFAULT_SNAPSHOT_BYTES = 16 * 1024 * 1024;
-/**
- * The time limit of one apply step. Even a small entry may do much work, such as a timer that expires thousands of
- * messages.
- */
+/** The time limit of one apply step. Even a small entry, such as a timer, may expire thousands of messages. */
 const STEP_MS = 20;
 
 /** A state machine running on this replica: see docs/reference/machines.md. */
@@ -173,8 +168,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
    * replica.
    * @param body raw bytes stored with the command: see `Entry.body` and `readBodies`
    * @throws VarveError INVALID_ARGUMENT, NOT_LEADER, BATCH_TOO_LARGE, DISK_FULL, MACHINE_FAILED, CLOSED: nothing was
-   * appended;
-   *   OUTCOME_UNKNOWN if the leadership or the machine ended meanwhile: the command may or may not be applied
+   *   appended; OUTCOME_UNKNOWN if the leadership or the machine ended meanwhile: the command may or may not be applied
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
@@ -241,8 +235,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
 
   /**
    * Reads the bodies of commands without decoding the commands. They are views of the log: never write to them. A
-   * command without
-   * a body gives an empty buffer.
+   * command without a body gives an empty buffer.
    * @throws VarveError as `read`
    */
   async readBodies(offsets: Iterable<number>): Promise<Buffer[]> {
@@ -309,8 +302,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   #stop(reason: VarveError): void {
     if (this.#end !== undefined) return;
     this.#end = reason;
-    // Defer `follow` to avoid re-entering the caller. The machine has stopped, so an exception from it no longer
-    // matters.
+    // Defer `follow` to avoid re-entering the caller. The machine has stopped, so an exception no longer matters.
     if (this.#resign()) queueMicrotask(() => this.#act(() => this.#state.follow()));
     this.#unwatch();
     this.#reader.clear();

@@ -6,10 +6,7 @@
 import type { RequestTag, SessionKey, SessionOwner } from './machine-record.js';
 import type { SessionInfo } from './state-machine.js';
 
-/**
- * A request's encoded answers, or why it was not applied: an earlier request is missing ('gap'), or the session has
- * ended.
- */
+/** A request's encoded answers, or why it was not applied: an earlier one is missing, or the session has ended. */
 export type RequestOutcome = Buffer | 'gap' | 'ended';
 
 /** One session as plain data, as it is stored in snapshots. */

@@ -1,9 +1,7 @@
 /**
  * Finds and reads the newest complete snapshot between the log start and the high watermark. It searches from the end,
- * since a
- * machine may keep gigabytes of bodies before its snapshot. The search resumes when the high watermark moves, because a
- * replica
- * that was reset receives the snapshot only as it catches up from the log start.
+ * since a machine may keep gigabytes of bodies before its snapshot. The search resumes when the high watermark moves,
+ * because a replica that was reset receives the snapshot only as it catches up from the log start.
  */
 import { type Environment, turn } from '../environment.js';
 import { visitStep, warmStep } from './committed-records.js';
@@ -90,8 +88,7 @@ export interface FoundSnapshot {
 
 /**
  * Tracks the last complete snapshot while records are read. A snapshot's parts are in order, but its leader may have
- * been replaced
- * midway, and the next leader then starts a new snapshot from part 0.
+ * been replaced midway, and the next leader then starts a new snapshot from part 0.
  */
 export class SnapshotFinder {
   /** The last complete snapshot. */

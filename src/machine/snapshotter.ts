@@ -1,8 +1,7 @@
 /**
  * Writes the leader's snapshots, and trims the log behind them.
  *
- *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still
- * committed
+ *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still committed
  *   write    the parts, each after the one before is committed: commands are applied between them
  *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
  */
@@ -27,8 +26,7 @@ const RETRY_MS = { first: 1000, max: 60_000 };
 const RELEASE_CHECK_MS = 1000;
 /**
  * A snapshot is also due when the state's memory has shrunk by this much. A restart replays every state since the last
- * snapshot,
- * and must not reach the past memory peaks of all machines at once.
+ * snapshot, and must not reach the past memory peaks of all machines at once.
  */
 const SHRUNK = { bytes: 4 * 1024 * 1024, share: 1 / 3 };
 /** Transient failures: this leader or the next one will retry. */
@@ -97,8 +95,7 @@ export class Snapshotter {
     const enough = Math.max(snapshotBytes, 2 * (this.#applied.found?.bytes ?? 0));
     const isDue = this.#hasShrunk || this.commandBytes >= enough;
     if (this.#taking !== undefined || !isDue || environment.monotonic() < this.#retryAt) return;
-    // Check again afterwards: the state may shrink while the snapshot is written, and no later entry may trigger a
-    // check.
+    // Check again afterwards: the state may shrink during the snapshot, and no later entry may trigger a check.
     this.take()
       .then(() => this.#options.isLeading() && this.#hasShrunk && this.maintain())
       .catch((error: VarveError) => {

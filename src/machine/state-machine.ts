@@ -31,29 +31,23 @@ export interface Entry {
   readonly session?: SessionInfo | undefined;
   /**
    * Runs `action` on the leader only, after the current call has returned; the entry is committed by then. It does not
-   * run when the
-   * entry is replayed after a restart. `lead` must redo the effects that a crashed leader missed.
+   * run when the entry is replayed after a restart. `lead` must redo the effects that a crashed leader missed.
    */
   effect(action: () => void): void;
 }
 
 /**
  * The members of a state machine other than its snapshot methods. Commands and snapshots must be plain data: null,
- * undefined,
- * booleans, numbers, bigints, strings, dates, buffers, typed arrays, and arrays and plain objects of these. So must an
- * answer that
- * goes through a `MachineHandle`; an answer to `RunningMachine.submit` may be anything.
+ * undefined, booleans, numbers, bigints, strings, dates, buffers, typed arrays, and arrays and plain objects of these.
+ * So must an answer that goes through a `MachineHandle`; an answer to `RunningMachine.submit` may be anything.
  */
 export interface MachineRules<Command = unknown, Answer = unknown> {
   /**
    * The latest version of the machine's rules that this code implements; it must implement the earlier ones too.
-   * `Entry.version` is
-   * the one in effect: 1, until `RunningMachine.upgrade` raises it. Default 1.
+   * `Entry.version` is the one in effect: 1, until `RunningMachine.upgrade` raises it. Default 1.
    */
   readonly version?: number;
-  /**
-   * Applies a command. To reject it, return an answer that says so: an exception stops the machine on every replica.
-   */
+  /** Applies a command. To refuse it, return a refusal as the answer: throwing stops the machine on every replica. */
   apply(command: Command, entry: Entry): Answer;
   /**
    * When `wake` is to be called next, in milliseconds since 1970; undefined for never. It comes from the state, so it survives
@@ -64,8 +58,7 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
   wake?(entry: Entry): void;
   /**
    * Called when this replica becomes the leader and has the whole state. Repeat the effects of unfinished work, but do
-   * not change
-   * the state.
+   * not change the state.
    */
   lead?(entry: Entry): void;
   /** Called when this replica stops leading, or the machine stops here, once per `lead`. Undo what `lead` and effects set up. */

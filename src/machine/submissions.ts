@@ -30,10 +30,7 @@ export class Submissions {
     this.#clock = clock;
   }
 
-  /**
-   * Submits a batch, whose waiters are answered once it is committed and applied. Its bytes are modified in place, and
-   * not kept.
-   */
+  /** Submits a batch, whose waiters are answered once it is applied. Its bytes are modified in place, and not kept. */
   add(batch: CommandBatch): void {
     if (this.#queue.length > 0) {
       this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });

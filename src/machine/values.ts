@@ -62,9 +62,7 @@ export function pack(value: unknown, name = 'value'): Buffer {
   return writer.take();
 }
 
-/**
- * Thrown by the encoder for a value that is not plain data. Each enclosing container adds itself to the error's path.
- */
+/** Thrown by the encoder for a value that is not plain data. Each enclosing container adds itself to the path. */
 class UnsupportedValue {
   path = '';
   readonly problem: string;

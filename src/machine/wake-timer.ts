@@ -1,7 +1,6 @@
 /**
  * Fires a state machine's timers from its leader. When the next timer is due, the leader appends a time entry, whose
- * timestamp
- * fires the timer on every replica.
+ * timestamp fires the timer on every replica.
  */
 import type { Environment, Timer } from '../environment.js';
 import type { LeaderClock } from './leader-clock.js';

@@ -1,7 +1,6 @@
 /**
  * Keeps the settings of a shard's queues in line with the broker's policies (`QueueAdjuster`). The shard's leader
- * compares the two,
- * and so corrects whatever a former leader or a node with older policies has written.
+ * compares the two, and so corrects whatever a former leader or a node with older policies has written.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Node, Pacer } from '../main.js';

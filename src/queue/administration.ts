@@ -1,6 +1,4 @@
-/**
- * Serves the requests of `varve queue` on any node that runs the queue engine, over a channel open to administrators.
- */
+/** Serves `varve queue` requests on any node that runs the queue engine, over a channel open to administrators. */
 import { isDeepStrictEqual } from 'node:util';
 import { type Node, Pacer, qualifyName, VarveError } from '../main.js';
 import { check, checkFields, integer, invalid } from '../arguments.js';
@@ -16,10 +14,7 @@ export const PEEK_MAX = 100;
 export const PEEK_BODY_BYTES = 16 * 1024;
 const LIST_QUEUES = 500;
 const REDRIVE_MESSAGES = 256;
-/**
- * How long a request waits for a current topology. It is limited so that a purge cannot run long after its client has
- * given up.
- */
+/** The longest wait for a current topology, so that a purge cannot run long after its client has given up. */
 const CURRENT_MS = 15_000;
 
 /** The longest queue name in bytes, which is AMQP's limit. */

@@ -1,20 +1,15 @@
 /**
  * Moves dead letters from a shard's outbox into queues and partitions, exactly once. Queues detect a duplicate by its
- * number
- * (shard/letter-outbox.ts).
+ * number (shard/letter-outbox.ts).
  *
  * Partitions detect it as for any idempotent producer. Before the first append, the shard *seals* a *round*: a run of
- * dead letters,
- * with a producer id and epoch. Each partition gets one batch per round, with sequence 0. A repeated round sends the
- * same batches,
- * which are duplicates, or are fenced if a later round has arrived. A producer id therefore begins a round only after
- * its last
- * one is complete.
+ * dead letters, with a producer id and epoch. Each partition gets one batch per round, with sequence 0. A repeated
+ * round sends the same batches, which are duplicates, or are fenced if a later round has arrived. A producer id
+ * therefore begins a round only after its last one is complete.
  *
  * Each queue's dead letters move independently, so an unavailable target holds up only the queues that send to it. No
- * single
- * letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot be
- * processed is set aside.
+ * single letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot
+ * be processed is set aside.
  */
 import { inspect } from 'node:util';
 import { BatchBuilder, type Node, type Partition, type RecordInput, type RunningMachine, VarveError } from '../main.js';
@@ -102,10 +97,7 @@ interface Batch {
   readonly letters: Routed[];
 }
 
-/**
- * Monotonic times at which a queue's dead letters began to fail, were last moved to `<queue>/refused`, and were last
- * reported.
- */
+/** Monotonic times at which a queue's dead letters began to fail, were last set aside, and were last reported. */
 interface FailureHistory {
   failingSince?: number | undefined;
   setAsideAt?: number;
@@ -122,8 +114,7 @@ export class LetterMover {
   readonly #busy = new Set<number>();
   /**
    * Idle producer ids for appending dead letters. They belong to this process, so that a shard restored from a backup
-   * never reuses
-   * an epoch.
+   * never reuses an epoch.
    */
   readonly #producers: Producer[] = [];
   /** Consecutive failures, by queue id. */
@@ -137,8 +128,7 @@ export class LetterMover {
 
   next({ state: { outbox } }: ShardMachine): PendingMove[] {
     if (outbox.sources.size === 0) this.#failures.clear();
-    // Move nothing on a nearly full disk: the remaining space is needed to copy old messages forward, which frees
-    // space.
+    // On a nearly full disk, leave the remaining space for copying old messages forward, which frees space.
     if (this.#options.alarm.reaches('tight')) return [];
     const pending: PendingMove[] = [];
     const share = Math.max(MIN_SHARE, MOVE.messages / Math.max(1, outbox.sources.size - this.#busy.size));
@@ -170,10 +160,7 @@ export class LetterMover {
     return new TargetRoom(this.#options.engine);
   }
 
-  /**
-   * Returns the numbers of the waiting dead letters that can be routed now. Router failures are included, for the
-   * outbox to handle.
-   */
+  /** The numbers of the waiting dead letters that can be routed now, or whose router fails (left to the outbox). */
   async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
@@ -212,10 +199,7 @@ export class LetterMover {
     }
   }
 
-  /**
-   * Moves the first of a queue's dead letters, or all of them if they are already committed to a round of partition
-   * appends.
-   */
+  /** Moves the first of a queue's dead letters, or all of them if they belong to a pending partition append. */
   async #move({ queue, letters, round: sealed, shardFloor }: PendingMove, running: Running): Promise<void> {
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
     const first = letters[0]!.number;
@@ -393,10 +377,7 @@ export class LetterMover {
     };
   }
 
-  /**
-   * Whether the record fits into the batch. Half of the size limit stays free, since records may be slightly larger on
-   * a retry.
-   */
+  /** Whether the record fits into the batch. Half stays free, since records may be slightly larger on a retry. */
   #fits(partition: Partition, { builder }: Batch, { key, value, headers = [] }: RecordInput): boolean {
     if (builder.count === 0) return true;
     const parts = [key, value, ...headers.flatMap((header) => [header.key, header.value])];
@@ -415,8 +396,7 @@ export class LetterMover {
     } catch (error) {
       const { code } = error as VarveError;
       if (code === 'PRODUCER_FENCED') return;
-      // OUT_OF_ORDER_SEQUENCE means that the router chose other dead letters for this partition than before, so some
-      // may be missing there.
+      // OUT_OF_ORDER_SEQUENCE: the router chose other dead letters for this partition than before; some may be missing.
       if (!REFUSED.has(code) && code !== 'OUT_OF_ORDER_SEQUENCE') throw error;
       await this.#setAside(letters, error);
     }

@@ -1,10 +1,8 @@
 /**
  * Tracks the clients on whose behalf a queue dead-letters (its *declarers*). A client chooses the target when it
- * declares the queue,
- * so dead letters go there only while it, or a later declarer, still has the required rights. The first declarer is
- * stored in the
- * queue's metadata, and later ones in topology entries. A queue without a declarer, such as an administrator's, has the
- * cluster's rights.
+ * declares the queue, so dead letters go there only while it, or a later declarer, still has the required rights. The
+ * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
+ * such as an administrator's, has the cluster's rights.
  */
 import { type ClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
@@ -50,9 +48,7 @@ export function rightsToForward(from: string, to: string): Right[] {
   ];
 }
 
-/**
- * Records a client that redeclares a queue, in a free topology entry or in that of a client that has lost the rights.
- */
+/** Records a client that redeclares a queue, in a free entry or that of a client that has lost the rights. */
 export async function addDeclarer(
   node: Node,
   topology: Topology,

@@ -1,9 +1,7 @@
 /**
  * Tracks the free disk space of the queue shards. Each node measures its own disk, and reports to the others while it
- * is not 'ample'.
- * A shard's level is that of the majority that must store its commands, so one full disk among three blocks nobody.
- * Publishers also
- * wait for the node's memory alarm, so `reason` and its watchers cover both.
+ * is not 'ample'. A shard's level is that of the majority that must store its commands, so one full disk among three
+ * blocks nobody. Publishers also wait for the node's memory alarm, so `reason` and its watchers cover both.
  */
 import type { Channel, DiskLevel, Node } from '../main.js';
 import { check, FUNCTION } from '../arguments.js';

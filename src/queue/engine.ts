@@ -49,17 +49,13 @@ export { TOPOLOGY_TOPIC };
 const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
 /** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
-/**
- * The additional memory per target queue. Counting it limits how far in-flight messages can push shards beyond the
- * memory alarm.
- */
+/** Memory counted per target queue, which limits how far in-flight messages push shards past the memory alarm. */
 const COPY_BYTES = 64;
 /** The memory of a consumer on its node, including the broker's state for it. */
 const CONSUMER_BYTES = 1536;
 /**
  * A node that is out of memory still allows one exclusive queue and one consumer per this many bytes of its limit,
- * since a client
- * may need them to drain a backlog.
+ * since a client may need them to drain a backlog.
  */
 const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 const ROOM_BYTES = 64 * 1024;

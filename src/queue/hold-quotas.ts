@@ -3,8 +3,8 @@
  * (shard/session-holds.ts).
  *
  * Each shard has a fixed share. A consumer that acknowledges in batches needs its whole batch to make progress, so
- * shards that use
- * their share also split the node's free memory. They stay below the memory alarm, which would block publishers.
+ * shards that use their share also split the node's free memory. They stay below the memory alarm, which would block
+ * publishers.
  */
 import type { Node } from '../main.js';
 import { TIMES_FREE } from './shard/session-holds.js';
@@ -14,8 +14,7 @@ import type { ShardSession } from './shard-session.js';
 
 /**
  * Fractions of the memory limit. Deliveries may raise total usage to `ceiling`, and may always use `floor`, since they
- * drain backlogs.
- * Consumers with a prefetch may use `prefetch` on top.
+ * drain backlogs. Consumers with a prefetch may use `prefetch` on top.
  */
 const LIMITS = { ceiling: 0.7, floor: 1 / 8, prefetch: 1 / 16 };
 /** The fraction of a delivery's memory that a quota counts. The rest is the delivery's record in the shard's replica. */
@@ -79,10 +78,7 @@ export class HoldQuotas {
   }
 }
 
-/**
- * One shard's share of a quarter of the node's memory limit: its budget for unsettled deliveries, and also for unpacked
- * blocks.
- */
+/** One shard's share of a quarter of the node's memory limit. Unsettled deliveries and unpacked blocks each get it. */
 export function shardShareBytes({ memory, cluster }: Node): number {
   return Math.floor(memory.limitBytes / 4 / (cluster.view.topic(SHARD_TOPIC)?.partitions.length ?? 1));
 }

@@ -1,7 +1,7 @@
 /**
  * Copies old messages forward on the leader, so that a shard's log can be trimmed (shard/log-space.ts). Normally it
- * copies only when
- * that frees enough space. On low disks it copies whatever frees even part of a segment, since publishers are waiting.
+ * copies only when that frees enough space. On low disks it copies whatever frees even part of a segment, since
+ * publishers are waiting.
  */
 import type { Node, RunningMachine } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';

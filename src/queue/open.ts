@@ -1,7 +1,4 @@
-/**
- * Sets up the queue engine on a node: its state machines, its topics, and one engine shared by all of the node's
- * brokers.
- */
+/** Sets up the queue engine on a node: its state machines, its topics, and one engine for all brokers of the node. */
 import {
   type CreateTopicOptions,
   ensureInternalTopic,
@@ -30,10 +27,7 @@ const MIB = 1024 * 1024;
 const SHARD_KIND = 'queue-shard';
 const TOPOLOGY_KIND = 'queue-topology';
 const REPLICAS = 3;
-/**
- * In a starting cluster, the queue topics wait this long for all their replicas. After that they start with fewer, and
- * grow later.
- */
+/** In a starting cluster, queue topics wait this long for all replicas. Then they start with fewer, and grow. */
 const ALL_REPLICAS_MS = 10_000;
 /** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
 const SEGMENT = { maxBytes: 64 * MIB, minBytes: MIB, perDisk: 64 };

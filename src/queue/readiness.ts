@@ -1,7 +1,6 @@
 /**
  * The queue engine's part of `/readyz`. Each check probes every state machine that has no probe pending, and reports
- * probes that have
- * gone unanswered for longer than an election takes. Without checks, no probes are sent.
+ * probes that have gone unanswered for longer than an election takes. Without checks, no probes are sent.
  */
 import type { Node, ReadinessCheck } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';
@@ -54,8 +53,7 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     const names = stalled.map(([name]) => name).join(', ');
     return {
       reasons: names === '' ? [] : [`queues are stalled: no answer from ${names} for over ${limitMs} ms`],
-      // Low disk space is only a warning, since consumers must still connect to free it. The node reports its memory
-      // alarm itself.
+      // Only warn, since consumers must still connect to free the space. The node reports its memory alarm itself.
       warnings: engine.alarm.reaches('low') ? [`publishers are blocked: ${engine.blocked}`] : [],
     };
   };

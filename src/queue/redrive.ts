@@ -90,10 +90,7 @@ export class Redrive {
     return candidates.slice(0, firstOver);
   }
 
-  /**
-   * Moves messages to one target. The engine hands out one message per group at a time, so this may take several
-   * rounds.
-   */
+  /** Moves messages to one target, in several rounds if they share a group, which is handed out one at a time. */
   async #moveTo(target: Queue, candidates: readonly Candidate[]): Promise<void> {
     const { maxDeliveries = Infinity } = this.#engine.settingsInForce(this.#source);
     for (let rest = candidates; rest.length > 0; ) {
@@ -160,10 +157,7 @@ export class Redrive {
   }
 }
 
-/**
- * Prepares a message to return from a dead-letter queue. Setting `deadLetterQueue` exempts it from deduplication, which
- * would drop it.
- */
+/** Prepares a dead letter's return. `deadLetterQueue` exempts it from deduplication, which would drop it. */
 function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
   return { ...message, deadLetterQueue: deadLetterQueue ?? source };
 }

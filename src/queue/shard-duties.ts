@@ -1,7 +1,6 @@
 /**
  * The background duties of a shard's leader. Each duty reads committed state and is idempotent, so a deposed leader may
- * safely still
- * be running it when the next one begins.
+ * safely still be running it when the next one begins.
  */
 import { BROKER_SAFETY_LEVEL, Pacer, type RunningMachine } from '../main.js';
 import type { Adjustments } from './adjustments.js';
@@ -19,10 +18,7 @@ import { WaitingLetters } from './waiting-letters.js';
 
 const IDLE_MS = 1000;
 const NOTICE_BYTES = 256 * 1024;
-/**
- * Notices sent to the topology are removed in bulk, at this count or age. An immediate removal would delay the client's
- * next write.
- */
+/** Sent topology notices are removed in bulk, at this count or age, so as not to delay the client's next write. */
 const SENT_NOTICES = { count: 32, ms: 10_000 };
 /** A transaction that stays open this long counts as abandoned, even if its session is alive. */
 const TRANSACTION_MS = 60_000;
@@ -133,9 +129,7 @@ export class ShardDuties {
     return Math.abs(this.#options.node.environment.now() - this.#forgotAt) >= FORGET.everyMs && this.#knownVersion >= 3;
   }
 
-  /**
-   * Drops expired producers. A queue does that itself only when new producers arrive, which the memory alarm prevents.
-   */
+  /** Drops expired producers. A queue does so itself only when new ones arrive, which the memory alarm prevents. */
   async #forgetProducers({ queues, archive }: ShardState): Promise<void> {
     const { environment } = this.#options.node;
     const now = environment.now();

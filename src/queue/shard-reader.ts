@@ -1,7 +1,6 @@
 /**
  * Reads a shard's deliveries and messages. A node with an in-sync replica reads locally, so bodies cross the network
- * only once; other
- * nodes ask the leader.
+ * only once; other nodes ask the leader.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
 import type { FeedPosition, MessageRow, ScanPosition } from './shard/shard-commands.js';
@@ -48,9 +47,7 @@ export class ShardReader {
       : this.#pollScan(local, position);
   }
 
-  /**
-   * Reads the encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one has since been settled or copied forward
-   */
+  /** Reads encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one was since settled or copied forward */
   async read(rows: readonly MessageRow[]): Promise<StoredMessage[]> {
     const offsets: number[] = [];
     // A message that went to many queues is in consecutive rows, and is read once.

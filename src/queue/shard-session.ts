@@ -1,7 +1,6 @@
 /**
  * This node's session on one shard: it submits commands in order, and receives the deliveries for its consumers. When
- * it ends, the
- * shard releases all its unsettled messages, and the engine opens a new session.
+ * it ends, the shard releases all its unsettled messages, and the engine opens a new session.
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */

@@ -16,8 +16,7 @@ export type StoredMessage = Buffer | Buffer[];
 const joinedByPieces = new WeakMap<Buffer[], WeakRef<ArrayBufferLike>>();
 /**
  * Reassembled messages by content fingerprint, oldest first. Each shard has its own copy of a message, so only the
- * content shows that
- * two are the same.
+ * content shows that two are the same.
  */
 const joinedByFingerprint = new Map<string, WeakRef<ArrayBufferLike>>();
 

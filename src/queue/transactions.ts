@@ -71,8 +71,7 @@ export async function commitTransaction(
 
 /**
  * Completes a transaction. Only the node that prepared it may ask to commit, and only once: after the decision is
- * forgotten, the
- * answer is false.
+ * forgotten, the answer is false.
  * @returns whether it is committed
  */
 export async function completeTransaction(

@@ -1,7 +1,6 @@
 /**
  * Limits the memory of deliveries that wait for a paused consumer on a node without a replica, which copies messages
- * from the leader.
- * Beyond a node-wide limit, the consumers that have been stalled longest return their messages.
+ * from the leader. Beyond a node-wide limit, the consumers that have been stalled longest return their messages.
  */
 import type { Lifetime } from './contract/waiting.js';
 

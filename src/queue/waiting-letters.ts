@@ -1,9 +1,7 @@
 /**
  * Returns waiting dead letters to the outbox once they have a target. It asks the routers again after each topology
- * change, and
- * periodically. While dead letters wait for room, it also makes a brief pass every second, which ends at the first page
- * that finds no
- * room. Dead letters that must keep waiting cost no write.
+ * change, and periodically. While dead letters wait for room, it also makes a brief pass every second, which ends at
+ * the first page that finds no room. Dead letters that must keep waiting cost no write.
  */
 import type { RunningMachine } from '../main.js';
 import type { Topology } from './contract/types.js';
@@ -30,14 +28,9 @@ interface Pass {
   after: number;
   end: number;
   busyMs: number;
-  /**
-   * Free room in the target queues for this part of the pass. It is not measured again, since returned letters may
-   * still be in transit.
-   */
+  /** Free room in the target queues. It is not measured again, since returned letters may still be in transit. */
   room: TargetRoom;
-  /**
-   * When a dead letter last found its target full; undefined if none has since the pass restarted from the beginning.
-   */
+  /** When a dead letter last found its target full; undefined if none has since the pass last restarted. */
   fullAt: number | undefined;
   isBrief: boolean;
 }

@@ -20,8 +20,7 @@ export interface AbortedRange {
 
 /**
  * Filters out aborted transactions whose markers compaction has removed from the batches read. They have no records
- * left, and a
- * consumer that waited for their markers would drop the producer's next transactions.
+ * left, and a consumer that waited for their markers would drop the producer's next transactions.
  */
 export function withMarkers<T extends { readonly lastOffset: number }>(
   aborted: readonly T[],
@@ -51,8 +50,7 @@ export function withMarkers<T extends { readonly lastOffset: number }>(
 
 /**
  * Filters out aborted records as Kafka's consumer does. Given batches in offset order, it tracks which producers are
- * inside an aborted
- * transaction, from its first offset to the producer's next abort marker.
+ * inside an aborted transaction, from its first offset to the producer's next abort marker.
  */
 export class AbortedRecords {
   /** The aborted ranges, sorted by first offset. */

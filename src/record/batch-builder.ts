@@ -181,10 +181,9 @@ export class BatchBuilder {
   /**
    * Completes an uncompressed batch and empties the builder.
    * @param producer an idempotent producer's id, epoch and sequence (KIP-98): `log.appendProduced` then stores the
-   * batch only once.
-   *   Default: none.
+   *   batch only once. Default: none.
    * @throws VarveError INVALID_ARGUMENT if no record was appended, or the producer fields are out of range; the records
-   * are kept
+   *   are kept
    */
   finish(producer?: BatchProducer): Buffer {
     const { buf, end } = this.#seal('none', producer);

@@ -1,7 +1,6 @@
 /**
  * Writes the header of a record batch (layout: record-batch.ts). Length and CRC are written last. The CRC covers
- * everything from the
- * attributes on, so any change there requires a new CRC.
+ * everything from the attributes on, so any change there requires a new CRC.
  */
 import { crc32c } from '../disk/addon.js';
 import {

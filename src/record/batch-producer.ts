@@ -9,8 +9,7 @@ export interface BatchProducer {
   readonly producerEpoch: number;
   /**
    * The sequence number of the batch's first record: that of the previous batch plus its record count, wrapping to 0
-   * after 2^31 − 1.
-   * A gap is refused with OUT_OF_ORDER_SEQUENCE.
+   * after 2^31 − 1. A gap is refused with OUT_OF_ORDER_SEQUENCE.
    */
   readonly baseSequence: number;
   /** The batch belongs to a transaction, which `log.appendMarker` ends. Default false. */

@@ -123,8 +123,7 @@ function nodeZstd(library: NodeZstd): Codec {
 function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
   const encoder = library && new library.Encoder(ZSTD_LEVEL);
   const decoder = library && new library.Decoder();
-  // Check the size afterwards: the library has no output limit, and `checkZstdFrame` lets the output exceed ours by up
-  // to one block.
+  // Check the size afterwards: the library has no limit, and `checkZstdFrame` allows one block more than ours.
   const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
     if (plain.length > boundBytes) throw outputTooLarge('zstd', packed.length, boundBytes);
@@ -157,8 +156,7 @@ const CODECS: { readonly [name in Compression]: Codec } = Object.freeze({ none, 
 
 /**
  * @throws VarveError INVALID_ARGUMENT for an unknown name, which untyped callers can pass; UNSUPPORTED_PLATFORM if the
- * codec's
- * package does not load
+ *   codec's package does not load
  */
 export function codecFor(compression: Compression): Codec {
   if (!Object.hasOwn(CODECS, compression)) {

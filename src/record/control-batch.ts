@@ -123,10 +123,7 @@ export function stampAt(buf: Buffer, pos: number): number | undefined {
   }
 }
 
-/**
- * A record header of the Raft control batch at `pos`; undefined if there is no such header, or it is another kind of
- * batch.
- */
+/** A record header of the Raft control batch at `pos`; undefined if it is missing, or for any other batch. */
 export function raftHeaderAt(buf: Buffer, pos: number, key: string): Buffer | undefined {
   if (!isRaftBatchAt(buf, pos)) return undefined;
   try {

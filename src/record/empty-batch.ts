@@ -1,7 +1,6 @@
 /**
  * Batches without records. Compaction leaves them in place of removed batches, so that every offset stays covered. An
- * emptied producer
- * batch keeps its producer id, epoch and sequence, which are needed to detect duplicates.
+ * emptied producer batch keeps its producer id, epoch and sequence, which are needed to detect duplicates.
  *
  * The layout is that of Kafka's log cleaner: record count 0, no codec, base timestamp −1. An empty batch that replaces
  * transaction markers has the transactional bit, and no producer (open-transactions.ts).
@@ -56,8 +55,7 @@ export function hasRemovedMarkersAt(buf: Buffer, pos: number): boolean {
 
 /**
  * Returns the batch at `pos` without its records, keeping its offsets, epoch, producer fields and max timestamp. It is
- * no longer
- * transactional, so it needs no marker; its transaction must have ended.
+ * no longer transactional, so it needs no marker; its transaction must have ended.
  */
 export function emptied(buf: Buffer, pos: number): Buffer {
   const batch = Buffer.from(buf.subarray(pos, pos + BATCH_HEADER_BYTES));

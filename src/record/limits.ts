@@ -1,9 +1,7 @@
 /**
  * Limits how far a batch may grow on decompression, so that a few bytes from a producer cannot exhaust memory. There is
- * an absolute
- * limit, and a ratio limit that applies only above a harmless size, since a megabyte of equal bytes legitimately
- * compresses
- * ten-thousandfold.
+ * an absolute limit, and a ratio limit that applies only above a harmless size, since a megabyte of equal bytes
+ * legitimately compresses ten-thousandfold.
  */
 import { VarveError } from '../errors.js';
 import { checkOptionNames } from '../arguments.js';

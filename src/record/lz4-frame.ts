@@ -162,10 +162,7 @@ class FrameReader {
     this.#pos = pos + 1;
   }
 
-  /**
-   * The next block: a copy if it is stored uncompressed, otherwise input for the library's block decoder. Undefined at
-   * the end mark.
-   */
+  /** The next block: a copy if uncompressed, else input for the library's decoder. Undefined at the end mark. */
   next(): { bytes: Buffer; stored: boolean } | undefined {
     const packed = this.#packed;
     this.#need(this.#pos, 4);

@@ -4,8 +4,8 @@
  *   No transaction is open at an empty batch that replaces removed markers.
  *
  * Compaction removes a marker only where that holds. Code that joins batches from two copies of a log (a follower, a
- * repair, a backup)
- * checks it: a transaction that is open there has records that the other copy has dropped, and its marker may be gone.
+ * repair, a backup) checks it: a transaction that is open there has records that the other copy has dropped, and its
+ * marker may be gone.
  */
 import { hasRemovedMarkersAt } from './empty-batch.js';
 import { hasProducerAt, isControlAt, isTransactionalAt, producerIdAt } from './record-batch.js';

@@ -1,7 +1,6 @@
 /**
  * Recompresses a producer's batches with another codec. Their records and headers stay as they are, so sequences,
- * timestamps and
- * transactions are not affected.
+ * timestamps and transactions are not affected.
  *
  * Batches that the log would refuse are returned unchanged, so that the log reports the error or recognizes a retry.
  */

@@ -5,10 +5,7 @@ import type { RecordInput } from './types.js';
 
 const RECORD_FIELDS = ['key', 'value', 'headers', 'timestamp'];
 
-/**
- * Rejects unknown fields, since a misspelled one would be stored as null. `offset` is allowed so that read records can
- * be appended.
- */
+/** Rejects unknown fields, or a typo would be stored as null. `offset` is allowed so read records can be appended. */
 function checkFields(record: RecordInput, at: number): void {
   for (const name in record) {
     switch (name) {
@@ -27,9 +24,7 @@ function checkFields(record: RecordInput, at: number): void {
   }
 }
 
-/**
- * Checks records from untyped callers. A string is iterable too, and its characters would be stored as empty records.
- */
+/** Checks records from untyped callers. A string is iterable too, and would be stored as empty records. */
 export function checkRecords(records: unknown): void {
   if (!Array.isArray(records)) {
     throw new VarveError(

@@ -53,8 +53,7 @@ export function encodeMarker(
 
 /**
  * Decodes the transaction marker at `pos`; undefined for any other control batch, or for one that compaction has
- * emptied. The batch is
- * already stored, so it is not validated.
+ * emptied. The batch is already stored, so it is not validated.
  */
 export function decodeMarker(buf: Buffer, pos: number): TransactionMarker | undefined {
   if (recordCountAt(buf, pos) !== 1) return undefined;

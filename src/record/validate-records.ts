@@ -1,7 +1,7 @@
 /**
  * Validates the records in a producer's batches before they are stored, as a Kafka broker does. An undecodable batch
- * would stop every
- * consumer of its partition, and a wrong max timestamp (Sarama sends −1) would break lookups by time and retention.
+ * would stop every consumer of its partition, and a wrong max timestamp (Sarama sends −1) would break lookups by time
+ * and retention.
  *
  * Compressed records are decompressed for the check, but stored as received.
  */
@@ -32,16 +32,10 @@ import { validateProducedBatch } from './validate-batch.js';
 /** The most records that are decoded to explain a fault. The decoder is many times slower than `walkRecords`, and runs on the event loop. */
 const MAX_DESCRIBED_RECORDS = 1_000_000;
 
-/**
- * Batch buffers that this process has built from validated records, and whether all their records are known to have
- * keys.
- */
+/** Batch buffers that this process built from validated records, and whether all their records have keys. */
 const validRuns = new WeakMap<Buffer, boolean>();
 
-/**
- * Marks batches as valid, so that `validateRecords` need not decompress what was just compressed. They must not change
- * afterwards.
- */
+/** Marks batches as valid, so that `validateRecords` need not decompress them. They must not change afterwards. */
 export function noteValidRecords(run: Buffer, hasKeys: boolean): Buffer {
   validRuns.set(run, hasKeys);
   return run;
@@ -49,8 +43,7 @@ export function noteValidRecords(run: Buffer, hasKeys: boolean): Buffer {
 
 /**
  * Validates the records of batches that passed `validateProducedBatch`, and corrects their max timestamps in place. All
- * batches
- * together are held to the decompression limit of one batch, which bounds the time that an append takes.
+ * batches together are held to the decompression limit of one batch, which bounds the time that an append takes.
  * @throws VarveError INVALID_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
 export function validateRecords(buf: Buffer, start: number, end: number, needsKeys: boolean, name: string): void {

@@ -32,10 +32,7 @@ const SET_ASIDE_PATTERN = /^\d{20}(?:\.\d{1,16})?\.log\.\d+\.truncated$/;
 /** Partitions are numbered 0 … 2^31 − 1. */
 const MAX_PARTITION = 0x7fff_ffff;
 
-/**
- * Identifies a segment of one log, in file names and journal records. `tag` tells apart files with the same base; 0
- * means no tag.
- */
+/** Identifies a segment in file names and journal records. `tag` tells apart files of one base; 0 means no tag. */
 export interface SegmentName {
   readonly base: number;
   readonly tag: number;
@@ -138,8 +135,7 @@ export function aliasesOf(segment: SegmentName & { readonly length: number }): {
 
 /**
  * Finds the aliases (links under Kafka's plain segment names) among a directory's files. A link whose original is gone
- * is excluded,
- * since it may be the last copy.
+ * is excluded, since it may be the last copy.
  */
 export function aliasesAmong(
   files: readonly { readonly name: string; readonly isFile: boolean }[],

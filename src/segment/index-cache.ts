@@ -1,8 +1,7 @@
 /**
  * Bounds the memory of a store's loaded indexes, in two steps. First, the oldest full index is thinned; it still
- * answers every lookup
- * after a short walk, so many readers of old data do not evict each other's indexes. Then the oldest thinned index
- * keeps only its tail.
+ * answers every lookup after a short walk, so many readers of old data do not evict each other's indexes. Then the
+ * oldest thinned index keeps only its tail.
  */
 
 /** The memory limit of each index pool, dense and thinned. A full segment of small batches takes about 1.3 MiB dense and 80 KiB thinned. */

@@ -1,11 +1,9 @@
 /**
  * Limits how many segments of a store are mapped or have loaded indexes. Beyond the limit, it evicts a segment that was
- * not used
- * recently and has no unsynced bytes; its next use maps it again. Views that are held keep their own mapping.
+ * not used recently and has no unsynced bytes; its next use maps it again. Views that are held keep their own mapping.
  *
  * Eviction uses the second-chance algorithm, because uses are frequent and recording one only sets a flag. If all
- * segments have
- * unsynced bytes, the limit is exceeded until a checkpoint has synced them.
+ * segments have unsynced bytes, the limit is exceeded until a checkpoint has synced them.
  */
 import { IndexCache } from './index-cache.js';
 

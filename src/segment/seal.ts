@@ -32,10 +32,7 @@ export interface SegmentSeal {
   readonly checksum: number;
 }
 
-/**
- * A partial seal: the checksum state after a segment's first `length` bytes, from which a builder can continue.
- * Checkpoints store these.
- */
+/** A partial seal: the checksum state after a segment's first `length` bytes. Checkpoints store these. */
 export type SealMark = readonly [length: number, end: number, batches: number, maxTimestamp: number, checksum: number];
 
 /** The distance between partial seals, which is about the most that must be read back to seal a truncated segment. */
@@ -92,10 +89,7 @@ export class SealBuilder {
     this.#maxTimestamp = Math.max(this.#maxTimestamp, maxTimestamp);
   }
 
-  /**
-   * The partial seals that are valid for a segment of `length` bytes, including the current state unless the segment
-   * was truncated.
-   */
+  /** The partial seals valid for a segment of `length` bytes, including the current state unless it was truncated. */
   marks(length: number): SealMark[] {
     return [...this.#marks, this.#mark()].filter((mark) => mark[0] <= length);
   }

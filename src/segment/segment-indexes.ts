@@ -46,10 +46,7 @@ const NOTHING_SAVED: Saved = [
 
 export interface IndexMark {
   readonly saved: Saved;
-  /**
-   * The thinned last entries of both indexes, in the file layouts, as base64. The last time entry has the largest
-   * timestamp.
-   */
+  /** The thinned end of both indexes, in the file layouts, as base64. The last time entry has the max timestamp. */
   readonly offsets: string;
   readonly times: string;
 }
@@ -250,9 +247,7 @@ export class SegmentIndexes {
     return { saved, offsets: offsets.toBytes().toString('base64'), times: times.toBytes().toString('base64') };
   }
 
-  /**
-   * Plans the entries to append to the index files of a segment that was never truncated; undefined if nothing is due.
-   */
+  /** Plans the entries to append to the index files of a never truncated segment; undefined if nothing is due. */
   planSave(extent: 'if due' | 'all'): IndexSave | undefined {
     const isDue = extent === 'all' ? this.dirty : this.offsets.lastPosition - this.#saved[0][2] >= SAVE_BYTES;
     return isDue ? this.#plan(this.#saved, extent === 'all') : undefined;
@@ -300,8 +295,7 @@ export class SegmentIndexes {
 
   /**
    * Returns a thinned selection of the first `count` entries, always including the last. It reaches back to `position`,
-   * and has at
-   * least TAIL_ENTRIES entries if that many exist.
+   * and has at least TAIL_ENTRIES entries if that many exist.
    */
   #thinned(count: number, position: number): { readonly offsets: OffsetIndex; readonly times: TimeIndex } {
     const all = this.offsets;
@@ -343,8 +337,7 @@ export class SegmentIndexes {
 
   /**
    * Whether the offset is close enough to the segment's base for an index entry; later batches are found by walking.
-   * Only batches that
-   * claim billions of records get that far, and the segment is rolled after one such append.
+   * Only batches that claim billions of records get that far, and the segment is rolled after one such append.
    */
   #reaches(offset: number): boolean {
     return offset - this.offsets.baseOffset < MAX_RELATIVE_OFFSET;

@@ -39,9 +39,7 @@ export class SegmentList {
     return low;
   }
 
-  /**
-   * The index of the segment that holds byte `place` of the log as a whole: the last one that starts at or before it.
-   */
+  /** The index of the segment that holds byte `place` of the whole log: the last that starts at or before it. */
   indexOfPlace(place: number): number {
     const segments = this.#segments;
     let high = segments.length - 1;

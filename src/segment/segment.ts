@@ -32,10 +32,7 @@ import type { Evictable, MappedSegments } from './mapped-segments.js';
 import type { SealBuilder } from './seal.js';
 import type { SegmentIndexes } from './segment-indexes.js';
 
-/**
- * The read size for a walk over batch headers: an index interval if batches are small, otherwise little more than one
- * header.
- */
+/** The read size for walking batch headers: an index interval for small batches, else little more than one header. */
 const WINDOW_BYTES = { dense: 4096, sparse: 512 };
 /** This many bytes at the end of a segment with unsynced appends are assumed to be in the page cache. */
 const HOT_BYTES = 4 * 1024 * 1024;
@@ -101,8 +98,7 @@ export class Segment implements SegmentName, Evictable {
   place: number;
   length: number;
   end: number;
-  // The fields below are initialized with numbers, so that V8 updates them in place instead of allocating on each
-  // append.
+  // The fields below start as numbers, so that V8 updates them in place instead of allocating on each append.
   maxTimestamp = -1;
   /** Times of the first and last append, by this node's clock. */
   firstAppend: number;
@@ -117,10 +113,7 @@ export class Segment implements SegmentName, Evictable {
   /** Bytes from this position on were appended through the current mapping, so they are likely to be in memory. */
   residentFrom: number;
   recentlyUsed = false;
-  /**
-   * Computes the active segment's seal (checksum) as batches are appended. Undefined if the checkpoint had no partial
-   * seal.
-   */
+  /** Computes the active segment's seal (checksum) during appends. Undefined if the checkpoint had no partial one. */
   sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
@@ -383,10 +376,7 @@ export class Segment implements SegmentName, Evictable {
     return position + this.batchSizeAt(position);
   }
 
-  /**
-   * Describes what is wrong with the header at `position`, if anything. The accessors below require a header that has
-   * passed this check.
-   */
+  /** Describes any fault in the header at `position`. The accessors below require a header that has passed this. */
   faultAt(position: number, expected: number): string | undefined {
     const at = this.#seek(position);
     return headerFault(this.#window, at, at + this.length - position, expected);
@@ -459,10 +449,7 @@ export class Segment implements SegmentName, Evictable {
     return this.base;
   }
 
-  /**
-   * The position at which to start a search for `offset`: that of the last index entry at or below it that matches its
-   * batch.
-   */
+  /** Where to start a search for `offset`: at the last index entry at or below it that matches its batch. */
   #startFor(offset: number): number {
     const { offsets } = this.#indexesFor(offset);
     for (let entry = offsets.entryFor(offset); entry >= 0; entry--) {

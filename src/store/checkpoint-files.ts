@@ -23,10 +23,7 @@ import type { LogState } from '../journal/log-state.js';
 import { diffRows } from '../journal/row-patch.js';
 import type { TimeSlice } from './time-slice.js';
 
-/**
- * A checkpoint file is rewritten once it reaches this multiple of its snapshot. Higher values write less, but slow down
- * recovery.
- */
+/** A checkpoint file is rewritten at this multiple of its snapshot. Higher values write less, but slow recovery. */
 const MAX_GROWTH = 3;
 
 /** The logs' states, keyed by `logKey`. */

@@ -40,8 +40,7 @@ const PART_LOGS = 32;
 const PARTS = 8;
 /**
  * The most leader-epoch files that one checkpoint writes. They serve only tools, cost two fsyncs each, and a failover
- * outdates
- * thousands. The rest wait until their log changes again or is closed.
+ * outdates thousands. The rest wait until their log changes again or is closed.
  */
 const EPOCH_FILES = 32;
 /** The most directories of deleted logs that one checkpoint removes. Each costs an fsync. */
@@ -99,10 +98,7 @@ export class Checkpointer {
   readonly #places = new WeakMap<PartitionLog, Place>();
   /** Logs that no checkpoint has looked at since they were opened, with the state that they were opened with. */
   readonly #openedWith = new WeakMap<PartitionLog, LogState>();
-  /**
-   * The emptied directories of deleted logs, each with the last journal file that may refer to its log, once that is
-   * known.
-   */
+  /** The emptied directories of deleted logs, each with the last journal file that may refer to it, once known. */
   readonly #tombstones = new Map<string, number | undefined>();
 
   constructor(parts: CheckpointerParts) {
@@ -262,8 +258,7 @@ export class Checkpointer {
     this.#openedWith.delete(log);
     if (log.stateKey !== this.#stateKeys.get(log)) return false;
     // Compare the states too, since opening may have changed the log. That is deferred to here because most logs change
-    // before their first
-    // checkpoint anyway.
+    // before their first checkpoint anyway.
     if (state === undefined || encodeLogState(log.state()).equals(encodeLogState(state))) return true;
     this.#stateKeys.delete(log);
     return false;
@@ -344,8 +339,7 @@ function older(a: Place, b: Place): Place {
 
 function takeWork(log: PartitionLog, snapshot: SnapshotWork | undefined, closing: boolean): LogWork {
   const { stateKey, segments, options } = log;
-  // Skip the index files of a short segment: it has no offset entries, and they would be most of the syncs of thousands
-  // of idle logs.
+  // Skip a short segment's index files: they have no offset entries, yet would be most of a little-used log's syncs.
   const savesAll = closing && segments.list.active.length > options.indexIntervalBytes;
   return { log, work: segments.writeback.take(savesAll ? 'all' : 'if due'), state: log.state(), stateKey, snapshot };
 }

@@ -1,11 +1,10 @@
 /**
  * Compacts the logs of a store, one at a time, starting with the largest uncompacted share. It runs after each
- * checkpoint interval,
- * and on request (`log.compact`).
+ * checkpoint interval, and on request (`log.compact`).
  *
  * A pass that cannot continue ends, with the reason in its report. The log is then skipped until compaction is
- * requested again or the
- * store is reopened; after a full disk, only until the next checkpoint. A failed write fails the store.
+ * requested again or the store is reopened; after a full disk, only until the next checkpoint. A failed write fails the
+ * store.
  */
 import type { Disk } from '../disk/disk.js';
 import type { Environment } from '../environment.js';
@@ -35,10 +34,7 @@ export class Compactor {
   /** Logs whose last pass found no space: tried again after the next checkpoint. */
   readonly #full = new Set<CompactibleLog>();
   readonly #turns = new SerialQueue();
-  /**
-   * The logs that were due at the last ranking, the most urgent last. Ranking visits every log, so one ranking serves
-   * many passes.
-   */
+  /** The logs due at the last ranking, most urgent last. Ranking visits every log, so one serves many passes. */
   #due: CompactibleLog[] = [];
   #isBusy = false;
   #passes = 0;

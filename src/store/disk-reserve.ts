@@ -1,18 +1,16 @@
 /**
  * The reserve: disk space kept allocated in the file `reserve`, so that a store on a full disk can still free space. It
- * covers the
- * writes that must continue then: a checkpoint, the journal's next file, and the first chunk of a truncation's new
- * segment.
+ * covers the writes that must continue then: a checkpoint, the journal's next file, and the first chunk of a
+ * truncation's new segment.
  *
  *   held ── one of these finds no space ──▶ given up ── there is space for all of it again ──▶ held
  *
  * Appends from producers and leaders are accepted while the reserve is held and the journal has space for its next
- * file; otherwise
- * they fail with DISK_FULL, before any of it is used. Free space is checked twice a second, and after each deletion.
+ * file; otherwise they fail with DISK_FULL, before any of it is used. Free space is checked twice a second, and after
+ * each deletion.
  *
  * A segment that cannot grow fails only its own append, but is recorded for callers that wait for space. So is a lack
- * of file
- * descriptors or address space, which counts as over after half a second without another occurrence.
+ * of file descriptors or address space, which counts as over after half a second without another occurrence.
  *
  * On copy-on-write file systems allocated space is only a hint, and so is the reserve.
  */
@@ -27,9 +25,7 @@ import { isStoreEntry, RESERVE_FILE } from './recovery/own-files.js';
 import { JOURNAL_DIRECTORY } from './recovery/data-directory.js';
 
 const ASK_AGAIN_MS = 500;
-/**
- * An amount of free space that is enough for any append, since a segment allocates less than this when space is short.
- */
+/** Enough free space for any append, since a segment allocates no more than this when space is short. */
 const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
 /** A segment's first allocation. */
 const FIRST_CHUNK_BYTES = 64 * 1024;
@@ -253,8 +249,7 @@ export async function makeRoomForOpening(disk: Disk, { journalFileBytes, reserve
 
 /**
  * Checks that the settings fit the disk, before anything is changed. The directory's own files count as available
- * space, since they may
- * be old journal files or deletable records.
+ * space, since they may be old journal files or deletable records.
  * @throws VarveError INVALID_ARGUMENT (can never fit), DISK_FULL (does not fit beside the disk's other contents)
  */
 export async function checkFits(disk: Disk, path: string, options: StoreOptions): Promise<void> {
@@ -277,10 +272,7 @@ export async function checkFits(disk: Disk, path: string, options: StoreOptions)
   );
 }
 
-/**
- * The total size of the store's own files. Foreign directories are skipped, since they may be unreadable, as lost+found
- * is.
- */
+/** The size of the store's own files. Foreign directories are skipped: they may be unreadable, as lost+found is. */
 async function ownBytes(disk: Disk): Promise<number> {
   let bytes = 0;
   for (const { name, isDirectory } of await disk.readDirectory('')) {

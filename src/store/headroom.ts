@@ -1,11 +1,10 @@
 /**
  * Headroom: disk space kept allocated in the file `headroom`, for logs that must write in order to shrink. A queue's
- * log is an example:
- * acknowledgements are records, and old messages are copied forward before a segment can be deleted.
+ * log is an example: acknowledgements are records, and old messages are copied forward before a segment can be deleted.
  *
  * When the disk fills, the file is deleted. Until it fits again, only such logs accept records, so that nothing else
- * uses up the
- * space. The store's own reserve (disk-reserve.ts) is separate. No headroom is allocated until `check` is first called.
+ * uses up the space. The store's own reserve (disk-reserve.ts) is separate. No headroom is allocated until `check` is
+ * first called.
  */
 import { SHORTAGE_TEXT, shortageOf } from '../disk/disk-errors.js';
 import type { Disk } from '../disk/disk.js';

@@ -289,8 +289,7 @@ export class LogRegistry {
         `${topic}-${partition} exists under several topic ids: specify one (topicId)`,
       );
     }
-    // Reuse the topic's id, unless this partition was deleted under it; then it needs another id until the store is
-    // reopened.
+    // Reuse the topic's id, unless this partition was deleted under it since the store was opened.
     const other = states.find(({ topicId }) => !this.#deleted.has(logKey(topicId, partition)));
     return (same[0] ?? other)?.topicId ?? this.#parts.host.environment.randomBytes(16).toString('hex');
   }

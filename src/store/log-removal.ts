@@ -1,9 +1,7 @@
 /**
  * Deletes a whole log by atomically renaming its directory. From then on the log does not exist, whatever the
- * checkpoint and journal
- * say. Its files are removed at once; the empty directory stays as long as a journal file that refers to the log may be
- * replayed.
- * Foreign files in it are kept.
+ * checkpoint and journal say. Its files are removed at once; the empty directory stays as long as a journal file that
+ * refers to the log may be replayed. Foreign files in it are kept.
  */
 import type { DirectoryEntry, Disk } from '../disk/disk.js';
 import { isDiskFull } from '../disk/disk-errors.js';
@@ -29,8 +27,7 @@ export async function deleteLog(disk: Disk, directory: string): Promise<void> {
 
 /**
  * Removes a deleted log's directory once nothing refers to it. If it holds foreign files, it is renamed so that
- * recovery ignores it;
- * under its current name it would hide a later replica of the same partition.
+ * recovery ignores it; under its current name it would hide a later replica of the same partition.
  * @param deleted the renamed directory
  * @param sequence the current checkpoint's sequence number, which makes the new name unique
  */

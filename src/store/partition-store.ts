@@ -327,8 +327,7 @@ export class Store {
   /**
    * Makes all accepted data durable, writes the clean-shutdown marker, and releases the directory. Idempotent.
    * @throws VarveError `failed`, usually DISK_FAILED, if some data could not be made durable: on a full disk, or
-   * because the store had
-   *   already failed. The marker is then not written, but the directory is still released
+   *   because the store had already failed. The marker is then not written, but the directory is still released
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -437,8 +436,7 @@ export class Store {
     let state: LogState | undefined;
     // Closing a log may use the reserve, since a full disk would otherwise fail the store.
     await this.#reserve.lend(async () => {
-      // A reopened log may reuse the names of removed segment files, so neither checkpoint file may still refer to
-      // them.
+      // A reopened log may reuse the names of removed segments, so neither checkpoint file may still refer to them.
       const { writeback } = log.segments;
       if (writeback.hasSetAside) await this.#checkpointer.run();
       if (writeback.holdsNames) await this.#checkpointer.run();

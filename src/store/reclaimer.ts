@@ -1,14 +1,11 @@
 /**
  * Triggers garbage collections to free deleted segments. A view keeps its segment mapped, and a mapping keeps a deleted
- * file's disk
- * space and address space. Only a garbage collection releases unreachable views, and a process may not run one for
- * hours.
+ * file's disk space and address space. Only a garbage collection releases unreachable views, and a process may not run
+ * one for hours.
  *
  * It asks for an incremental collection first. A full one follows if that frees nothing, or at once if the store is
- * short of a
- * resource. Full collections stop the process and make V8 recompile hot code, so they take at most 1% of its time
- * except in a
- * shortage, and become rarer while a reader really holds a view.
+ * short of a resource. Full collections stop the process and make V8 recompile hot code, so they take at most 1% of its
+ * time except in a shortage, and become rarer while a reader really holds a view.
  */
 import type { Disk } from '../disk/disk.js';
 import type { Environment, Timer } from '../environment.js';

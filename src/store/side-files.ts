@@ -1,7 +1,6 @@
 /**
  * Small files in the data directory that belong to the layer above the store, such as founding.json. They are replaced
- * atomically and
- * durably, and the store does not interpret their contents.
+ * atomically and durably, and the store does not interpret their contents.
  */
 import type { Disk } from '../disk/disk.js';
 import { VarveError } from '../errors.js';

@@ -73,14 +73,11 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
     logs: [...found.states.values()],
   };
   // Write the checkpoint twice, so that both files are from this opening. An older one would be useless: the files that
-  // its journal records
-  // name may be gone, and recovery raised the generations without a journal record. The second copy states that the
-  // journal has started,
-  // before anything is acknowledged, so a missing journal is detected as a loss.
+  // its journal records name may be gone, and recovery raised the generations without a journal record. The second copy
+  // states that the journal has started, before anything is acknowledged, so a missing journal is detected as a loss.
   const first = encodeCheckpoint(checkpoint, Format.Open);
   const second = encodeCheckpoint({ ...checkpoint, journalStarted: true }, Format.Open);
-  // Keep the old checkpoint as `.previous` only if it was the valid one, so that a corrupted file cannot replace the
-  // only good copy.
+  // Keep the old checkpoint only if it was the valid one, so that a corrupted file cannot replace the only good copy.
   await disk.replaceFile(CHECKPOINT_FILE, first, { keepPrevious: found.checkpointFile === CHECKPOINT_FILE });
   crashPoint('recovery');
   await disk.removeFiles(found.leftOver);

@@ -134,8 +134,7 @@ async function checkRoot(root: string, create: boolean, check: FormatCheck): Pro
 
 /**
  * Creates the directory and its missing parents durably, one at a time. Node's recursive mkdir loops forever if a
- * parent exists but
- * nothing can be created in it, as in /proc.
+ * parent exists but nothing can be created in it, as in /proc.
  */
 export async function makeRoot(root: string, isTemporary = false): Promise<void> {
   try {

@@ -208,8 +208,7 @@ function withoutRecords(buf: Buffer, pos: number, rules: CompactionRules, tombst
 
 /**
  * Rebuilds the batch from the retained records, with the delete horizon, if any, as its base timestamp. A producer's
- * last batches
- * keep their max timestamp, because the producer state records it.
+ * last batches keep their max timestamp, because the producer state records it.
  */
 async function rewrite(
   buf: Buffer,

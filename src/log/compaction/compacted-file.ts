@@ -1,7 +1,6 @@
 /**
  * The output of a compaction or repair: a durable .log file with its indexes and seal. It is unreferenced until it is
- * swapped in,
- * and removed if unfinished. Unchanged bytes can be skipped; if all are, no file is created.
+ * swapped in, and removed if unfinished. Unchanged bytes can be skipped; if all are, no file is created.
  *
  * After DISK_FULL the file is just abandoned. After DISK_FAILED the caller must fail the store.
  */

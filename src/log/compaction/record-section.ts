@@ -1,7 +1,4 @@
-/**
- * The uncompressed records of one batch, validated once and then iterated one at a time, so that a reader can pause and
- * need not buffer.
- */
+/** The uncompressed records of one batch, validated once and then read one at a time, so that a reader can pause. */
 import { VarveError } from '../../errors.js';
 import { forEachRecordAsync } from '../../record/decode.js';
 import {
@@ -14,9 +11,7 @@ import {
 } from '../../record/record-batch.js';
 import { VarintReader } from '../../record/varint.js';
 
-/**
- * Error codes that mean a batch's records cannot be decoded, which is possible if they were stored without validation.
- */
+/** Error codes for records that cannot be decoded, which is possible if they were stored without validation. */
 const UNDECODABLE: ReadonlySet<string> = new Set(['CORRUPT_BATCH', 'UNSUPPORTED_CODEC', 'BATCH_TOO_LARGE']);
 
 export interface KeyedRecord {

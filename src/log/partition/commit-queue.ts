@@ -153,10 +153,7 @@ export class CommitQueue {
     if (this.journalledBytes >= this.alarmAtBytes) this.onAlarm();
   }
 
-  /**
-   * Tracks a small journal record. `done` runs once: when the record is durable, or with an error if the store fails
-   * first.
-   */
+  /** Tracks a small journal record. `done` runs once: when it is durable, or with an error if the store fails. */
   addRecord(ticket: number, done: (error?: Error) => void): void {
     if (this.#failed !== undefined) {
       // The store may have failed while the caller was awaiting something else.
@@ -260,10 +257,7 @@ export class CommitQueue {
     return this.#syncBytes >= 2 * this.#limits.pendingMaxBytes;
   }
 
-  /**
-   * Calls `run`, possibly at once, when appends of this flush mode are no longer throttled and earlier callers have
-   * run.
-   */
+  /** Calls `run`, possibly at once, when this flush mode is no longer throttled and earlier callers have run. */
   runWhenWritable(mode: FlushMode, run: () => void, reject: (error: Error) => void): void {
     if (this.#failed !== undefined) reject(this.#failed);
     else if (this.#waiting[mode].length === 0 && !this.throttledFor(mode)) run();

@@ -257,8 +257,8 @@ export class LogAppender {
     // A control batch that deletes all earlier records starts a new segment, or it would keep the old segment on disk.
     if (deletesAllBefore(bytes, start)) withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
     // Recovery reads configurations and hidden-batch counts from the journal, since the segment may be deleted before a
-    // checkpoint.
-    // Repeat the log start record, because the batch after it is always journalled and never flushed directly.
+    // checkpoint. Repeat the log start record, because the batch after it is always journalled and never flushed
+    // directly.
     const { configurations, hidden, startSubmitted } = this.#cursors;
     const hasStamp = hidden.check(bytes, start, end, this.#name);
     if (isConfiguration || hasStamp)

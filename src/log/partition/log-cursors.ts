@@ -116,8 +116,7 @@ export class LogCursors {
 
   /**
    * Called when the last truncation's journal record is durable. So are the appends below `cut`, whose completions were
-   * ignored
-   * as stale.
+   * ignored as stale.
    */
   truncationDurable(cut: number): void {
     this.durableUpTo(cut, this.#generation);

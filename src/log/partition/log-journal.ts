@@ -20,8 +20,7 @@ export class LogJournal {
   /**
    * @param target is notified as batches become durable
    * @param replicated if true, direct flushes count as durable only once their marks are journalled, because a replica
-   * must be able to
-   * tell a lost tail from a torn write
+   *   must be able to tell a lost tail from a torn write
    */
   constructor(
     host: LogHost,

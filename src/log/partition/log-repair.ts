@@ -186,8 +186,7 @@ export class LogRepair {
       this.#bytes += parts.bytes;
       return isSwapped;
     } finally {
-      // Keep the file if the journal may refer to it: after a swap or a store failure. A closed log removes it when
-      // reopened.
+      // Keep the file if the journal may refer to it (after a swap or store failure). Reopening a log removes it.
       if (!isSwapped && host.refusal === undefined && !gate.isClosed) {
         await output.remove();
         segments.returnName(name);

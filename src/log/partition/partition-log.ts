@@ -354,8 +354,7 @@ export class PartitionLog implements Log, CommitTarget {
 
   /**
    * Truncates the log and begins a new generation. The journal record precedes any new data, and until it is durable
-   * nothing
-   * above the cut counts as written (log-cursors.ts).
+   * nothing above the cut counts as written (log-cursors.ts).
    */
   truncate(to: number): void {
     const { name, host, gate, cursors, segments, producers } = this.#parts;
@@ -432,8 +431,7 @@ export class PartitionLog implements Log, CommitTarget {
   async saveHighWatermark(): Promise<void> {
     this.#gate.checkAccepting();
     const { startSubmitted, highWatermark } = this.#cursors;
-    // Save the high watermark in a repeated log start record, which changes nothing else and which every release can
-    // replay.
+    // Save the high watermark in a repeated log start record, which has no other effect and any release can replay.
     await this.#journal.record(RecordType.LogStart, encodeLogStart(startSubmitted), highWatermark);
   }
 
@@ -461,8 +459,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.options = options;
     this.#parts.options = options;
     this.segments.reconfigure(options);
-    // Roll now if due: retention deletes only rolled segments, and an operator may have shortened it to free a full
-    // disk.
+    // Roll now if due: retention deletes only rolled segments, and may have been shortened to free a full disk.
     if (this.#host.refusal === undefined) this.rollIfDue();
   }
 
@@ -605,10 +602,7 @@ export class PartitionLog implements Log, CommitTarget {
     return this.#journal.record(type, payload);
   }
 
-  /**
-   * Rolls an idle log's active segment if it is old. Returns true if the segments need a checkpoint even without new
-   * journal records.
-   */
+  /** Rolls an idle log's old segment. Returns true if a checkpoint is needed even without new journal records. */
   rollIfDue(): boolean {
     // The store may already have saved a closed log's state, so the next opening would miss a new segment.
     if (this.isClosed) return false;
@@ -624,9 +618,7 @@ export class PartitionLog implements Log, CommitTarget {
     return this.segments.writeback.hasNews;
   }
 
-  /**
-   * Applies retention to a bounded number of segments. In a replicated log, the leader decides on deletions instead.
-   */
+  /** Applies retention to a bounded number of segments. In a replicated log, the leader decides instead. */
   async enforceRetention(): Promise<void> {
     if (this.#parts.replicated || this.isClosed) return;
     const point = this.retentionPoint(MAX_DELETED_SEGMENTS_PER_TURN);
@@ -638,8 +630,7 @@ export class PartitionLog implements Log, CommitTarget {
 
   /**
    * A key that changes whenever `state()` may have changed or the segments need a checkpoint. It is cheap to compute,
-   * and lets a
-   * checkpoint skip an unchanged log.
+   * and lets a checkpoint skip an unchanged log.
    */
   get stateKey(): string {
     const { cursors, journal, segments, producers } = this.#parts;

@@ -19,8 +19,7 @@ export type FaultVisitor = (segment: Segment, position: number, offset: number) 
 
 /**
  * Calls `visit` for the batches with records in [from, to). The first batch may begin below `from`, because the start
- * of a log
- * that was reset may lie inside a batch.
+ * of a log that was reset may lie inside a batch.
  * @returns false if a segment file was missing: removed by retention or compaction meanwhile, or lost
  */
 export async function replayBatches(

@@ -105,9 +105,7 @@ export class PartitionProducers implements LogProducers {
   #aborted: AbortedTransactions;
   /** Where the replay began, if it had to skip corrupted batches. */
   #gaps: Origin | undefined;
-  /**
-   * Batches appended while `fillGaps` runs. Set to undefined if they exceed the buffer limit or the log is truncated.
-   */
+  /** Batches appended while `fillGaps` runs. Set to undefined if the buffer overflows or the log is truncated. */
   #meanwhile: Buffer[] | undefined;
   #meanwhileBytes = 0;
   /** Counts truncations and resets. */
@@ -222,8 +220,7 @@ export class PartitionProducers implements LogProducers {
       let isWhole = true;
       let meanwhile: Buffer[] | undefined;
       try {
-        // If the buffer of concurrent appends overflows, read those batches from the log too. Each round has less to
-        // read.
+        // If the buffer of concurrent appends overflows, read them from the log too. Each round has less to read.
         for (let at = origin.from; meanwhile === undefined && isWhole && cuts === this.#cuts; ) {
           const { end } = this.#segments.active;
           this.#meanwhile = [];
@@ -367,8 +364,7 @@ export class PartitionProducers implements LogProducers {
   /**
    * Captures the snapshot file to write, if one is due. A small snapshot may update `inRow` instead.
    * @param need 'roll': due if the log has rolled or grown since the last snapshot; 'now': due if the last one is below
-   * the high
-   *   watermark
+   *   the high watermark
    */
   capture(need: 'roll' | 'now'): SnapshotWork | undefined {
     const offset = this.#highWatermark;
@@ -432,9 +428,7 @@ export class PartitionProducers implements LogProducers {
     if (old.length > 0) await this.#disk.removeFiles(old.map((each) => `${this.#directory}/${snapshotFileName(each)}`));
   }
 
-  /**
-   * Forgets the aborted transactions whose markers compaction has removed: those in [from, to) that are not in `kept`.
-   */
+  /** Forgets the aborted transactions whose markers compaction removed: those in [from, to) but not in `kept`. */
   async pruneAborted(from: number, to: number, kept: ReadonlySet<number>): Promise<void> {
     const paths = await this.#aborted.prune(from, to, kept);
     if (paths.length > 0) await this.#disk.removeFiles(paths);
@@ -477,10 +471,7 @@ function originInRow(row: LogState, segments: SegmentList, lowest: number): Orig
   return { from, snapshot: Buffer.from(text, 'base64') };
 }
 
-/**
- * The offset up to which the log start implies a commit. If the log start lies inside a batch, the whole batch is
- * committed.
- */
+/** The offset that the log start proves committed. If the log start lies inside a batch, that is the batch's end. */
 async function committedWith(segments: SegmentList, { logStart, end, hwFloor }: LogState): Promise<number> {
   const segment = segments.all[segments.indexOf(logStart)]!;
   if (logStart >= end || logStart <= segment.base || logStart < hwFloor) return logStart;

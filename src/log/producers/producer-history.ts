@@ -17,9 +17,7 @@ export interface ProducerBatch {
   readonly baseOffset: number;
   readonly lastOffset: number;
   readonly timestamp: number;
-  /**
-   * The number of hidden control batches below this batch. Stored here because the log forgets those below its start.
-   */
+  /** The number of hidden control batches below this batch; kept here since the log forgets deleted ones. */
   readonly hiddenBelow: number;
 }
 
@@ -34,10 +32,7 @@ export interface ProducerEntry {
   readonly txnFirstOffset: number;
   /** The number of hidden control batches below `txnFirstOffset`. */
   readonly txnHiddenBelow: number;
-  /**
-   * The producer's last batches, at most five, oldest first. Empty if a marker began the epoch and no batch has
-   * followed.
-   */
+  /** The producer's last batches, at most five, oldest first. Empty if its epoch so far has only a marker. */
   readonly batches: readonly ProducerBatch[];
   /** When the producer's idle time starts: at the first `expire` call after its last write. ∞ until then. */
   readonly seenAt: number;

@@ -10,15 +10,9 @@ import { TxnIndexCache } from './txn-index-cache.js';
 const SHARE = 1 / 8;
 /** The part of the limit that one eviction frees, small enough to keep the pause short. */
 const STEP = 1 / 256;
-/**
- * New transactions are refused at this multiple of the limit, since open transactions and uncommitted batches cannot be
- * evicted.
- */
+/** New transactions are refused at this multiple of the limit, since open or uncommitted state cannot be evicted. */
 const OVERDRAFT = 1.25;
-/**
- * The producer expiry under memory pressure: Kafka's longest transaction, and far more than its clients' default
- * delivery timeout.
- */
+/** Producer expiry when memory is short: Kafka's longest transaction, far above its clients' delivery timeout. */
 const SHORT_EXPIRATION_MS = 15 * 60_000;
 
 /** One log's producer state. */
@@ -93,10 +87,7 @@ export class ProducerMemory {
     };
   }
 
-  /**
-   * Evicts producers from the topics above their fair share, until the total is below the limit or no more can be
-   * evicted.
-   */
+  /** Evicts producers from the topics above their fair share, until the total is below the limit if possible. */
   evict(): void {
     if (this.#bytes <= this.#limitBytes) return;
     const targetBytes = (1 - STEP) * this.#limitBytes;

@@ -1,10 +1,8 @@
 /**
  * Carries producer state (*seeds*) past the start of a tiered log's local part. A new replica copies only the local
- * part, but must
- * still recognize a retry of an uploaded batch, or an epoch that was fenced there. So the batch that moves the local
- * start has a
- * header with a snapshot of those producers. That batch lies above the new start, so every replica stores and replays
- * it.
+ * part, but must still recognize a retry of an uploaded batch, or an epoch that was fenced there. So the batch that
+ * moves the local start has a header with a snapshot of those producers. That batch lies above the new start, so every
+ * replica stores and replays it.
  *
  * Seeds are committed history, so no truncation has to undo them.
  */
@@ -18,9 +16,8 @@ const KEY = 'varve.producers';
 const MAX_SEEDS = 2500;
 /**
  * Producers without a local batch get priority, up to this many, since a new replica would otherwise store their
- * retries twice.
- * For a producer with a local batch, the replica knows the sequence number, and refuses a retry that it does not
- * recognize.
+ * retries twice. For a producer with a local batch, the replica knows the sequence number, and refuses a retry that it
+ * does not recognize.
  */
 const MAX_REMOTE_ONLY = 2000;
 /** A placeholder identity for the snapshot, since the batch's CRC already ties it to its log. */

@@ -247,8 +247,7 @@ export class ProducerState {
   seed(entries: readonly ProducerEntry[]): void {
     for (const entry of entries) {
       const known = this.#find(entry.producerId);
-      // An open transaction lies in the log's local part, so its producer can be unknown only if those batches are
-      // corrupted.
+      // An open transaction lies in the log's local part, so its producer is unknown only if that is corrupted.
       if (known === undefined && entry.txnFirstOffset >= 0) continue;
       const bytesBefore = known?.bytes ?? 0;
       const history = known ?? ProducerHistory.of(entry);
@@ -315,8 +314,7 @@ export class ProducerState {
 
   /**
    * Evicts a tenth of the producers that could expire, least recent writers first. It picks from the larger of two
-   * groups, those that
-   * wrote once and those that wrote repeatedly, so a flood of one kind does not evict the other.
+   * groups, those that wrote once and those that wrote repeatedly, so a flood of one kind does not evict the other.
    */
   evict(): void {
     const once: ProducerHistory[] = [];
@@ -362,18 +360,14 @@ export class ProducerState {
   }
 }
 
-/**
- * Checks a batch's epoch and sequence. @returns the stored batch that it duplicates; undefined if it is the producer's
- * next batch
- */
+/** @returns the stored batch that this one duplicates; undefined if it is the producer's next batch */
 function judge(
   entry: ProducerHistory | undefined,
   bytes: Buffer,
   pos: number,
   name: string,
 ): ProducerBatch | undefined {
-  // KIP-360: an unknown producer may start at any sequence number, since retention or expiry may have removed its
-  // state.
+  // KIP-360: an unknown producer may start at any sequence, since retention or expiry may have removed its state.
   if (entry === undefined) return undefined;
   const epoch = producerEpochAt(bytes, pos);
   const sequence = baseSequenceAt(bytes, pos);

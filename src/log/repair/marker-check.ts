@@ -1,7 +1,6 @@
 /**
  * Keeps a repair from combining a transaction's records with a part of the log from which compaction has removed its
- * marker
- * (src/record/open-transactions.ts). Other corrupted ranges are checked when they are repaired.
+ * marker (src/record/open-transactions.ts). Other corrupted ranges are checked when they are repaired.
  */
 import type { Disk } from '../../disk/disk.js';
 import { VarveError } from '../../errors.js';
@@ -20,8 +19,7 @@ export class MarkerCheck {
   #open = new OpenTransactions();
   /**
    * The producers with a marker between the lost range and the next batch from which compaction removed markers;
-   * undefined if there
-   * is no such batch.
+   * undefined if there is no such batch.
    */
   #endedLater: Set<number> | undefined;
 
@@ -47,9 +45,7 @@ export class MarkerCheck {
     this.#open.add(bytes, position);
   }
 
-  /**
-   * Scans the log after a lost range for transaction markers. Call this before checking batches offered for the range.
-   */
+  /** Scans the log after a lost range for transaction markers. Call this before checking offered batches. */
   async lookBeyond({ to, endOffset }: LostRange): Promise<void> {
     const { path, end, length } = this.#segment;
     const ended = new Set<number>();

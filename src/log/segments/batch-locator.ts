@@ -2,8 +2,7 @@
  * Maps offsets to the byte ranges of batches, for replication, consumers and Raft's view of the log.
  *
  * A *place* is a byte position in the log as a whole. Recent batches are located by `BatchTail`, without reading
- * headers; older
- * ones by the sparse index and a walk over batch headers. Offsets must lie in [log start, log end].
+ * headers; older ones by the sparse index and a walk over batch headers. Offsets must lie in [log start, log end].
  */
 import type { SegmentFile } from '../../disk/disk.js';
 import type { Segment } from '../../segment/segment.js';
@@ -52,8 +51,8 @@ export class BatchLocator {
 
   /**
    * Locates whole batches, from the one that holds `offset` up to `limit` (≤ log end): at most `maxBytes` but at least
-   * one batch, from
-   * at most SEGMENTS_PER_READ segments. Sets `from`, `to` and `next`; without a batch, from = to and next = offset.
+   * one batch, from at most SEGMENTS_PER_READ segments. Sets `from`, `to` and `next`; without a batch, from = to and
+   * next = offset.
    * @throws VarveError CORRUPT_LOG
    */
   extend(offset: number, maxBytes: number, limit: number): void {

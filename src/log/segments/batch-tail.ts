@@ -1,7 +1,6 @@
 /**
  * A ring of (base offset, place) for a log's latest batches. Replication and tailing consumers read what was just
- * appended, and the
- * ring locates it without touching an index or a header.
+ * appended, and the ring locates it without touching an index or a header.
  *
  * A *place* is a byte position in the log as a whole, with all segments counted end to end.
  */

@@ -417,10 +417,7 @@ export class LogSegments {
   }
 }
 
-/**
- * The error for a segment that is not a regular file. A symlink could be read, but the first append would fail the
- * whole store.
- */
+/** The error for a segment that is not a regular file. A symlink is readable, but an append would fail the store. */
 function notAFile(path: string): VarveError {
   return new VarveError(
     'CORRUPT_LOG',

@@ -1,7 +1,6 @@
 /**
  * Decides how much of a log's active segment to preallocate and prefault. Prefaulted pages are dirty zeros, which the
- * kernel writes
- * back if no append comes, so the amount follows the log's recent append rate and not the segment's size.
+ * kernel writes back if no append comes, so the amount follows the log's recent append rate and not the segment's size.
  */
 import type { Segment } from '../../segment/segment.js';
 

@@ -12,8 +12,7 @@ export type { TimedSegment };
 
 /**
  * Time from a segment's first append to its roll: `segmentMs` minus a per-segment jitter, so that partitions created
- * together do
- * not roll together. `maxCompactionLagMs` caps it, since only rolled segments can be compacted.
+ * together do not roll together. `maxCompactionLagMs` caps it, since only rolled segments can be compacted.
  */
 export function rollAfterMs(options: LogOptions, log: string, base: number): number {
   const jitter = options.segmentJitterMs === 0 ? 0 : hash(`${log} ${base}`) % (options.segmentJitterMs + 1);
@@ -34,9 +33,7 @@ export function hasExpired(segment: TimedSegment, options: LogOptions, now: numb
   return segment.length > 0 && isExpired(segment, options, now, aheadMs);
 }
 
-/**
- * The offset up to which retention may delete, covering at most `maxSegments`. The log start if nothing may be deleted.
- */
+/** The offset up to which retention may delete, at most `maxSegments` at once; the log start if nothing is due. */
 export function retentionPoint(
   segments: readonly TimedSegment[],
   options: LogOptions,
@@ -66,10 +63,7 @@ function deletes({ cleanup }: LogOptions): boolean {
   return cleanup.includes('delete');
 }
 
-/**
- * @param aheadMs how far a test has advanced `now` beyond the producers' clocks; added to timestamps, so new records do
- * not expire
- */
+/** @param aheadMs how far a test has moved `now` past the producers' clocks, so that new records do not expire */
 function isExpired(segment: TimedSegment, options: LogOptions, now: number, aheadMs: number): boolean {
   const { retentionMs } = options;
   if (retentionMs < 0 || !deletes(options)) return false;

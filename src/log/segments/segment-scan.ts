@@ -45,8 +45,7 @@ export interface SegmentScan {
 
 /**
  * Scans [start, limit) of a segment file, stopping at its end. A missing file counts as empty. Reads `pieceBytes` at a
- * time,
- * unless one batch is larger.
+ * time, unless one batch is larger.
  */
 export async function scanSegment(
   disk: Pick<Disk, 'readFile'>,

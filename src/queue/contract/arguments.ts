@@ -1,7 +1,4 @@
-/**
- * Validates callers' arguments. A bad value must never reach a log, where it would stop the state machine on every
- * replica.
- */
+/** Validates callers' arguments. A bad value in a log would stop the state machine on every replica. */
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
 import type { ConsumeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';

@@ -1,19 +1,13 @@
 /**
  * Timer messages and half messages (RocketMQ's transactional messages). Both wait in a queue, and are passed to its
- * router exactly
- * once, like dead letters.
+ * router exactly once, like dead letters.
  */
 import type { DeadLetter, QueueSettings } from './types.js';
 
-/**
- * Why a deferred message left its queue: its timer is due, it was committed, or it was still undecided after
- * `maxDeliveries`.
- */
+/** Why a deferred message left its queue: timer due, committed, or still undecided after `maxDeliveries`. */
 export type DeferredOutcome = 'due' | 'committed' | 'abandoned';
 
-/**
- * The settings of a timer queue: publish with `delayMs`, and the router gets the message once that delay has passed.
- */
+/** The settings of a timer queue: publish with `delayMs`, and the router gets the message after that delay. */
 export function timerQueue(router: string): QueueSettings {
   return { ttlMs: 0, deadLetter: { router } };
 }

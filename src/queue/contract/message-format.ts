@@ -27,10 +27,7 @@ export const BODY_BYTES_CEILING = 128 * 1024 * 1024;
 export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
 const MAX_HEAD_BYTES = 1024 * 1024;
 export const LIMITS: MessageLimits = { headBytes: MAX_HEAD_BYTES, bodyBytes: MAX_BODY_BYTES };
-/**
- * The metadata limit for dead letters. It is higher because annotations add to it, and there is no publisher to return
- * an error to.
- */
+/** A higher metadata limit for dead letters: annotations add to them, and no publisher could be told of an error. */
 export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
 const VERSION = 1;
 const PREFIX_BYTES = 5;

@@ -28,10 +28,7 @@ export class OrderedCommands<Command> {
     return this.#last;
   }
 
-  /**
-   * @param ask resolves with `[answer]` if the command would change nothing; on any other outcome, the command is
-   * submitted
-   */
+  /** @param ask resolves with `[answer]` if the command would change nothing; otherwise the command is submitted */
   submitIfNeeded(command: Command, ask: () => Promise<unknown>): Promise<unknown> {
     const earlier = this.idle();
     this.#last = new Promise((resolve) => {

@@ -1,7 +1,4 @@
-/**
- * Copies the buffers in decoded settings and entries. As views, each would pin 8 KiB of Node's buffer pool for the life
- * of its queue.
- */
+/** Copies the buffers in decoded settings and entries, since each view would pin 8 KiB of Node's buffer pool. */
 
 const SHARED = { maxBytes: 64, maxCount: 1024 };
 

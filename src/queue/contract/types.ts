@@ -29,18 +29,13 @@ export interface Message {
   readonly id?: string | undefined;
   /**
    * The producer's name, which deduplicates together with `sequence`, in any queue. A message is confirmed but dropped
-   * if the queue has
-   * stored this sequence in the last 10 minutes, or the producer has skipped it. The retry of a refused message is not
-   * a duplicate.
-   * Neither field is delivered.
+   * if the queue has stored this sequence in the last 10 minutes, or the producer has skipped it. The retry of a
+   * refused message is not a duplicate. Neither field is delivered.
    */
   readonly producer?: string | undefined;
   /** A sequence number that rises with each message of the `producer`; gaps are allowed. */
   readonly sequence?: number | undefined;
-  /**
-   * Set if the `producer` never reuses sequence numbers, even after a restart. Its latest ones are then remembered for
-   * a day.
-   */
+  /** Set if the `producer` never reuses sequences, even after a restart. Its latest are then remembered for a day. */
   readonly isProducerUnique?: boolean | undefined;
   /** The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. */
   readonly group?: string | undefined;
@@ -86,8 +81,7 @@ export interface QueueSettings {
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
   /**
    * Only the oldest consumer gets messages. The next takes over once it is cancelled and has no unsettled messages. A
-   * consumer with
-   * `single` takes over from those of a lower priority, once they have none.
+   * consumer with `single` takes over from those of a lower priority, once they have none.
    */
   readonly singleActiveConsumer?: boolean | undefined;
   /**
@@ -211,8 +205,7 @@ export interface ConsumeOptions {
   readonly beforeDelivery?: (() => void) | undefined;
   /**
    * Called when the engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node was cut off from the
-   * cluster or is
-   * stopping, and the consumer's unsettled messages are released.
+   * cluster or is stopping, and the consumer's unsettled messages are released.
    */
   readonly onCancel?: ((reason: 'deleted' | 'lost') => void) | undefined;
   /** The most unsettled deliveries that the consumer may hold. Default 0: no limit. */
@@ -246,9 +239,8 @@ export interface QueueConsumer {
    * Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the
    * consumer.
    * @param onYield if given, messages that have waited for 50 to 100 ms are requeued without counting as deliveries,
-   * and it is called.
-   *   The consumer then gets nothing until it calls `reclaim`, which resolves once the ready messages have arrived, and
-   * never rejects.
+   *   and it is called. The consumer then gets nothing until it calls `reclaim`, which resolves once the ready messages
+   *   have arrived, and never rejects.
    */
   pause(onYield?: (reclaim: () => Promise<void>) => void): void;
   /** Continues after `pause`. */
@@ -288,10 +280,9 @@ export interface DeadLetter {
 
 /**
  * Where a dead letter goes, and in what form. With no queues it is dropped, unless `atLeastOnce` is set: then it waits,
- * and is routed
- * again until a queue has stored it. With `withinLimits`, a full queue that rejects on overflow does not take it; with
- * both, it waits
- * until all of its queues have room. For a partition target, obtain the partition with `{ forward: true }`.
+ * and is routed again until a queue has stored it. With `withinLimits`, a full queue that rejects on overflow does not
+ * take it; with both, it waits until all of its queues have room. For a partition target, obtain the partition with `{
+ * forward: true }`.
  */
 export type DeadLetterRoute =
   | {
@@ -330,9 +321,7 @@ export type TopologyChange =
   | { readonly type: 'queue-added' | 'queue-removed'; readonly queue: Queue }
   | { readonly type: 'entry-added' | 'entry-removed'; readonly entry: TopologyEntry };
 
-/**
- * This node's copy of all queues and routing entries. A change resolves once every node with a valid lease shows it.
- */
+/** This node's copy of all queues and entries. A change resolves once every node with a valid lease shows it. */
 export interface Topology {
   /** False while this node's lease has expired. The copy may then be stale, so do not route by it. */
   readonly isCurrent: boolean;
@@ -350,10 +339,7 @@ export interface Topology {
   entries(): Iterable<TopologyEntry>;
   /** Calls back synchronously after each change; must not throw. @returns a function that ends the watch */
   watch(onChange: (change: TopologyChange) => void): () => void;
-  /**
-   * Adds an entry unless its key exists. @returns the entry now stored under the key; undefined if something it refers
-   * to is missing
-   */
+  /** Adds an entry unless its key exists. @returns the key's entry; undefined if something it refers to is missing */
   add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
   /** Removes an entry and those that refer to it. With `ifUnused`, an entry that is the `parent` of another is kept. */
   remove(key: string, options?: { readonly ifUnused?: boolean }): Promise<'removed' | 'missing' | 'in-use'>;
@@ -382,7 +368,7 @@ export interface QueueEngine {
   /**
    * Stores a message in each of these queues; deleted ones are skipped. The message is copied before this returns.
    * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others
-   * keep it
+   *   keep it
    * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored
    */
   publish(queues: readonly Queue[], message: Message): Promise<boolean>;
@@ -413,19 +399,13 @@ export interface QueueEngine {
   ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
-  /**
-   * Reads all ready and unacknowledged messages in queue order, a page at a time. Messages published later are left
-   * out.
-   */
+  /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */
   browse(queue: Queue): AsyncIterable<QueuedMessage>;
   /** As `publish` to one queue with `tickets`, without deduplication or refusal. @returns its ticket: 1, 2, … in each queue */
   deposit(queue: Queue, message: Message): Promise<number>;
   /** Reads the message with this ticket, whether it is delayed, ready or held. */
   find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined>;
-  /**
-   * Commits a half message to its queue's `deadLetter` target, or rolls it back. @returns false if it is gone or in a
-   * transaction
-   */
+  /** Commits a half message to the `deadLetter` target, or drops it. @returns false if gone or in a transaction */
   decide(queue: Queue, ticket: number, decision: 'commit' | 'rollback'): Promise<boolean>;
   /** The older name of `decide`: 'reject' commits, and 'ack' rolls back. */
   settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;

@@ -53,9 +53,7 @@ export function booleanOf(value: PropertyValue): PropertyValue {
   return typeof value === 'string' ? value.length === 4 && value.toLowerCase() === 'true' : value;
 }
 
-/**
- * Matches a LIKE pattern. It backtracks only to the last `%`, so the work is at most the product of the two lengths.
- */
+/** Matches a LIKE pattern. It backtracks only to the last `%`, so the work is at most the product of the lengths. */
 export function isLike(text: string, pattern: readonly number[], budget: Budget): boolean | null {
   let next = 0;
   let retryNext = -1;

@@ -1,7 +1,6 @@
 /**
  * Limits the memory of a shard's message lists. A message reference is about 30 times larger as an object than packed,
- * and each busy
- * queue has unpacked blocks. Beyond the limit, the block that was unpacked first is packed again.
+ * and each busy queue has unpacked blocks. Beyond the limit, the block that was unpacked first is packed again.
  */
 import { invariant } from '../../main.js';
 import type { HeapItem } from './heap.js';

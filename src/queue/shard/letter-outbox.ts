@@ -1,9 +1,8 @@
 /**
  * Holds dead letters in transit between shards. The source numbers them and keeps each until its targets have it; a
- * target remembers
- * the numbers that it has applied, until the source reports that they have left the outbox. So each moves exactly once,
- * however
- * often leaders change. If routing changes between two attempts, a message may reach the targets of both.
+ * target remembers the numbers that it has applied, until the source reports that they have left the outbox. So each
+ * moves exactly once, however often leaders change. If routing changes between two attempts, a message may reach the
+ * targets of both.
  *
  * The dead letters of one queue leave in order. Those of different queues do not wait for each other.
  */

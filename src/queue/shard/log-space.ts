@@ -1,9 +1,8 @@
 /**
  * Decides which part of a shard's log is still needed, and what to copy so that the rest can be trimmed. The log is
- * trimmed only from
- * its start, so one old message would keep everything after it. Once the dead bytes after the oldest message exceed the
- * live ones, the
- * oldest messages are copied to the end. Each copied byte thus frees at least one, and a backlog alone is never copied.
+ * trimmed only from its start, so one old message would keep everything after it. Once the dead bytes after the oldest
+ * message exceed the live ones, the oldest messages are copied to the end. Each copied byte thus frees at least one,
+ * and a backlog alone is never copied.
  */
 import { lowestOf, messagesOf } from './block-memory.js';
 import { lowestOffset, type MessageRef } from './message-ref.js';
@@ -12,10 +11,7 @@ import type { ShardState } from './shard-state.js';
 
 /** The estimated size of a command without its body. */
 const COMMAND_BYTES = 48;
-/**
- * While fewer than `count` size samples exist, one is taken every `bytes`, which keeps the estimates useful on a small
- * disk.
- */
+/** Up to `count` log size samples are taken every `bytes`, which keeps the estimates useful on a small disk. */
 const FINE_MARKS = { bytes: 1024 * 1024, count: 1024 };
 /** Blocks counted in one turn of the event loop. */
 const SLICE_BLOCKS = 128;

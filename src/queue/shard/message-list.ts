@@ -1,11 +1,9 @@
 /**
  * A list of messages sorted by (due, seq), in blocks. Only the blocks in use are objects; the others are packed
- * (message-ref.ts), so
- * a backlog takes a few bytes per message.
+ * (message-ref.ts), so a backlog takes a few bytes per message.
  *
  * Block boundaries and expiry bounds determine the order in which messages expire, so snapshots keep them. Whether a
- * block is packed
- * does not affect behaviour, and may differ between replicas.
+ * block is packed does not affect behaviour, and may differ between replicas.
  */
 import { Block, BlockMemory, firstOf, lowestOf, messagesOf } from './block-memory.js';
 import { Heap } from './heap.js';
@@ -234,10 +232,7 @@ function isAfter(message: Pick<MessageRef, 'due' | 'seq'>, due: number, seq: num
   return message.due > due || (message.due === due && message.seq > seq);
 }
 
-/**
- * Binary search: the index of the first item for which `holds` is false. `holds` must be true for a prefix of the
- * items.
- */
+/** Binary search for the first item for which `holds` is false. It must be true for a prefix of the items. */
 export function firstNot<T>(items: readonly T[], holds: (item: T) => boolean): number {
   let low = 0;
   for (let high = items.length; low < high; ) {

@@ -1,18 +1,14 @@
 /**
  * Tracks which sequence numbers of each producer a queue has stored, as ranges (*runs*). A message is a duplicate only
- * if it lies in
- * a run. A run spans the numbers that its producer skips, but never a refused message, nor a gap between two sessions,
- * where a
- * message may have been lost.
+ * if it lies in a run. A run spans the numbers that its producer skips, but never a refused message, nor a gap between
+ * two sessions, where a message may have been lost.
  *
  * The last run of each recent producer is kept here, and ends with the highest sequence that the queue has seen of it.
- * All other
- * runs are in the shard's archive. Version 1 had one run for each producer, from 0, and no archive.
+ * All other runs are in the shard's archive. Version 1 had one run for each producer, from 0, and no archive.
  *
  * With `isProducerUnique`, as for OpenWire's failover sends, the last run is kept for a day so that it outlasts a clock
- * jump. It
- * loses that protection when it moves to the archive: after a refusal, a message over another session, or 1,024 other
- * producers.
+ * jump. It loses that protection when it moves to the archive: after a refusal, a message over another session, or
+ * 1,024 other producers.
  */
 import { textBytes } from '../contract/heap-bytes.js';
 import type { Run, SequenceArchive } from './sequence-archive.js';
@@ -23,8 +19,8 @@ const RUN_BYTES = 140;
 const FORGET_MS = 600_000;
 /**
  * How long the latest sequence numbers of an `isProducerUnique` producer are kept, so that they survive a clock jump.
- * That is unsafe for
- * other producers: a jump during a restart looks like downtime, after which they may reuse their sequence numbers.
+ * That is unsafe for other producers: a jump during a restart looks like downtime, after which they may reuse their
+ * sequence numbers.
  */
 const FORGET_UNIQUE_MS = 86_400_000;
 
@@ -130,10 +126,7 @@ export class Producers {
     recent.set(producer, run);
   }
 
-  /**
-   * Moves a producer's sequence range to the archive. Archive rows are freed oldest first, so none may get a long
-   * lifetime.
-   */
+  /** Archives a producer's sequence range. Archive rows are freed oldest first, so none may get a long lifetime. */
   #archive(producer: string, { from = 0, sequence, until }: LastRun, now: number): void {
     this.#host.archive.add(this.#queue, producer, { from, sequence, until: Math.min(until, now + FORGET_MS) });
   }

@@ -227,9 +227,7 @@ export class QueueState implements HeapItem {
     return this.lacksRoom(count + this.waiting.length, bodySize + this.waiting.bodySize);
   }
 
-  /**
-   * Like `refuses`, but counts only ready messages, so that two queues that dead-letter to each other cannot deadlock.
-   */
+  /** Like `refuses`, but counts only ready messages, so queues that dead-letter to each other cannot deadlock. */
   lacksRoom(count: number, bodySize: number): boolean {
     return (this.#settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(count, bodySize);
   }
@@ -334,10 +332,7 @@ export class QueueState implements HeapItem {
     return true;
   }
 
-  /**
-   * Delivers one message. @returns the delivery number; undefined if there is no message; 0 if more messages must
-   * expire first
-   */
+  /** Delivers one message, if any. @returns the delivery number; 0 if more messages must expire first */
   get(holder: Holder, now: number, place?: Place): number | undefined {
     this.counters.usedAt = now;
     this.#expire(now, this.#itemsPerEntry);
@@ -424,8 +419,7 @@ export class QueueState implements HeapItem {
       const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
       this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
-    // Deliver again: the dropped messages may have blocked others, by awaiting a filter check or filling the group
-    // lookahead.
+    // Deliver again: dropped messages may have blocked others, by awaiting a filter or filling the group lookahead.
     if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
   }
 

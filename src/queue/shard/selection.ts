@@ -51,9 +51,7 @@ export function select(
   }
 }
 
-/**
- * Adds a candidate for a filtered consumer. @param isMatch false for a requeued message, which must be checked again
- */
+/** Adds a candidate for a filtered consumer. @param isMatch false for a requeued message, which needs a new check */
 export function remember(selection: Selection, { priority, seq, group }: MessageRef, isMatch: boolean): void {
   const { candidates } = partOf(selection, priority);
   const at = placeOf(candidates, seq);

@@ -13,10 +13,7 @@ const MAX_ROWS = 1_000_000;
 const MIN_CAPACITY = 64;
 const PART_ROWS = 4096;
 
-/**
- * A range of stored sequence numbers, [from, sequence]. If `from` is Infinity, the range is empty and `sequence` was
- * refused.
- */
+/** The stored sequence numbers [from, sequence]. If `from` is Infinity, none are: `sequence` was refused. */
 export interface Run {
   readonly from: number;
   readonly sequence: number;
@@ -52,10 +49,7 @@ export class SequenceArchive {
     this.#push([...keyOf(queue, producer), from, sequence, until]);
   }
 
-  /**
-   * Returns 'stored' if an archived range holds this sequence number; otherwise the producer's highest archived one, or
-   * -1.
-   */
+  /** Returns 'stored' if an archived range holds this sequence; otherwise the producer's highest one, or -1. */
   search(queue: number, producer: string, sequence: number, now: number): 'stored' | number {
     if (this.length === 0) return -1;
     const [high, low] = keyOf(queue, producer);

@@ -1,12 +1,10 @@
 /**
  * The unsettled deliveries of one session, and their quota. A node keeps every such delivery in memory, whatever
- * prefetch its clients
- * ask for. The quota is set through the log, so all replicas stop at the same message; the constants here are part of
- * the replicated rules.
+ * prefetch its clients ask for. The quota is set through the log, so all replicas stop at the same message; the
+ * constants here are part of the replicated rules.
  *
  * A consumer may hold a multiple of the quota that is still free, so one that never acknowledges leaves room for the
- * next. However
- * little is free, each consumer may hold an equal share of a reserve, and at least one message.
+ * next. However little is free, each consumer may hold an equal share of a reserve, and at least one message.
  */
 import type { MessageRef } from './message-ref.js';
 import type { HoldQuota } from './shard-commands.js';

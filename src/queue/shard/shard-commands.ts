@@ -1,7 +1,7 @@
 /**
  * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they can only be
- * extended: a new
- * command or rule needs a new version of the state machine. All commands are submitted through a session.
+ * extended: a new command or rule needs a new version of the state machine. All commands are submitted through a
+ * session.
  */
 import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
 
@@ -94,8 +94,8 @@ export interface ShardCommands {
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
    * Publishes a dead letter from a shard's outbox, exactly once. With `needsQueue`, it is refused if all of the queues
-   * have been deleted.
-   * With `withinLimits`, a full queue does not take it; with both, one full queue makes all of them refuse it.
+   * have been deleted. With `withinLimits`, a full queue does not take it; with both, one full queue makes all of them
+   * refuse it.
    */
   move(
     queues: readonly number[],
@@ -125,14 +125,9 @@ export interface ShardCommands {
    */
   yield(consumer: number, lastSeen: number): number;
   resume(consumer: number): number;
-  /**
-   * Reports which messages of one priority a consumer's filter has checked, and which match. @returns the command's
-   * offset
-   */
+  /** Reports which messages of one priority a filter has checked, and which match. @returns the command's offset */
   select(consumer: number, priority: number, checked: readonly number[], matches: readonly number[]): number;
-  /**
-   * Takes one message. @param place selects a particular message @returns delivery 0 if more messages must expire first
-   */
+  /** Takes one message. @param place selects a particular one @returns delivery 0 if more must expire first */
   get(queue: number, consumer: number, place?: Place): { delivery: number; ready: number } | null | ShardErrorCode;
   settle(settlements: readonly Settlement[]): void;
   /** Settles a message by its ticket. */

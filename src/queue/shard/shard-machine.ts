@@ -39,10 +39,7 @@ export type ShardQuestion =
 /** A consumer with unsettled deliveries: its id, their count, and the time of the oldest. */
 export type HolderRow = readonly [consumer: number, held: number, since: number];
 
-/**
- * The sort key of an inspected message: [priority, seq] if ready, [due, seq] if delayed, [0, delivery number] if
- * unsettled.
- */
+/** An inspected message's sort key: [priority, seq] if ready, [due, seq] if delayed, [0, delivery number] if held. */
 export type MessageKey = readonly [number, number];
 
 /** A request for the next page of a queue's messages in one state. */
@@ -185,10 +182,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     return { storedBytes, deadLetters: waiting.length + (letters?.length ?? 0) };
   }
 
-  /**
-   * Returns a session's next deliveries. Any replica can answer, since it has a gap-free prefix of the committed
-   * deliveries.
-   */
+  /** A session's next deliveries. Any replica can answer, since it has a prefix of the committed deliveries. */
   feed({ session, offset, after }: FeedPosition): FeedPage {
     const { sessions, ending, holds, last } = this.state;
     if (ending.has(session)) return 'ended';

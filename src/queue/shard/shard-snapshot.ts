@@ -1,7 +1,6 @@
 /**
  * Converts a shard's state to and from snapshot parts, which are a stored format. A part is a kind and a list of items,
- * and a kind may
- * repeat. Each `queue` and `source` part is followed by the parts that belong to it.
+ * and a kind may repeat. Each `queue` and `source` part is followed by the parts that belong to it.
  */
 import type { BlockSnapshot } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';

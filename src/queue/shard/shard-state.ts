@@ -41,8 +41,7 @@ import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '..
 
 /**
  * The work limit per log entry for timers and for ending sessions, in messages; a queue counts as several. Remaining
- * work continues a
- * millisecond later.
+ * work continues a millisecond later.
  */
 const WAKE_WORK = { max: 20_000, queue: 8 };
 
@@ -120,9 +119,7 @@ export class ShardState implements QueueHost {
     state.countedBytes = bytes;
   }
 
-  /**
-   * Dry-runs a command. Returns `[answer]` if applying it now would change nothing that matters, and otherwise null.
-   */
+  /** Dry-runs a command. Returns `[answer]` if applying it now would change nothing that matters; else null. */
   rehearse(command: ShardCommand, now: number): [answer: unknown] | null {
     const [name, key] = command;
     const state = name === 'declare' ? this.#byName.get(key) : this.queues.get(key as number);
@@ -267,8 +264,7 @@ export class ShardState implements QueueHost {
     this.#now = now;
     this.version = version;
     this.work = 0;
-    // Only pause the consumers for now, so that a single active consumer is not replaced before its messages are back
-    // in order.
+    // Only pause the consumers, so that a single active one is not replaced before its messages are back in order.
     for (const consumer of session.consumers.values()) consumer.hasYielded = true;
     this.ending.set(id, 0);
     this.#removeSession(id);

@@ -1,7 +1,4 @@
-/**
- * This node's copy of the topology, kept current under a lease (topology-leases.ts). It also submits this node's
- * changes.
- */
+/** This node's copy of the topology, kept current under a lease (topology-leases.ts). It also submits changes. */
 import { isDeepStrictEqual } from 'node:util';
 import {
   type Channel,
@@ -129,10 +126,7 @@ export class TopologyCopy implements Topology {
     return (await this.#change(['remove', key, ifUnused])) as 'removed' | 'missing' | 'in-use';
   }
 
-  /**
-   * Resolves when this node and all nodes with a valid lease have applied the change. @throws VarveError
-   * OUTCOME_UNKNOWN, CLOSED
-   */
+  /** Resolves when this node and all lease holders have the change. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
   complete(milestone: Milestone): Promise<void> {
     return this.#lifetime.retry('the queue topology', async () => {
       const { version } = await this.#request(['complete', milestone]);

@@ -1,19 +1,15 @@
 /**
  * Serves the topology from its leader, under leases. Each node polls for changes, and an answer that brings it up to
- * date is a lease:
- * it may route until LEASE_MS after it asked. A change is complete when every node has reported it or its lease has
- * expired.
+ * date is a lease: it may route until LEASE_MS after it asked. A change is complete when every node has reported it or
+ * its lease has expired.
  *
  * The leader confirms its leadership after a poll has arrived, so every lease began before the next leader did. A new
- * leader
- * therefore assumes a lease for each node that it has not heard from, counted from its own start. Clocks need not
- * agree, but must
- * run at about the same rate.
+ * leader therefore assumes a lease for each node that it has not heard from, counted from its own start. Clocks need
+ * not agree, but must run at about the same rate.
  *
  * A node that got a lease was heard afterwards by another node: by the leader that granted it or, if it led itself, by
- * a voter. So polls
- * report how long each node has been silent, and once all others have reported, a frozen node's lease counts from when
- * it was last heard.
+ * a voter. So polls report how long each node has been silent, and once all others have reported, a frozen node's lease
+ * counts from when it was last heard.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../../main.js';
 import { firstBySize } from '../contract/arguments.js';
@@ -40,10 +36,7 @@ export type TopologyRequest =
 export interface TopologyPage {
   /** The leader's topology version. */
   readonly version: number;
-  /**
-   * The changes after the polled version, or a page of the full topology. If undefined, the poller must fetch the full
-   * topology from 0.
-   */
+  /** The changes after the polled version, or a page of the full topology. Undefined: fetch all of it, from 0. */
   readonly changes: TopologyChange[] | undefined;
 }
 

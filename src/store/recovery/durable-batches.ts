@@ -22,10 +22,7 @@ export class DurableBatches {
     this.#boundaries = boundaries;
   }
 
-  /**
-   * Explains how a batch contradicts the known epochs or boundaries; undefined if it does not. Call it with increasing
-   * positions.
-   */
+  /** How a batch contradicts the known epochs or boundaries; undefined if it does not. Positions must not decrease. */
   contradiction(
     position: number,
     size: number,

@@ -1,7 +1,6 @@
 /**
  * Recovery's second pass over the journal: writes the bytes that survived all truncations into their segments. Adjacent
- * pieces are
- * merged into large writes, in bounded memory. The files are synced later, after all other changes to them
+ * pieces are merged into large writes, in bounded memory. The files are synced later, after all other changes to them
  * (log-recovery.ts).
  */
 import type { Disk } from '../../disk/disk.js';
@@ -30,8 +29,7 @@ interface Run {
  * @param plans by `logKey`
  * @param anew true if the page cache has survived, so it may hold bytes that an earlier process failed to write back
  * @returns a function that writes one log's buffered pieces, and must be called before that log's files are read.
- * Writing is
- *   deferred because only so many files can stay open until their sync
+ *   Writing is deferred because only so many files can stay open until their sync
  */
 export async function rewriteJournalled(
   disk: Disk,

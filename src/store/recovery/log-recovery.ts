@@ -65,8 +65,7 @@ export type RecoveryContext = Pick<RecoveryReport, 'pageCacheSurvived' | 'checkp
 
 /**
  * The log's end, as the previous process recorded it in shared memory (tail-witness.ts). 'unsupported': the directory
- * was last used by
- * release 0.1.0, which recorded none.
+ * was last used by release 0.1.0, which recorded none.
  */
 export type Witnessed = Tail | 'missing' | 'unsupported';
 
@@ -93,8 +92,7 @@ export async function resolveFiles(
     if (name !== undefined) files.push(name);
   }
   const durableEnd = fold.durable?.offset ?? fold.state.end;
-  // A file's tag is its truncation generation. Ignore files of a later generation than the journal's: that truncation
-  // never became durable.
+  // A file's tag is its truncation generation. Ignore those beyond the journal's: that truncation was never durable.
   const removed = new Set(fold.removed.map(logFileName));
   const candidates = files.filter((file) => file.tag <= fold.generation && !removed.has(logFileName(file)));
   const firstByBase = new Map(candidates.toReversed().map((file) => [file.base, file]));
@@ -119,8 +117,8 @@ export async function resolveFiles(
 
 /**
  * Checks that the file reaches the checkpoint's durable position, and verifies its last batches if they are small,
- * since later appends
- * rewrote their block. This must precede writing journalled data to the file, which would hide a lost end.
+ * since later appends rewrote their block. This must precede writing journalled data to the file, which would hide a
+ * lost end.
  */
 async function findResumption(
   disk: Disk,
@@ -295,8 +293,8 @@ class LogRecovery {
     if (witnessed === 'unsupported') return !this.#hasCutWrong && this.#segments.at(-1)?.damaged === undefined;
     const { generation, end, lastEpoch } = witnessed;
     // If the recorded end is from an older generation, the later truncation and all before it are in the journal. If it
-    // is from a newer
-    // one, the journal lacks that truncation, so this log has a different history and its end proves nothing.
+    // is from a newer one, the journal lacks that truncation, so this log has a different history and its end proves
+    // nothing.
     if (generation !== this.#fold.generation) return generation < this.#fold.generation;
     return this.#at.offset >= end && this.#epochs.epochAt(end - 1) === lastEpoch;
   }
@@ -316,8 +314,7 @@ class LogRecovery {
     if (size < length && !damaged.some(({ from, to }) => from <= size && to >= length)) {
       damaged.push({ from: size, to: length, reason: `the file has ${size} of its ${length} bytes` });
     }
-    // A truncated segment keeps its saved index state, which opening the log cuts and uses to find the largest
-    // timestamp.
+    // A truncated segment keeps its saved index state, which opening the log cuts and uses for the max timestamp.
     const truncated = known?.index === undefined ? {} : { index: known.index };
     if (known?.sealMarks !== undefined) this.#seals.set(this.#path(segment), this.#checkpointedSeal(segment, length));
     this.#push(segment, length, damaged, isKnown ? known : compacted ? { ...compacted, sealed: true } : truncated);
@@ -351,8 +348,7 @@ class LogRecovery {
       const wrong = this.#wrong;
       at = wrong === undefined ? scan.at : { position: wrong.position, offset: wrong.offset, epoch: before.epoch };
       if (at.position === length && at.offset === endOffset) break;
-      // Rescan from the start: a corrupted segment needs complete index files, and may have more corruption before the
-      // resume point.
+      // Rescan from the start: a corrupted segment needs complete indexes, and may have more corruption earlier on.
       if (resumed !== undefined) return this.#scanDurable(segment, nextBase);
       const from = at.position;
       const resume = boundaries.find((boundary) => boundary.position > from) ?? { position: length, offset: endOffset };
@@ -462,10 +458,8 @@ class LogRecovery {
 
   /**
    * Checks a batch's leader epoch, which its CRC does not cover. A replica persists a term before it receives that
-   * term's batches, so a
-   * later epoch is corruption, and would make this log look newer in an election. Logs without a configuration are
-   * exempt: Varve does
-   * not replicate them, and they may keep their terms elsewhere.
+   * term's batches, so a later epoch is corruption, and would make this log look newer in an election. Logs without a
+   * configuration are exempt: Varve does not replicate them, and they may keep their terms elsewhere.
    */
   #epochProblem(epoch: number): string | undefined {
     const { term, configurations } = this.#fold;
@@ -473,10 +467,7 @@ class LogRecovery {
     return `a batch has epoch ${epoch}, above this replica's term ${term}`;
   }
 
-  /**
-   * Scans a segment. If `durable` is given, every batch must match its epochs and boundaries; otherwise new epochs may
-   * begin.
-   */
+  /** Scans a segment. With `durable`, every batch must match its epochs and boundaries; else new epochs may begin. */
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
     const path = this.#path(segment);
@@ -505,9 +496,7 @@ class LogRecovery {
     );
   }
 
-  /**
-   * Resumes the segment's seal from the checkpoint, which reflects what was appended even if the file is now corrupted.
-   */
+  /** Resumes the segment's seal from the checkpoint, which reflects what was appended even if the file is corrupt. */
   #checkpointedSeal(segment: SegmentName, covered: number): SealBuilder {
     const { state } = this.#fold;
     const marks = this.#rowOf(segment)?.sealMarks?.filter(([length]) => length <= covered);
@@ -516,8 +505,7 @@ class LogRecovery {
 
   /**
    * Truncates a segment file durably, or after another crash an old batch could seem to continue new appends. It syncs
-   * even if there is
-   * nothing to truncate, since an earlier recovery may have been killed before its sync.
+   * even if there is nothing to truncate, since an earlier recovery may have been killed before its sync.
    */
   async #trim(segment: SegmentName, length: number): Promise<void> {
     const path = this.#path(segment);

@@ -310,10 +310,7 @@ async function recoverLogs(
   return end;
 }
 
-/**
- * Whether the log has little to scan. With a relaxed flush mode, it may have any amount of data that is not in the
- * journal.
- */
+/** Whether the log has little to scan. With a relaxed flush mode, any amount may be missing from the journal. */
 function isSmall({ state, relaxed, mark, durable }: LogFold): boolean {
   if (relaxed) return false;
   if (durable === undefined) return true;
@@ -321,10 +318,7 @@ function isSmall({ state, relaxed, mark, durable }: LogFold): boolean {
   return durable.segmentBase === (mark?.segmentBase ?? 0) && durable.position - skipped <= SMALL_BYTES;
 }
 
-/**
- * Whether recovery left the directory's file names unchanged: it set no file aside, wrote no index, and created no
- * missing segment.
- */
+/** Whether recovery left the file names unchanged: it set nothing aside, wrote no index, and created no segment. */
 function hasSameNames(before: Listing, { segments }: LogState, { setAside, rebuiltIndexes }: RecoveryReport): boolean {
   if (setAside.length > 0 || rebuiltIndexes > 0) return false;
   const names = new Set(before.map(({ name }) => name));
@@ -361,8 +355,7 @@ function checkBeginning(
 
 /**
  * Checks that the journal exists if the checkpoint says that it had started. Its file is recycled only after a newer
- * checkpoint, so a
- * missing file was lost.
+ * checkpoint, so a missing file was lost.
  * @throws VarveError CORRUPT_JOURNAL
  */
 function checkStarted(end: JournalEnd | undefined, checkpoint: Checkpoint | undefined, path: string): void {

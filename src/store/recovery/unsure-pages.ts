@@ -1,9 +1,7 @@
 /**
  * Rewrites bytes that an earlier process left only in the page cache, under a relaxed flush mode. Their write-back may
- * have failed, after
- * which the kernel treats the pages as clean and may drop them. They are rewritten before any other change to their
- * files; journalled
- * bytes are rewritten from the journal (journal-rewrite.ts).
+ * have failed, after which the kernel treats the pages as clean and may drop them. They are rewritten before any other
+ * change to their files; journalled bytes are rewritten from the journal (journal-rewrite.ts).
  */
 import type { Disk } from '../../disk/disk.js';
 import { maxFolioBytes } from '../../disk/folio-size.js';
@@ -39,8 +37,7 @@ export async function writeUnsurePages(
 
 /**
  * Reads [from, to) of a file and rewrites it, to be synced later. A direct write evicts each folio that it touches as a
- * whole, so all of
- * a folio is read before any of it is written. Folios are aligned to their size.
+ * whole, so all of a folio is read before any of it is written. Folios are aligned to their size.
  * @returns the bytes written: fewer if the file is shorter
  */
 export async function writeAgain(
@@ -63,10 +60,7 @@ export async function writeAgain(
   return position - from;
 }
 
-/**
- * Finds the end of the batches by following their length fields, since zeros may be record data as well as unused
- * space.
- */
+/** Finds the end of the batches by their length fields, since zeros may be record data as well as unused space. */
 export async function endOfBatches(disk: Disk, path: string, from: number): Promise<number> {
   for (let at = from, look = FIRST_LOOK_BYTES; ; look = Math.min(2 * look, LOOK_BYTES)) {
     const bytes = (await disk.readFile(path, at, look)) ?? Buffer.alloc(0);
