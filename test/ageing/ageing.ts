@@ -1,6 +1,7 @@
 /**
- * Ninety days of churn on one real node, whose clocks and timers jump between rounds. What the node holds at the end must be what it
- * held after the first month. `npm test` has a small round every ten days; with AGEING=n, every day has one that is n times as large.
+ * Ninety days of churn on one real node, whose clocks and timers jump between rounds. The node must use no more memory
+ * and disk at the end than after the first month. `npm test` runs a small round every ten days; AGEING=n runs one every
+ * day that is n times as large.
  */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +21,7 @@ import { fastDirectory, removeDirectory } from '../temporary-directory.js';
 
 const SCALE = Number(process.env.AGEING ?? 0);
 const DAYS = { warmUp: 30, all: 90, perRound: SCALE > 0 ? 1 : 10 };
-/** Some state is marked by one sweep and removed by a later one. */
+/** Clock jumps per round. Several are needed, since some state is marked by one sweep and removed by a later one. */
 const JUMPS_PER_ROUND = 3;
 const listen = { host: '127.0.0.1', port: 0 };
 
@@ -81,7 +82,7 @@ export async function expectLevel(
     const snapshotBytes = await snapshotAll();
     for (let i = 0; i < JUMPS_PER_ROUND; i++) {
       await pass(600_000);
-      // Checkpoints delete the segments that the snapshots have released, which would inflate the first measurement.
+      // Checkpoint first, to delete the segments released by snapshots, which would inflate the first measurement.
       await opened.checkpoint();
     }
     return {
@@ -106,7 +107,7 @@ export async function expectLevel(
   if (SCALE > 0) console.table({ [`${protocol}, day ${DAYS.warmUp}`]: young, [`day ${DAYS.all}`]: old });
 }
 
-/** Real time plus jumps. A jump runs each timer that it passes, once. */
+/** An environment whose time is real time plus jumps. A jump fires each timer that it passes, once. */
 function jumpingTime(): { environment: Environment; jump(ms: number): void } {
   const testClock = new ManualClock();
   const monotonic = (): number => performance.now() + testClock.advancedMs;
@@ -155,7 +156,7 @@ function watchSnapshots(): () => Promise<number> {
   const { maintain, partApplied } = Snapshotter.prototype;
   const snapshotters = new Set<Snapshotter>();
   let bytes = 0;
-  // A spy would keep the arguments of every call.
+  // Patch the method by hand, since a spy would keep the arguments of every call in the heap.
   Snapshotter.prototype.maintain = function () {
     snapshotters.add(this);
     maintain.call(this);
@@ -164,7 +165,7 @@ function watchSnapshots(): () => Promise<number> {
     bytes += part.bytes.length;
     partApplied.call(this, offset, part);
   };
-  // The controller remembers the last 10,000 deleted topics, a bound that no run reaches.
+  // Leave out the controller's list of deleted topics, which grows until 10,000, a bound that no run reaches.
   const { snapshot } = ControllerState.prototype;
   ControllerState.prototype.snapshot = function () {
     return { ...snapshot.call(this), deleted: [] };
@@ -188,8 +189,8 @@ function heapBytes(): number {
 }
 
 /**
- * Retention keeps an expired segment whose only batch records the last deletion (replica-deletion.ts). Whether that segment is still
- * active or already sealed depends on which jump the deletion followed, so it counts in neither case.
+ * Lists the expired segments that retention keeps because their only batch records the last deletion
+ * (replica-deletion.ts). Whether such a segment is active or sealed depends on timing, so it is never counted.
  */
 function keptSegments(node: Node, dataDirectory: string): string[] {
   return node.replicas

@@ -8,7 +8,7 @@ async function churn({ port, name }: Round): Promise<void> {
   await channel.assertExchange(name, 'topic', { autoDelete: true });
   await channel.assertExchange('later', 'x-delayed-message', { arguments: { 'x-delayed-type': 'direct' } });
   await channel.bindExchange(name, 'later', name);
-  // The client deletes only the stream.
+  // The queues of a round. The client deletes only the stream itself.
   const queues = {
     lasting: { messageTtl: 60_000 },
     [`${name}-exclusive`]: { exclusive: true },

@@ -18,7 +18,7 @@ test("ninety days of RocketMQ connections, groups, timers, transactions and topi
     expect(responses.map(({ code }) => code)).toEqual([0, 0, 0, 0, 0]);
     expect(await client.lock(name, name, name, [0])).toEqual([0]);
     await client.read(name, 2);
-    // Each shard's first use leaves a session, which a few rounds would take for growth.
+    // Keep all groups on one shard: a shard's first use leaves a session, which would look like growth in a short run.
     const group = Array.from({ length: 90 }, (_, i) => `${name}-${10 + i}`).find((each) => hashOf(each) % SHARDS === 0);
     expect(texts(await grpc.take(name, 1, { group: { name: group }, isRenewed: true }))).toEqual(['now']);
     client.socket.destroy();

@@ -100,7 +100,7 @@ test('a restore has the records, offsets, timestamps, settings, committed offset
     { name: 'events', isConfigured: true },
     { name: 'ledger' },
   ]);
-  // A producer id of the original would make this a duplicate.
+  // If the restored cluster reused a producer id of the original, this record would be dropped as a duplicate.
   expect(await produce(node, [{ topic: 'dense', partition: 0, value: 'f' }])).toEqual([3]);
   expect(node.status()).toMatchObject({ peers: [], unknownPartitions: [] });
 
@@ -119,7 +119,7 @@ test('a restore has the records, offsets, timestamps, settings, committed offset
   );
 });
 
-test('a restored cluster cannot take the id of the original, nor talk to it', async () => {
+test('a restored cluster cannot take the cluster id of the original, nor connect to it', async () => {
   const original = await startCluster(1);
   await withNewNode(original, 2);
   const { directory } = await backUp(original);
@@ -132,7 +132,7 @@ test('a restored cluster cannot take the id of the original, nor talk to it', as
     code: 'DIRECTORY_MISMATCH',
   });
 
-  // The original's configuration, reused by mistake.
+  // Simulate an operator who reuses the original cluster's configuration by mistake.
   await original.stopNode(2);
   await expect(original.startNode(2, { dataDirectory })).rejects.toMatchObject({ code: 'DIRECTORY_MISMATCH' });
   const node = await original.startNode(2, { dataDirectory, clusterId: 'restored' });
@@ -140,7 +140,7 @@ test('a restored cluster cannot take the id of the original, nor talk to it', as
   expect(node.figures().connectedPeers).toBe(0);
 });
 
-test('open and aborted transactions stay invisible', async () => {
+test('open and aborted transactions stay invisible after a restore', async () => {
   const original = await startCluster(1);
   await original.leader();
   const partition = original.node(1).partition('events', 0);
@@ -186,7 +186,7 @@ describe('changes during the backup', () => {
     expect(values(await consume(restored, 'events', 'group'))).toEqual(['c']);
   });
 
-  test('deleted records and topics are left out', async () => {
+  test('records and topics that are deleted during a backup are left out', async () => {
     const original = await startCluster(1);
     const [node, admin] = [original.node(1), adminOf(original.node(1))];
     await admin.createTopic('gone');
@@ -281,7 +281,7 @@ describe('changes during the backup', () => {
     expect(values(await consume(restored, 'events'))).toEqual(['a', 'b']);
   });
 
-  test('messages that move between shards are restored exactly once, and later ones move too', async () => {
+  test('queue messages that move between shards during a backup are restored exactly once, and later ones still move', async () => {
     const options = { machines: queueMachines() };
     const open = async (cluster: TestCluster) => {
       const engine = await openQueues(cluster.node(1));
@@ -317,7 +317,7 @@ describe('changes during the backup', () => {
     expect(earlier).toEqual([...earlier.keys()]);
   });
 
-  test('a backup continues its copy on the next leader', async () => {
+  test('a backup continues copying from the new leader after a leader change', async () => {
     const original = await startCluster(3);
     await produce(original.node(1), records('events', 'a', 'b'));
     beforeRead('events', async () => original.stopNode(await original.leader()));

@@ -1,4 +1,4 @@
-// The consistent cut that a backup copies, and the hold on commits in which it is taken.
+// The consistent cut that a backup copies, and the pause of commits (the hold) during which it is taken.
 import { expect, test } from 'vitest';
 import { type Cut, CUT_CHANNEL } from '../../src/cluster/session/backup-cut.js';
 import { batchOf, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
@@ -57,7 +57,7 @@ test('an unreleased hold blocks commits until it expires, and is then invalid fo
   expect(await ask(cluster, 1, 'release', 'lost')).toEqual([]);
 });
 
-test('a leader that cannot confirm its leadership reports nothing, and the cut names the partition', async () => {
+test('a leader that cannot confirm its leadership reports no offset for a cut, and the error names the partition', async () => {
   const cluster = await simulateCluster(3);
   const leader = await cluster.leader();
   await ask(cluster, leader, 'hold', 'a');
@@ -65,7 +65,7 @@ test('a leader that cannot confirm its leadership reports nothing, and the cut n
   await expect(ask(cluster, leader, 'cut')).rejects.toThrow(/-0 has no leader that responds/);
 });
 
-test('a cut is taken without a node that is down', async () => {
+test('a consistent cut can be taken while a node is down', async () => {
   const cluster = await simulateCluster(3);
   const { baseOffset } = await cluster
     .node(await cluster.leader())

@@ -20,7 +20,7 @@ test('neither a restored copy of a grown cluster nor the nodes that join it ever
   };
   const runtime = { ...systemRuntime, transport };
   const copy = await startCluster(0, { clusterId: 'copy' });
-  // Nodes dial those with lower ids.
+  // Use higher ids than the original's, since a node dials those with lower ids.
   const ids = [4, 5, 6];
   await restoreBackup({ directory, dataDirectory: copy.directoryOf(4), clusterId: 'copy', nodeId: 4 });
   for (const [i, port] of (await freePorts(3)).entries()) {

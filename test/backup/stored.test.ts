@@ -40,7 +40,7 @@ async function restored(url: string, topic: string, options = {}) {
   return consume(cluster.node(1), topic);
 }
 
-test('a backup uploads only what is new, and each restores as it was, whatever retention and pruning do later', async () => {
+test('an incremental backup uploads only new data, and every backup restores unchanged after retention and pruning', async () => {
   const { store, url, backUp } = newStore();
   const cluster = await startCluster(1);
   const admin = adminOf(...cluster.nodes);
@@ -67,7 +67,7 @@ test('a backup uploads only what is new, and each restores as it was, whatever r
   expect(await keysOf(store, 'backups/chunks/')).toEqual(chunkKeysOf(await findBackup(store, undefined)).sort());
 });
 
-test('a cluster that was created anew under the same names inherits nothing', async () => {
+test('a new cluster with the same cluster and topic names reuses no data from the backups of the old one', async () => {
   const { url, backUp } = newStore();
   const old = await startCluster(1);
   for (const _ of [1, 2]) await fill(old, 3, 400 * KIB).then(() => backUp(old));
@@ -84,7 +84,7 @@ test('a corrupted or missing chunk is reported, and the next backup replaces a m
   const { logs, chunks } = await findBackup(store, undefined);
   const [{ backup, sha256 }] = chunks[`${logs.find(({ topic }) => topic === 'events')!.topicId}-0.batches`];
   const path = join(root, 'backups/chunks', backup, sha256);
-  // The leader epoch of the first batch, which its CRC does not cover.
+  // Corrupt the first batch's leader epoch, which its CRC does not cover.
   writeFileSync(path, readFileSync(path).fill(7, 15, 16));
   await expect(verifyBackup(url)).rejects.toThrow(/\(events-0\) is corrupted: its SHA-256/);
   rmSync(path);
@@ -93,7 +93,7 @@ test('a corrupted or missing chunk is reported, and the next backup replaces a m
   await verifyBackup(url);
 });
 
-test('a backup outlasts a failed upload, and one that is aborted leaves nothing after pruning', async () => {
+test('a backup retries a failed upload, and an aborted backup leaves no objects after pruning', async () => {
   const { store, url, backUp } = newStore();
   const cluster = await startCluster(1);
   await fill(cluster, 1, KIB);
@@ -117,7 +117,7 @@ test('a backup outlasts a failed upload, and one that is aborted leaves nothing 
   expect(failed.size).toBeGreaterThan(2);
 });
 
-test('the commands create, list, verify and prune, and ask which cluster is meant', async () => {
+test('the backup commands create, list, verify and prune backups, and ask for the cluster if it is ambiguous', async () => {
   const { root, url } = newStore();
   const [a, b] = [await startCluster(1), await startCluster(1, () => ({ clusterId: 'other' }))];
   expect((await varve('backup', 'list', url)).stdout).toBe('no backups\n');
@@ -151,7 +151,7 @@ describe('without a cluster', () => {
     return batch;
   }
 
-  /** Backs up one log. @returns also the offset from which it was read */
+  /** Backs up one log. @returns the result, with the offset from which the log was read */
   async function backUp(store: ObjectStore, batches: Buffer[], compacted: string[] = []) {
     const target = await storeTarget(store, 'c', new Set(compacted), undefined);
     const sink: LogSink = target.sinkOf(LOG);
@@ -170,7 +170,7 @@ describe('without a cluster', () => {
     onTestFinished(() => spy.mockRestore());
   }
 
-  test('only the end of a log is read again, unless it is or was compacted', async () => {
+  test('an incremental backup rereads only the end of a log, unless the log is or was compacted', async () => {
     advancingClock();
     const store = new TwinObjectStore(systemEnvironment);
     const batches = [0, 1, 2].map((offset) => batchAt(offset, KIB * KIB));
@@ -211,7 +211,7 @@ describe('without a cluster', () => {
     const [shared, other] = [[batchAt(0, 1)], [batchAt(0, 2)]];
     for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? 200); seed++) {
       const prng = new Prng(seed);
-      // One call at a time takes effect. Some wait for many others.
+      // Object store calls take effect one at a time, after random delays of which some are long.
       const due: { turn: number; task: () => void }[] = [];
       let turn = 0;
       const nextTurn = (task: () => void) => void due.push({ turn: turn + 1 / prng.next() ** 2, task });

@@ -28,7 +28,7 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
   const { end } = cluster.node(2).replica('events', 0).log;
   await cluster.stopNode(2);
 
-  // Node 2 misses a record, and the allocation of the id of a producer that keeps running.
+  // Node 2 misses a record, and the allocation of a producer id to a producer that keeps running.
   const brokers = cluster.peers.map(({ port }) => `127.0.0.1:${port}`);
   await cluster.stopNode(1);
   await cluster.startNode(1);
@@ -68,7 +68,8 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
   await expect(readOn()).rejects.toMatchObject({ code: 'LOG_TRUNCATED' });
   await reader.close();
 
-  // The old directories have longer logs and a majority of the old voters. Node 1 is dialled, and node 3 dials.
+  // The old directories have longer logs and a majority of the old voters. Cover both directions: the survivor dials
+  // node 1, and node 3 dials the survivor.
   for (const { id, host, port } of [cluster.peers[0]!, cluster.peers[2]!]) {
     await adminOf(survivor).addNode(id, { host, port });
     await cluster.startNode(id);
@@ -107,7 +108,7 @@ test('a dry run of survivor recovery leaves the node a member, and the command c
   expect(survivor.status().peers).toEqual([]);
 });
 
-test('a directory that never joined a cluster is refused', async () => {
+test('survivor recovery refuses a directory that never joined a cluster', async () => {
   const dataDirectory = temporaryDirectory();
   await formatStore(dataDirectory, { clusterId: 'test', nodeId: 1 });
   await expect(continueFromSurvivor({ dataDirectory, acceptDataLoss: true })).rejects.toThrow(/no cluster metadata/);

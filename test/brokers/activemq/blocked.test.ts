@@ -8,7 +8,7 @@ import { sharedBroker } from './shared-broker.js';
 const broker = sharedBroker();
 const { stats, contents } = broker;
 
-/** @returns a function that makes room */
+/** Simulates a full disk. @returns a function that frees it */
 function fillDisk(): () => void {
   let resolve!: () => void;
   const unblocked = new Promise<void>((done) => (resolve = done));
@@ -24,7 +24,7 @@ function fillDisk(): () => void {
   return free;
 }
 
-test('sends and commits wait in order, while their OpenWire connection consumes and acknowledges', async () => {
+test('on a full disk, sends and commits wait in order, while their OpenWire connection still consumes and acknowledges', async () => {
   const client = await broker.openWire();
   for (const text of 'ab') await client.send(queue('backlog'), text);
   const free = fillDisk();
@@ -42,7 +42,7 @@ test('sends and commits wait in order, while their OpenWire connection consumes 
   expect(await contents('held')).toEqual([...'123']);
 });
 
-test('a STOMP client gets its other answers before the receipts of its waiting sends', async () => {
+test('on a full disk, a STOMP client gets its other responses before the receipts of its blocked sends', async () => {
   const client = await broker.stomp();
   await client.ask('SEND', { destination: 'work' }, 'job');
   const free = fillDisk();
@@ -60,7 +60,7 @@ test('a STOMP client gets its other answers before the receipts of its waiting s
   expect(await contents('results')).toEqual([...'ab']);
 });
 
-test('beyond the limit of waiting bytes, a producer is not read, and one that also consumes is refused', async () => {
+test('beyond the limit of blocked bytes, the broker stops reading a producer, and refuses sends of one that also consumes', async () => {
   const [producer, worker] = [await broker.openWire(), await broker.openWire()];
   await producer.send(queue('input'), 'job');
   const consumer = await worker.consume(queue('input'));

@@ -124,7 +124,7 @@ test.each(seeds(1))('extreme OpenWire requests are handled in paced steps, seed 
   expectPaced();
 });
 
-test('the limit on repetitions holds for all parts of a composite destination together', async () => {
+test('the limit on scheduled repetitions applies to all parts of a composite destination together', async () => {
   const client = await broker.stomp();
   const destination = Array.from({ length: 100 }, (_, i) => `repeated.${i}`).join();
   const headers = { destination, AMQ_SCHEDULED_DELAY: 1000, AMQ_SCHEDULED_REPEAT: 1000 };
@@ -139,7 +139,7 @@ test("a producer's work does not grow with the cost of its subscribers' selector
   const before = (await budgetUse(broker.node, 'stomp')).steps;
   await producer.ask('SEND', { destination: '/topic/slow', p: 'a'.repeat(4000) });
   const steps = (await budgetUse(broker.node, 'stomp')).steps - before;
-  // Each of the selectors alone would take twice a slice.
+  // Evaluating any one of these selectors in full would take two time slices.
   expect(steps).toBeGreaterThan(Pacer.SLICE_STEPS / 2);
   expect(steps).toBeLessThan(2 * Pacer.SLICE_STEPS);
 });

@@ -114,7 +114,7 @@ export class OpenWireClient {
     return { transactionId, commit: () => this.request({ type: 'TransactionInfo', transactionId, operation: 2 }) };
   }
 
-  /** Resolves when the broker has taken back what the connection held. */
+  /** Closes the connection, and resolves when the broker has requeued its unacknowledged messages. */
   close(): Promise<void> {
     const objectId = { type: 'ConnectionId', value: this.id };
     return this.request({ type: 'RemoveInfo', objectId, lastDeliveredSequenceId: -2 });

@@ -27,7 +27,7 @@ import { frameOf, queue } from './openwire-client.js';
 const runs = { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 1000) };
 const ids = new Ids(systemEnvironment);
 const hex = (text) => Buffer.from(text.replaceAll(' ', ''), 'hex');
-/** Any UTF-16 code units, lone surrogates too. */
+/** Generates strings of any UTF-16 code units, including lone surrogates. */
 const javaString = fc
   .array(fc.oneof(fc.nat(127), fc.nat(0xffff), fc.constantFrom(0, 0xd83d, 0xde00, 0xfffd)))
   .map((units) => String.fromCharCode(...units));
@@ -118,7 +118,7 @@ test('any Java string survives a round trip as a field, a property and a body', 
   );
 });
 
-test('Java can read any bytes that another protocol calls text', () => {
+test('any bytes that another protocol marks as text are delivered in an encoding that Java can read', () => {
   expect(utf8ToModified(hex('61 ff 62'))).toEqual(Buffer.from('a\ufffdb'));
   const long = new DataReader(new DataWriter().utf('é'.repeat(40_000)).take());
   expect(long.utf()).toBe('é'.repeat(32_767));
@@ -148,7 +148,7 @@ test('deep nesting and huge counts are refused', () => {
   expect(() => decodeProperties(hex('7fffffff 0000 0c 7fffffff'))).toThrow('1 bytes expected');
 });
 
-test('a damaged frame is refused with a known error, or is a message that can be delivered', () => {
+test('a damaged frame is either refused with a known error or decoded as a deliverable message', () => {
   const consumerId = { type: 'ConsumerId', connectionId: 'c' };
   const frames = [
     MESSAGE,

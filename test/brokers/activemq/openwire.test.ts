@@ -14,7 +14,7 @@ import { frameOf, OpenWireClient, queue, textOf, topic } from './openwire-client
 
 const dataDirectory = sharedDirectory();
 const events = [];
-/** Users have only these rights, as `operation type name`. Anonymous clients have all. */
+/** The rights of logged-in users, as `operation type name`. Anonymous clients have all rights. */
 const rights = new Set();
 let node: Node;
 let engine: QueueEngine;
@@ -97,7 +97,7 @@ test('a consumer gets its prefetch, plus one message for each that it reports as
   expect(await stats('window')).toMatchObject({ unacknowledged: 2, ready: 4 });
 });
 
-test('the next exclusive consumer begins with what the last one held', async () => {
+test('the next exclusive consumer first gets the messages that the previous one left unacknowledged', async () => {
   const { connect } = await serve();
   const [first, second] = [await connect(), await connect()];
   await fill(first, 'exclusive', 'abc');
@@ -133,7 +133,7 @@ test('a range acknowledgement with a wrong count settles no message between its 
   expect([await contents('range'), await contents('range-out')]).toEqual([[...'bde'], []]);
 });
 
-test('a failover client displaces its old socket, repeats sends once, and acknowledges with its old ids', async () => {
+test('a failover client replaces its old socket, has resent messages deduplicated, and can acknowledge by old message ids', async () => {
   const { connect } = await serve();
   const info = { id: 'ID:roaming', faultTolerant: true };
   const old = await connect(info);
@@ -154,7 +154,7 @@ test('a failover client displaces its old socket, repeats sends once, and acknow
   expect(await contents('roaming')).toEqual(['c']);
 });
 
-test('a refused send fails its transaction, although nobody waited for the refusal', async () => {
+test('a refused asynchronous send makes its transaction fail', async () => {
   const client = await (await serve()).connect();
   const { transactionId, commit } = await client.begin();
   client.write(client.message(queue('atomic'), 'good', { transactionId }));
@@ -232,7 +232,7 @@ test('users must log in, and have only their rights', async () => {
   expect((await subscriber.take(1)).map(textOf)).toEqual(['shown']);
 });
 
-test('a consumer whose right is withdrawn ends, and its subscription keeps the message', async () => {
+test('a consumer is closed when its right is revoked, and its subscription keeps the message', async () => {
   let isAllowed = true;
   const transport = {
     environment: node.environment,

@@ -36,7 +36,7 @@ test('a wildcard consumer of virtual topics has a queue of its own, which keeps 
   expect((await (await second.consume(narrow)).take(1)).map(textOf)).toEqual(['one']);
 });
 
-test('the options of a destination are applied, and are no part of its name', async () => {
+test('options in a destination string are applied, and are not part of its name', async () => {
   const client = await broker.stomp();
   const destination = '/queue/jobs?consumer.prefetchSize=1&consumer.selector=n%3E1';
   for (const n of [1, 2, 3]) await client.ask('SEND', { destination, n, 'content-length': 1 }, `${n}`);
@@ -47,7 +47,7 @@ test('the options of a destination are applied, and are no part of its name', as
   expect((await consumer.take(1)).map(textOf)).toEqual(['3']);
 });
 
-test('a durable subscription that was stored with options in its topic goes on with its messages', async () => {
+test('a durable subscription that was stored with options in its topic name keeps its messages', async () => {
   const name = '@jms:durable/old/s';
   const destination = '/topic/old?consumer.priority=1';
   const subscription = { topics: [topic('old?consumer.priority=1')], selector: '', except: '' };
@@ -70,7 +70,7 @@ test("noLocal leaves a connection's own messages in a queue, and a selector can 
   expect(await contents('local')).toEqual(['own', 'no reply']);
 });
 
-test('STOMP refuses what it does not implement', async () => {
+test('the STOMP listener refuses features that it does not implement', async () => {
   const client = await broker.stomp();
   for (const [command, headers, reason] of [
     ['SEND', { destination: '/queue/no?producer.windowSize=1' }, '"producer.windowSize" is not supported'],
@@ -94,7 +94,7 @@ test('STOMP refuses what it does not implement', async () => {
   expect((await broker.stomp({ 'request-id': 7 })).connected.headers['response-id']).toBe('7');
 });
 
-test('OpenWire refuses what it does not implement, and what it cannot store', async () => {
+test('the OpenWire listener refuses features that it does not implement, and messages that it cannot store', async () => {
   const client = await broker.openWire({ clientId: 'me' });
   const to = queue('refused');
   const { consumerId } = await client.consume(topic('used'), { subscriptionName: 's' });
@@ -160,7 +160,7 @@ test('a stored reply queue that the Java client could not parse is escaped', asy
   expect(dispatches.map(({ message }) => message.replyTo.name)).toEqual(['%20', 'a%3F%', 'a%2Cqueue%3A//', 'a,b']);
 });
 
-test('a costly selector is evaluated for its subscriber, which still gets only matching messages', async () => {
+test('an expensive selector is evaluated by its consumer, which still gets only matching messages', async () => {
   const client = await broker.openWire({ clientId: 'costly' });
   const options = { subscriptionName: 's', selector: `p LIKE '%${'a'.repeat(300)}b'`, prefetchSize: 0 };
   const consumer = await client.consume(topic('costly'), options);
@@ -172,7 +172,7 @@ test('a costly selector is evaluated for its subscriber, which still gets only m
   expect(await contents('@jms:durable/costly/s')).toEqual(['unwanted', 'wanted']);
   await client.request({ type: 'ConsumerControl', consumerId: consumer.consumerId, prefetch: 10 });
   expect((await consumer.take(1)).map(textOf)).toEqual(['wanted']);
-  // Dead letters of one queue keep their order.
+  // Dead letters of one queue keep their order, so this one arrives after any earlier ones.
   await client.send(topic('costly'), 'dead', { properties: { p: `${long}b` }, expiration: 1 });
   await until('it is dead', async () => (await contents('ActiveMQ.DLQ')).includes('dead'));
   expect(await contents('ActiveMQ.DLQ')).not.toContain('expired');

@@ -33,7 +33,7 @@ function decodeAll(bytes: Buffer, version: Version, step: number): Frame[] {
 const joined = (frame: Buffer | Buffer[]) => Buffer.concat([frame].flat());
 const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units), { maxLength: 8 }).map((all) => all.join(''));
 
-test('any headers and body come back, however the bytes are split', () => {
+test('any STOMP headers and body survive a round trip, however the bytes are split', () => {
   const text = textOf('a', 'n', 'c', ' ', ':', '\\', '\n', '\r', '😀');
   const frame = fc.tuple(fc.array(fc.tuple(text, text), { maxLength: 4 }), fc.uint8Array({ maxLength: 20 }));
   const property = fc.property(
@@ -60,7 +60,7 @@ test.each(VERSIONS)("in %s, an escaped colon in the broker's own id is understoo
   expect([...frame!.headers.values()]).toEqual(['ID:1', version === '1.0' ? 'C\\cache' : 'C:ache']);
 });
 
-test.each(VERSIONS)('in %s, a header from another protocol cannot begin a header or a frame', (version) => {
+test.each(VERSIONS)('in %s, a header from another protocol cannot inject a header or a frame', (version) => {
   const hostile = 'x\nack:1\n\n\0ERROR\n\n';
   const frames = decodeAll(joined(encodeFrame('MESSAGE', [[hostile, hostile]], version)), version, 1000);
   expect(frames.map(({ command, headers, body }) => [command, headers.size, body.length])).toEqual([['MESSAGE', 1, 0]]);

@@ -69,10 +69,10 @@ test('users log in, and have only their rights', async () => {
   expect((await stranger.next()).headers.message).toContain('too large');
 });
 
-test('frames that do not wait for answers are stored and answered in order, up to the DISCONNECT', async () => {
+test('pipelined frames are stored and answered in order, up to the DISCONNECT', async () => {
   const client = await open(await serve(listenStomp));
   const destination = 'pipelined';
-  // Text frames have no length, and those above 64 KiB take another path.
+  // Text frames have no content-length, and those above 64 KiB are read by another code path.
   const texts = ['a', 'b'.repeat(65_480), 'c'.repeat(300_000), 'd', 'e'.repeat(70_000), 'f'.repeat(70_000)];
   client.socket.cork();
   for (const [receipt, text] of texts.entries()) client.send('SEND', { destination, receipt }, text);
@@ -93,7 +93,7 @@ test('frames that do not wait for answers are stored and answered in order, up t
   expect(stored.map(({ message }) => `${message.body}`).join() === [...texts, 'g', 'h'].join()).toBe(true);
 });
 
-test('a text frame without an end is cut off at the limit, and gives its memory back', async () => {
+test('an unterminated text frame is refused at the size limit, and its memory is released', async () => {
   const port = await serve(listenStomp, { maxTotalBytes: 20 * 2 ** 20 });
   const client = await open(port);
   client.write('SEND\ndestination:endless\n\n');
@@ -246,7 +246,7 @@ async function amqpPeer(): Promise<Peer> {
 
 async function openWirePeer(): Promise<Peer> {
   const client = await OpenWireClient.connect(await serve(listenOpenWire));
-  // Java's UTF-8 writes a character beyond 16 bits as its two surrogates.
+  // Java's modified UTF-8 encodes a character beyond 16 bits as its two surrogates.
   const [standard, java] = ['f09f9880', 'eda0bdedb880'];
   const swap = (bytes: Buffer, from: string, to: string) => Buffer.from(bytes.toString('hex').replace(from, to), 'hex');
   return {

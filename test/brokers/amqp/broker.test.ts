@@ -21,7 +21,7 @@ import { SMALL_STORE } from '../../store/small-store.js';
 const dataDirectory = sharedDirectory();
 const authority = new Authority(sharedDirectory());
 const events = [];
-/** Users have only these rights, as `operation type name`. Anonymous clients have all. */
+/** The rights of logged-in users, as `operation type name`. Anonymous clients have all rights. */
 const rights = new Set();
 let node: Node;
 
@@ -111,7 +111,7 @@ test.each([
   expect(engine.topology.queue(name).id).not.toBe(queue.id);
 });
 
-test('virtual hosts share nothing, whatever the names', async () => {
+test('virtual hosts are isolated from each other, whatever the names in them', async () => {
   const { session } = await serve({ vhosts: ['/', 'a'] });
   const root = await session.channel();
   const other = await session.channel({ connection: await session.connect({ vhost: 'a' }) });
@@ -127,7 +127,7 @@ test('virtual hosts share nothing, whatever the names', async () => {
   expect(received).toEqual([[], ['in the root'], ['in a']]);
 });
 
-test('a routing key that was used before follows new bindings and queues, and each message its own headers', async () => {
+test('a routing key that was used before follows new bindings and queues, and each message is routed by its own headers', async () => {
   const channel = await (await serve()).session.channel();
   const send = (exchange, content, headers = {}) => publish(channel, exchange, 'routed', content, { headers });
   for (const exchange of ['', 'amq.direct']) await send(exchange, 'too early');
@@ -142,7 +142,7 @@ test('a routing key that was used before follows new bindings and queues, and ea
   expect((await drain(channel, 'routed')).map(text)).toEqual(['declared', 'bound', 'b']);
 });
 
-test('messages cross between AMQP and the queue engine', async () => {
+test('messages pass between AMQP clients and the queue engine API in both directions', async () => {
   const { session } = await serve();
   const engine = await openQueues(node);
   const { queue } = await engine.declare('mixed');
@@ -248,19 +248,19 @@ test('a delivery that is held for too long closes its channel and is requeued', 
   await until('it is requeued', async () => (await stats('slow')).ready === 1);
 });
 
-test('clients that do not read leave the backlog to others', async () => {
+test('consumers that do not read their sockets leave the backlog of a queue to other consumers', async () => {
   const { session, raw } = await serve();
   const channel = await session.channel();
   await fill(channel, await declare(channel, 'backlog'), ...Array(64).fill(Buffer.alloc(2 ** 20)));
   const request = { queue: 'backlog', noAck: true };
   (await raw()).send(...Array(64).fill(method(1, 'basic.get', request)));
   await (await raw()).call('basic.consume', request);
-  // Each of these is a round through the shard, in which clients without backpressure would take more.
+  // Each call is a round trip through the shard, during which clients without backpressure would take more.
   for (let round = 0; round < 150; round++) await channel.checkQueue('backlog');
   expect((await channel.deleteQueue('backlog')).messageCount).toBeGreaterThan(0);
 });
 
-test('incomplete messages are limited in sum, and an announced size costs nothing', async () => {
+test('the total memory of incomplete messages is limited, and an announced body size reserves none', async () => {
   const client = await (await serve()).raw();
   const ids = Array.from({ length: 20 }, (_, i) => i + 2);
   for (const id of ids)

@@ -29,7 +29,7 @@ test('any node serves any queue, and nothing is confirmed without a majority', a
   const [again] = await (await subscribe(first, 'jobs')).take(1);
   expect([text(again), again.fields.redelivered]).toEqual(['a', true]);
 
-  // A consumer would end the connection if the node's session ended.
+  // Close the consumer first: it would make the broker close the connection if the node's session ended.
   await first.close();
   const publisher = await session.channel({ connection });
   await Promise.all([cluster.stopNode(2), cluster.stopNode(3)]);

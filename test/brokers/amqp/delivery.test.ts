@@ -1,4 +1,4 @@
-/** Which consumer gets what, and by which path. Three nodes in this process; each new connection of a session goes to the next. */
+/** Which consumer gets which message. Three nodes run in this process, and new connections rotate among them. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { listenAmqp } from '../../../src/exports/amqp.js';
 import { Link } from '../../../src/brokers/amqp/server/link.js';
@@ -44,7 +44,7 @@ function newSession(at = addresses): Session {
 
 const stats = (name: string) => engine.stats(engine.topology.queue(name)!);
 
-/** A name that the engine places on this shard. */
+/** Returns a queue name that the engine places on this shard. */
 function nameOn(shard: number, prefix: string): string {
   for (let i = 0; ; i++) if (hashOf(prefix + i) % 2 === shard) return prefix + i;
 }
@@ -90,13 +90,13 @@ test.each([
   expect(returned).toEqual(['late']);
 });
 
-test('another protocol reaches a consumer of direct replies', async () => {
+test('a message from another protocol reaches a direct reply-to consumer', async () => {
   const { replies, replyTo } = await requester(newSession());
   await engine.publish([engine.topology.queue(replyTo)!], { body: Buffer.from('foreign') });
   expect((await replies.take(1)).map(text)).toEqual(['foreign']);
 });
 
-test('a channel at its prefetch limit releases the messages that it cannot take, and serves that queue first later', async () => {
+test('a channel at its prefetch limit releases messages that it cannot take, and later serves their queue first', async () => {
   const channel = await newSession().channel();
   await channel.prefetch(1, true);
   const [a, b] = [await declare(channel, 'busy-a'), await declare(channel, 'busy-b')];
@@ -122,7 +122,7 @@ test('a channel at its prefetch limit releases the messages that it cannot take,
   expect(received.filter(({ fields }) => fields.redelivered)).toEqual([]);
 });
 
-test('the single active consumer of a quorum queue hands over to a higher priority once it holds nothing', async () => {
+test('the single active consumer of a quorum queue hands over to a higher priority once it has settled all deliveries', async () => {
   const session = newSession();
   const [first, second] = [await session.channel(), await session.channel()];
   const queue = await declare(first, 'single', { ...QUORUM, 'x-single-active-consumer': true });
@@ -207,7 +207,7 @@ test('update-secret is accepted, and after close-ok the client is left to close 
   ).toBe('open');
 });
 
-test('a redrive stores its copy before it takes a message for its last allowed delivery', async () => {
+test('a redrive stores the copy before it takes the original, so a message on its last delivery survives a failure', async () => {
   const { queue: source } = await engine.declare('last-chance', { maxDeliveries: 1 });
   await engine.declare('rescued');
   await engine.publish([source], { body: Buffer.from('kept') });

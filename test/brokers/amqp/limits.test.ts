@@ -53,7 +53,7 @@ function alarmOf(engine) {
   return { set, watchers };
 }
 
-test('at-least-once dead letters wait for their exchange and for their queue; others are dropped', async () => {
+test('at-least-once dead letters wait until their exchange and queue exist; other dead letters are dropped', async () => {
   const channel = await (await serve()).channel();
   for (const strategy of ['at-most-once', 'at-least-once']) {
     const args = { ...QUORUM, 'x-overflow': 'reject-publish', 'x-dead-letter-strategy': strategy };
@@ -91,7 +91,7 @@ test.each([10, 3 << 20])('a message of %i bytes waits for disk space, while cons
   expect((await consumer.get('q')).content.length).toBe(bytes);
 });
 
-test('a node at its memory limit blocks publishers, and stops a channel that only takes messages', async () => {
+test('a node at its memory limit blocks publishers, and stops a channel that gets messages without acknowledging them', async () => {
   const { node, engine, connect, channel } = await serve();
   const connection = await connect();
   const [publisher, taker] = [await channel(connection), await channel()];
@@ -111,7 +111,7 @@ test('a node at its memory limit blocks publishers, and stops a channel that onl
   await sent;
 });
 
-test('on a full node, a channel may add consumers, unless cancelled ones have left many deliveries', async () => {
+test('at the memory limit, a channel may add consumers, unless cancelled ones have left many deliveries unacknowledged', async () => {
   const { node, channel } = await serve();
   const client = await channel();
   await client.assertQueue('q');
@@ -193,7 +193,7 @@ test('a request that would have no effect, or cannot be stored unchanged, is ref
   expect(await client.nextMethod()).toMatchObject({ name: 'queue.declare-ok' });
 });
 
-test('a stored binding with an invalid x-match matches nothing, and its exchange goes on', async () => {
+test('a stored binding with an invalid x-match matches nothing, and its exchange keeps routing', async () => {
   const { engine, channel } = await serve();
   const on = await channel();
   for (const name of ['odd', 'good']) await on.assertQueue(name);
@@ -231,7 +231,7 @@ test('large messages wait for memory in turn, and none is refused', async () => 
   expect((await budgetUse(node, 'amqp')).refusals).toBe(0);
 });
 
-test('a client that stops in the middle of a large message loses its memory to those that wait for it', async () => {
+test('a client that stalls in the middle of a large message loses its memory to waiting clients', async () => {
   const { node, channel, raw } = await serve({ maxTotalBytes: 8 << 20 });
   const [stalled, other] = [await raw(), await channel()];
   stalled.send(method(1, 'basic.publish'), header(1, 8 << 20), body(1, Buffer.alloc(100_000)));
@@ -250,7 +250,7 @@ test('the headers of incomplete messages count as held memory', async () => {
   expect(answer).toMatchObject({ name: 'connection.close', replyCode: 506 });
 });
 
-test.each(seeds(4))('matching yields often, whatever the bindings (seed %i)', (seed) => {
+test.each(seeds(4))('binding matching yields to the event loop often, whatever the bindings (seed %i)', (seed) => {
   const { pick, count, repeats } = extremes(seed);
   const pattern = () =>
     range(count(120))

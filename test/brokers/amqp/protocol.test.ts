@@ -29,7 +29,7 @@ const awkward = tableOf({
   nested: Field.array([Field.table(tableOf({ none: raw('V', ''), price: raw('D', '0200000105') }))]),
 });
 
-/** Each field gets a value of its own, so that a swap shows. */
+/** Gives each field a distinct value, so that swapped fields are detected. */
 function sample(fields) {
   const values = {
     bit: (i) => i % 2 === 0,
@@ -54,7 +54,7 @@ test("every method decodes to its arguments, here and in amqplib's codec", () =>
     expect(decodeMethod(payload)).toEqual({ name, ...values });
     const id = payload.readUInt32BE();
     expect(amqplib.info(id).name.toLowerCase()).toBe(name.replace(/[.-]/g, ''));
-    // Its flags are obsolete, and read as one octet here.
+    // Skip `access.request`: its flags are obsolete, and this codec reads them as one octet.
     if (name === 'access.request') continue;
     const plain = Object.values(values).map((value) => (value instanceof Map ? { n: value.get('n').integer } : value));
     expect(Object.values(amqplib.decode(id, payload.subarray(4))), name).toEqual(plain);
@@ -81,7 +81,7 @@ test('a long reply text is cut between characters', () => {
   expect(new Reader(new Writer().shortString('é'.repeat(200)).take()).shortString()).toBe('é'.repeat(127));
 });
 
-test('short strings are written and read as Buffer does it, whatever was read before', () => {
+test('short strings are encoded and decoded as by Buffer, whatever strings were decoded before', () => {
   const text = fc.string({ unit: fc.constantFrom('a', 'b', 'é', 'Ã', '©'), maxLength: 3 });
   const encoding = fc.constantFrom('utf8', 'latin1');
   const property = fc.property(text, encoding, encoding, (value, written, read) => {
@@ -92,7 +92,7 @@ test('short strings are written and read as Buffer does it, whatever was read be
   fc.assert(property, { seed: 1, numRuns: 2000 });
 });
 
-test('every method frame carries what the schema table encodes', () => {
+test('FrameWriter encodes every method as the schema table does', () => {
   for (const { name, values } of samples) {
     const writer = new FrameWriter(4096);
     writer.method(7, name, values);

@@ -42,7 +42,7 @@ test('a topic pattern that would backtrack for ever is matched in bounded time',
   expect(matching(matcher, 'a.'.repeat(127))).toEqual([]);
 });
 
-test('no name reaches into another virtual host, or to the delayed messages', () => {
+test('no queue name can refer to another virtual host, or to the queue of delayed messages', () => {
   const text = fc.string({ unit: fc.constantFrom('/', '@', ':', '%2F', 'a', 'delayed'), maxLength: 4 });
   const property = fc.property(text, text, (vhost, name) => {
     expect(unqualify(qualify(vhost, name))).toEqual({ vhost, name });
@@ -51,7 +51,7 @@ test('no name reaches into another virtual host, or to the delayed messages', ()
   fc.assert(property, { seed: 1, numRuns: 1000 });
 });
 
-test('a confirm never covers a message whose result is unknown or different', () => {
+test('a multiple confirm never covers a message whose result is unknown or different', () => {
   const sent = [];
   const confirms = new Confirms(
     (...frame) => sent.push(frame.join(' ')),

@@ -98,7 +98,7 @@ test.skipIf(spawnSync('kcat', ['-V']).error)('kcat reads what amqplib has publis
   await expect(broker.readQueue('both')).rejects.toThrow('use readTopic("both")');
 });
 
-test('headers of every type come back as they were, and are text in the record', async () => {
+test('headers of every type survive a round trip through a stream, and are stored as text in the record', async () => {
   const channel = await open();
   const headers = { n: 7, none: null, list: [1, 'a'], raw: Buffer.from([255]), 'amqp.user-id': 'forged', é: 'ü' };
   await publish(channel, '', await declare(channel, 'typed', STREAM), '', { headers });
@@ -111,7 +111,7 @@ test('headers of every type come back as they were, and are text in the record',
   expect(stored).toMatchObject({ n: '7', none: undefined, list: '[1,"a"]', é: 'ü' });
 });
 
-test('any record becomes a message whose properties fit a frame', () => {
+test('any Kafka record converts to an AMQP message whose properties fit a frame', () => {
   const bytes = fc.oneof(
     fc.constant(null),
     fc.string().map(Buffer.from),
@@ -171,7 +171,7 @@ test('a stream on an existing topic needs rights on that topic, which outlives t
   expect(topic('theirs').settings.retentionMs).toBe(-1);
 });
 
-test('other users reach an existing topic only through a binding, or a queue whose declarer had the right', async () => {
+test('other users can write to an adopted topic only through a binding, or a queue whose declarer had the right', async () => {
   await createTopic('guarded');
   const owner = await open();
   const toStream = { 'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'guarded' };
@@ -200,7 +200,7 @@ test('other users reach an existing topic only through a binding, or a queue who
   expect((await take(2)).map(text)).toEqual(['bound', 'entitled']);
 });
 
-test('a client without rights on the topic of its name gets a stream on another topic', async () => {
+test('a stream gets a private topic if its declarer has no rights on the topic of the same name', async () => {
   withhold('payments', ['consume']);
   const channel = await open();
   await fill(channel, await declare(channel, 'payments', STREAM), 'own');
@@ -225,7 +225,7 @@ test("an administrator's queue commands see the messages of a stream, and delete
   expect(topic('seen')).toBeUndefined();
 });
 
-test('a stream cannot access a topic that has replaced its own', async () => {
+test('a stream cannot access a topic that was created in place of its deleted one', async () => {
   const channel = await open();
   const { take } = await subscribe(channel, await declare(channel, 'replaced', STREAM));
   await node.cluster.deleteTopic('replaced');
@@ -259,7 +259,7 @@ test('no two streams have the same topic, and none has an internal one', () => {
   expect(topics.filter((name) => !TOPIC_PATTERN.test(name) || /^(__|\.+$)/.test(name))).toEqual([]);
 });
 
-test('a message that the topic cannot take, or not durably, is refused alone', async () => {
+test('a stream nacks only the message that its topic cannot store, or cannot store durably', async () => {
   await createTopic('small', { maxBatchBytes: 2048 });
   await createTopic('unflushed', { flush: 'async' });
   await createTopic('compacted', { cleanup: 'compact' });
@@ -291,7 +291,7 @@ test('keys are partitioned as in Kafka, and a consumer reads every partition, al
   expect(await refusal((c) => c.prefetch(1).then(() => c.consume('wide', () => {}, ambiguous)))).toContain('406');
 });
 
-test('a consumer that retention has overtaken goes on at the start', async () => {
+test('a stream consumer whose offset retention has deleted continues at the log start', async () => {
   const channel = await open();
   await fill(channel, await declare(channel, 'cut', STREAM), 'a');
   await channel.prefetch(1);
@@ -303,7 +303,7 @@ test('a consumer that retention has overtaken goes on at the start', async () =>
   expect((await take(1)).map(text)).toEqual(['d']);
 });
 
-test('retention follows the arguments and, while there is one, the policy', async () => {
+test('the retention of a stream follows its arguments, and its policy while it has one', async () => {
   await declare(await open(), 'aged', { ...STREAM, 'x-max-age': '2h', 'x-max-length-bytes': 5_000_000 });
   const retention = () => `${topic('aged').settings.retentionMs} ${topic('aged').settings.retentionBytes}`;
   expect(retention()).toBe('7200000 5000000');
@@ -350,7 +350,7 @@ test.each(['gzip', 'snappy', 'lz4', 'zstd'])('a stream writes and reads a topic 
   expect((await node.partition(name, 0).read(0)).bytes).toBeLessThan(2000);
 });
 
-test('a binary key arrives in a header', () => {
+test('a binary record key is delivered in a header', () => {
   const key = Buffer.from([0, 255]);
   const { envelope } = fromRecord({ offset: 0, timestamp: 0, key, value: null, headers: [] }, 's', undefined);
   expect(envelope.routingKey).toBe('s');
@@ -384,7 +384,7 @@ test('a restored stream has its messages, its bindings and its own topic', async
   expect(other.cluster.view.topic('saved')).toBeUndefined();
 });
 
-test('only the listener can write a user-id; a stream of an earlier release keeps those that it has', async () => {
+test('only the listener can set the user-id of a record; unsigned records from an earlier release stay trusted', async () => {
   const channel = await open();
   await publish(channel, '', await declare(channel, 'signed', STREAM), 'genuine', { userId: 'guest' });
   const [{ headers }] = await recordsOf('signed');

@@ -44,7 +44,7 @@ describe('messages', () => {
     expect((await client.receiveUntil('f/end')).map(({ topic }) => topic)).toEqual(['f/a/*', 'f/a.b/*', 'f//*']);
   });
 
-  test('overlapping subscriptions give one copy, with the highest QoS and all identifiers', async () => {
+  test('overlapping subscriptions get one copy of a message, with the highest QoS and all subscription identifiers', async () => {
     const client = await open({ clientId: 'o', ...KEPT });
     await client.subscribe('o/#', { qos: 0 }, { subscriptionIdentifier: 1 });
     await client.subscribe('o/a', { qos: 0 }, { subscriptionIdentifier: 9 });
@@ -106,7 +106,7 @@ describe('messages', () => {
 });
 
 describe('sessions', () => {
-  test('a takeover gets the unacknowledged messages first, and the old connection is told why', async () => {
+  test('a connection that takes over a session gets the unacknowledged messages first, and the old one is told why', async () => {
     const [old, publisher] = [await subscriber('t', { clientId: 't', ...KEPT }), await open()];
     await publisher.publish('t', '1');
     await old.next('publish');
@@ -167,7 +167,7 @@ describe('sessions', () => {
     expect((await watcher.receive()).payload).toBe('stuck/good');
   });
 
-  test('a silent client is closed', async () => {
+  test('a client that exceeds its keep-alive is disconnected', async () => {
     expect((await (await open({ keepalive: 1 })).next()).reasonCode).toBe(Reason.keepAliveTimeout);
   });
 });
@@ -241,12 +241,12 @@ describe('refusals', () => {
     await client.closed;
   });
 
-  test('invalid and shared filters are refused one by one', async () => {
+  test('invalid and shared filters are refused individually', async () => {
     const subscriptions = ['a/#/b', 'a+', '', '$share/g/a', '+/#'].map((topic) => ({ topic, qos: 0 }));
     expect((await (await open()).ask({ cmd: 'subscribe', subscriptions })).granted).toEqual([143, 143, 143, 158, 0]);
   });
 
-  test('logins, virtual hosts and permissions are those of RabbitMQ', async () => {
+  test('logins, virtual hosts and permissions work as in RabbitMQ', async () => {
     const { node } = broker;
     const listener = await listenMqtt(node, { requireLogin: true, authenticationTimeoutMs: 600_000 });
     onTestFinished(() => listener.close());

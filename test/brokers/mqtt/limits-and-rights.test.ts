@@ -86,7 +86,7 @@ describe('QoS 0 for a session that ends with its connection', () => {
   });
 });
 
-test('a message never overtakes the will of its client, however late that is', async () => {
+test('a message never overtakes the earlier will of the same client, however long the will is delayed', async () => {
   const { open, subscriber } = await setUp();
   const watcher = await subscriber('lamp', 1);
   const device = { clientId: 'lamp', will: { topic: 'lamp', payload: 'offline', qos: 1, retain: true } };
@@ -100,7 +100,7 @@ test('a message never overtakes the will of its client, however late that is', a
   expect((await (await subscriber('lamp', 1)).receive()).payload).toBe('online');
 });
 
-test('with MQTT 3, a message that one full queue refuses is not acknowledged, and its publisher goes on', async () => {
+test('with MQTT 3, a message that one full queue refuses is not acknowledged, and its publisher stays connected', async () => {
   const { broker, open, subscriber, warnings } = await setUp();
   const definition = { 'max-length': 1, overflow: 'reject-publish' };
   const policy = { vhost: '/', name: 'cap', pattern: 'away', applyTo: 'queues', priority: 0, definition };
@@ -147,7 +147,7 @@ test('during the memory alarm no persistent state is added, and sessions and ret
   expect(payloads(await old.receiveUntil('blocked'))).toEqual(['']);
 });
 
-test('a client id stays with its user, and a will needs its right when it is published', async () => {
+test('a client id stays with the user that owns it, and the right to publish a will is checked when it is published', async () => {
   const { broker, open, subscriber } = await setUp({ requireLogin: true });
   const rule = (name: string, may = 'produce', on = 'exchange', resource = 'amq.topic') => ({
     who: `User:${name}`,

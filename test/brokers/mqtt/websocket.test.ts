@@ -34,7 +34,7 @@ test('MQTT.js sends and receives a large message', async () => {
   await client.endAsync();
 });
 
-test('each STOMP frame is one message, which is text unless its body is not', async () => {
+test('each STOMP frame is one WebSocket message, which is binary only if its body is not UTF-8', async () => {
   const socket = await open(stomp.port, ['v10.stomp', 'v12.stomp']);
   const messages: string[] = [];
   socket.on('message', (bytes: Buffer, isBinary) => messages.push(`${/\w+/.exec(`${bytes}`)} ${isBinary}`));
@@ -47,7 +47,7 @@ test('each STOMP frame is one message, which is text unless its body is not', as
   expect([socket.protocol, (await once(socket, 'close'))[0]]).toEqual(['v12.stomp', 1000]);
 });
 
-test('many pings in one write are all answered, and the connection goes on', async () => {
+test('many WebSocket pings in one write are all answered, and the connection stays open', async () => {
   const socket = await open(stomp.port, ['v12.stomp']);
   let pongs = 0;
   socket.on('pong', () => pongs++);
@@ -56,7 +56,7 @@ test('many pings in one write are all answered, and the connection goes on', asy
   expect([`${(await once(socket, 'message'))[0]}`.slice(0, 9), pongs]).toEqual(['CONNECTED', 500]);
 });
 
-test('only pages of the allowed origins connect', async () => {
+test('only pages from the allowed origins can open a WebSocket', async () => {
   const admits = (port: number, origin: string): Promise<unknown> =>
     open(port, [], origin).then(
       () => true,
@@ -79,7 +79,7 @@ test('only pages of the allowed origins connect', async () => {
   await expect(listenMqtt(broker.node, { allowedOrigins: ['app.example.com'] })).rejects.toThrow('allowedOrigins');
 });
 
-test('an unfinished message counts with its fragments, and with the pongs in its chunks', async () => {
+test('the memory of an unfinished WebSocket message includes its fragments, and the pongs read with them', async () => {
   const protocol = { subprotocols: [], prefersText: false, admits: () => true };
   const tunnel = new WebSocketTunnel(protocol, 2 ** 20, { send() {}, onEnd() {}, close() {} });
   const key = Buffer.alloc(16).toString('base64');
@@ -98,7 +98,7 @@ test('an unfinished message counts with its fragments, and with the pongs in its
   expect(tunnel.heldBytes).toBeGreaterThan(200_000);
 });
 
-test('before a login, an unfinished message cannot hold much memory', async () => {
+test('before a login, an unfinished WebSocket message cannot hold much memory', async () => {
   const listener = await listenMqtt(broker.node, {
     users: { a: 'b' },
     authenticationTimeoutMs: 600_000,

@@ -31,7 +31,7 @@ test('a deleted virtual host leaves no session, and none of its wills is publish
   expect(machine.retained.all.map(({ key }) => key)).toEqual(['ab\0t']);
 });
 
-test('while too many wills are unpublished, only clients without one connect', () => {
+test('while too many wills are unpublished, only clients without a will can connect', () => {
   const { machine, apply, connect } = setUp(new Uint8Array(2 ** 20));
   for (let i = 0; i < 128; i++) connect('/', `${i}`)();
   expect(connect('/', 'more')).toBe(false);
@@ -42,7 +42,7 @@ test('while too many wills are unpublished, only clients without one connect', (
   expect(connect('/', 'more')).not.toBe(false);
 });
 
-test('a virtual host that is deleted and created again is empty; a refused will is "quota exceeded"', async () => {
+test('a virtual host that is deleted and created again is empty; a refused will gets the reason "quota exceeded"', async () => {
   const broker = await startMqtt({ authenticationTimeoutMs: 600_000 });
   onTestFinished(() => broker.close());
   const http = await listenHttp(broker.node);

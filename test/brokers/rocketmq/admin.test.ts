@@ -56,7 +56,7 @@ test("a topic's status and a group's progress show offsets and times", async () 
   expect(json(await client.call(300, { topic: 'status' })).groupList).toEqual(['slow']);
 });
 
-test('a reset moves forward only by force, stays inside the queue, and is refused while pull consumers run', async () => {
+test('an offset reset moves forward only if forced, stays within the queue, and is refused while pull consumers run', async () => {
   const client = new TestClient(listener.port);
   const queue = { consumerGroup: 'reset', topic: 'reset', queueId: 0 };
   for (const text of 'abc') await client.send('reset', text);
@@ -93,7 +93,7 @@ test("a subscription group's settings are kept until it is deleted, and those wi
   expect(await table()).not.toHaveProperty('set');
 });
 
-test('a query finds the newest messages by any of their keys or their id, within a time', async () => {
+test('a query finds the newest messages by any of their keys or their id, within a time range', async () => {
   const client = new TestClient(listener.port);
   for (const i of [1, 2, 3]) await client.send('keys', `${i}`, { KEYS: `all k${i}`, UNIQ_KEY: `ID${i}` });
   const query = async (key: string, more = {}) => {
@@ -113,7 +113,7 @@ test('a query finds the newest messages by any of their keys or their id, within
   expect(await query('k1')).toEqual(['4']);
 });
 
-test('listings show, and requests touch, only what the ACLs allow', async () => {
+test('listings show, and admin requests change, only what the ACLs allow', async () => {
   const [root, limited] = [new TestClient(listener.port), new TestClient(listener.port, ['limited', 'secret'])];
   for (const name of ['shared', 'secret']) {
     await root.send(name, 'x');
@@ -153,14 +153,14 @@ test("a deleted topic's delay queue goes too, also one of an earlier release, bu
   expect(await engine.stats(queues()[0]!)).toMatchObject({ delayed: 1 });
 });
 
-test('clients get what they need for a message trace', async () => {
+test('clients get the routes and fields that message tracing needs', async () => {
   const client = new TestClient(listener.port);
   expect((await client.call(105, { topic: 'RMQ_SYS_TRACE_TOPIC' })).code).toBe(0);
   expect((await client.send('traced', 'x')).extFields.TRACE_ON).toBe('true');
   expect((await client.read('traced', 1))[0]!.properties.MSG_REGION).toBe('DefaultRegion');
 });
 
-test('a delivery date is refused until the node has compared its clock with a majority', () => {
+test('a message with a delivery date is refused until the node has compared its clock with a majority', () => {
   const delayOf = (name: string, isAgreed: boolean): number => {
     const environment = { now: () => 1000, isTimeAgreed: () => isAgreed };
     return takeDelay(new Map([[name, '5000']]), { node: { environment, cluster: node.cluster } } as never);
@@ -172,7 +172,7 @@ test('a delivery date is refused until the node has compared its clock with a ma
 test('the VIP port serves sends, whose message ids name the main port', async () => {
   await listener.close();
   const isTaken = ({ message }: Error): boolean => message.includes('EADDRINUSE');
-  // The system chooses only the main port.
+  // Retry, since the system picks only the main port, and the VIP port below it may be taken.
   listener = await retry(node.environment, { when: isTaken }, () => listenRocketmq(node, { vip: true }));
   const { extFields } = await new TestClient(listener.port - 2).send('status', 'x');
   expect(Number.parseInt(extFields.msgId!.slice(8, 16), 16)).toBe(listener.port);

@@ -3,7 +3,7 @@ import { IdempotentAppender } from '../../../src/brokers/shared/appender.js';
 import { BatchBuilder, decodeRead, type ErrorCode, VarveError } from '../../../src/main.js';
 import { startCluster } from '../../cluster/harness.js';
 
-/** An appender whose calls fail as `faults` says, by their number from 0. OUTCOME_UNKNOWN comes after the append. */
+/** Returns an appender whose nth call, from 0, fails with `faults[n]`. OUTCOME_UNKNOWN is thrown after the append. */
 async function appenderWith(faults: Record<number, ErrorCode>) {
   const cluster = await startCluster(1, { topics: [{ name: 'events', offsets: 'dense' }] });
   const node = cluster.node(await cluster.leader());
@@ -26,13 +26,13 @@ async function appenderWith(faults: Record<number, ErrorCode>) {
   return { send, stored };
 }
 
-test('batches whose answer was lost, or that were refused for a moment, are stored once and in order', async () => {
+test('batches whose response was lost, or that were refused temporarily, are stored once and in order', async () => {
   const { send, stored } = await appenderWith({ 0: 'NOT_LEADER', 2: 'OUTCOME_UNKNOWN', 9: 'CONNECTION_LOST' });
   expect(await Promise.all([...'abcdefghij'].map(send))).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
   expect(await stored()).toBe('abcdefghij');
 });
 
-test('a batch that is refused for good does not hold up later ones', async () => {
+test('a batch that is refused permanently does not block later ones', async () => {
   const { send, stored } = await appenderWith({ 0: 'BATCH_TOO_LARGE' });
   expect(await Promise.all([...'abc'].map(send))).toEqual(['BATCH_TOO_LARGE', 0, 1]);
   expect(await stored()).toBe('bc');

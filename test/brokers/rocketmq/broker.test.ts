@@ -145,7 +145,7 @@ test("other clients' records become messages, without aborted ones and without h
   expect(new Set(messages.map(({ properties }) => properties.UNIQ_KEY)).size).toBe(100);
 });
 
-test('a message that cannot be stored is refused, delayed or not, and its neighbours are kept', async () => {
+test('a message that cannot be stored is refused, delayed or not, and the messages around it are stored', async () => {
   const { client, topic } = await setUp({ maxBatchBytes: 65_536 });
   const responses = await Promise.all([
     client.send(topic, 'before'),
@@ -187,7 +187,7 @@ test("a pull without a filter uses its heartbeat's, unless that is outdated", as
   expect((await pull(6)).code).toBe(25);
 });
 
-test('a timer delivers once and not early, and nothing for a topic that was replaced', async () => {
+test('a timer message is delivered once and not early, and not at all if its topic was recreated', async () => {
   const { client, topic } = await setUp();
   const at = Date.now() + 100;
   await client.send(topic, 'in an hour', { DELAY: 99 });
@@ -210,7 +210,7 @@ test("each topic's delayed messages wait in a queue of their own", async () => {
   for (const { topic } of both) expect(await waiting(`@rocketmq:delayed:${topic}`)).toBe(1);
 });
 
-test('a message that is sent back is retried, and then dead-lettered', async () => {
+test('a message that a consumer sends back is retried, and then dead-lettered', async () => {
   const { client, topic } = await setUp();
   await client.send(topic, 'poison');
   const sendBack = ({ physical }: { physical: bigint }) =>
@@ -224,7 +224,7 @@ test('a message that is sent back is retried, and then dead-lettered', async () 
   expect((await sendBack({ physical: retried!.physical + 1n })).code).toBe(1);
 });
 
-test('the first decision about a half message stands, and only its own group can make it', async () => {
+test('the first commit or rollback of a half message is final, and only its own producer group can send it', async () => {
   const { client, topic } = await setUp();
   const [undone, done] = [await client.prepare(topic, 'undone', 'g1'), await client.prepare(topic, 'done', 'g1')];
   const last = await client.prepare(topic, 'last', 'g2');
@@ -248,7 +248,7 @@ test('an undecided half message is checked three times, and then rolled back', a
   expect(texts(await client.read(topic, 1))).toEqual(['next']);
 });
 
-test('members are told of each other, and a reconnected one survives the end of its old connection', async () => {
+test('members are notified of group changes, and a reconnected member survives the close of its old connection', async () => {
   const [a, b, again] = [1, 2, 3].map(() => new TestClient(listener.port)) as [TestClient, TestClient, TestClient];
   await a.heartbeat('a', 'team');
   await b.heartbeat('b', 'team');
@@ -285,7 +285,7 @@ test('the metrics count messages', async () => {
   expect([await count('sent'), await count('pulled')]).toEqual([before[0]! + 3, before[1]! + 2]);
 });
 
-test('varve group shows the offset of a pull, and skips a backlog once the members have left', async () => {
+test('varve group shows the offset committed by a pull, and can skip a backlog once the members have left', async () => {
   const { client, topic } = await setUp();
   const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
   onTestFinished(() => admin.close());
@@ -299,7 +299,7 @@ test('varve group shows the offset of a pull, and skips a backlog once the membe
   expect((await client.call(14, { consumerGroup: 'lagging', topic, queueId: 0 })).extFields.offset).toBe('3');
 });
 
-test('an unsupported request is refused, and another protocol is disconnected', async () => {
+test('an unsupported request is refused, and a client of another protocol is disconnected', async () => {
   expect((await new TestClient(listener.port).request(200_050)).code).toBe(3);
   const oversized = jsonFrame({ code: 310 });
   oversized.writeInt32BE(2 ** 30);
@@ -310,7 +310,7 @@ test('an unsupported request is refused, and another protocol is disconnected', 
   }
 });
 
-test('requests with odd fields are answered, and break nothing', async () => {
+test('requests with unusual field values are answered, and the broker keeps working', async () => {
   const { client, topic } = await setUp();
   await client.send(topic, 'first');
   const common = { topic, queueId: 0, consumerGroup: 'fuzz', group: 'fuzz', producerGroup: 'fuzz', clientID: 'c' };

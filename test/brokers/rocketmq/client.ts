@@ -112,7 +112,7 @@ export class TestClient {
     destroyAfterTest(this.socket);
   }
 
-  /** A lost connection gives code -1. */
+  /** Sends a request. A lost connection resolves with code -1. */
   request(code: number, fields: Fields = {}, content: Buffer | object = Buffer.alloc(0)): Promise<Frame> {
     const body = Buffer.isBuffer(content) ? content : Buffer.from(JSON.stringify(content));
     const extFields = Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]));

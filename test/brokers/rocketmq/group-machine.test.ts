@@ -8,7 +8,7 @@ import {
 
 const queue: QueueRef = ['orders', 'id-1', 0];
 
-/** Every command goes through a snapshot. */
+/** Starts a group state machine that is restored from its snapshot before every command. */
 function start() {
   let machine = new GroupMachine();
   const apply = (command: GroupCommand, time = 0, session = 1): unknown => {
@@ -22,7 +22,7 @@ function start() {
   return { apply, machine: () => machine };
 }
 
-test('a lock lasts a minute from its last renewal, and only its holder can release it', () => {
+test('a queue lock lasts a minute from its last renewal, and only its holder can release it', () => {
   const { apply } = start();
   const lock = (client: string, time: number, group = 'g') =>
     apply({ type: 'lock', group, client, queues: [queue] }, time);
@@ -34,17 +34,17 @@ test('a lock lasts a minute from its last renewal, and only its holder can relea
   expect(lock('a', LOCK_MS + 1000)).toEqual([0]);
 });
 
-test('a lock outlasts jumps of the time, and still expires when its holder is gone', () => {
+test('a queue lock survives clock jumps, and still expires when its holder is gone', () => {
   const { apply, machine } = start();
   const lock = (client: string, time: number, ticks = true) =>
     apply({ type: 'lock', group: 'g', client, queues: [queue], ticks }, time);
   const hour = 3_600_000;
   expect([lock('a', 0), lock('b', hour), lock('b', 2 * hour)]).toEqual([[0], [], []]);
-  // Each jump has cost the lock one tick.
+  // Each clock jump has used up one 10 s tick of the lock's time.
   const waited = [10, 20, 30, 39, 40].map((seconds) => lock('b', 2 * hour + seconds * 1000));
   expect(waited).toEqual([[], [], [], [], [0]]);
   apply({ type: 'unlock', group: 'g', client: 'b', queues: [queue] }, 2 * hour + 40_000);
-  // The ticks end with the last lock, and the commands of earlier releases start none.
+  // The timer stops with the last lock, and lock commands of earlier releases do not start it.
   expect([lock('a', 3 * hour, false), lock('b', 4 * hour, false)]).toEqual([[0], [0]]);
   expect(machine().wakeAt()).toBeUndefined();
 });
@@ -60,7 +60,7 @@ test("a lost node's members leave, and their locks stay", () => {
   expect(apply({ type: 'lock', group: 'g', client: 'b', queues: [queue] })).toEqual([]);
 });
 
-test('offsets and numbers belong to a topic id, and are deleted with it', () => {
+test('committed offsets and queue numbers belong to a topic id, and are deleted with it', () => {
   const { apply, machine } = start();
   const successor: QueueRef = ['orders', 'id-2', 0];
   const offset = (formerIds: string[]) => machine().answer({ type: 'offset', group: 'g', queue: successor, formerIds });
@@ -71,7 +71,7 @@ test('offsets and numbers belong to a topic id, and are deleted with it', () => 
   expect([machine().names(), [...machine().queues()]]).toEqual([[], [successor]]);
 });
 
-test('a snapshot has a part for each group, once every node can restore that', async () => {
+test('a snapshot has one part per group, once every node supports snapshots in parts', async () => {
   const [machine, copy] = [new GroupMachine(() => true), new GroupMachine()];
   machine.apply({ type: 'number', queue }, {});
   for (const group of ['a', 'b']) machine.apply({ type: 'commit', group, offsets: [[queue, 7]] }, {});

@@ -98,7 +98,7 @@ test('closing the listener ends telemetry streams with a status', async () => {
   expect((await trailers)[0]['grpc-status']).toBe('0');
 });
 
-test('a restored cluster knows which messages were acknowledged, and the attempts of the others', async () => {
+test('a restored cluster knows which messages were acknowledged, and the delivery attempts of the others', async () => {
   const { node, port } = await start({});
   await node.cluster.createTopic('orders');
   await whenLeadersKnown(node, 'orders', 60_000);

@@ -1,4 +1,4 @@
-/** A bare gRPC client, for what the real ones would not send. */
+/** A minimal gRPC client, for requests that real clients would not send. */
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, type SecureClientSessionOptions } from 'node:http2';
@@ -38,7 +38,7 @@ export class GrpcClient {
     return this.http2.request({ ...headers, ...this.headers }).on('error', () => {});
   }
 
-  /** @param request bytes are sent as they are */
+  /** @param request a message to encode, or bytes that are sent unchanged */
   async call(method: string, request: Wire<Name> | Buffer): Promise<Response[]> {
     const names = METHODS.get(method)!;
     const stream = this.open(method).end(Buffer.isBuffer(request) ? request : framed(encode(names.request, request)));
@@ -64,7 +64,7 @@ export class GrpcClient {
     return this.code('SendMessage', sendRequest(name, body, system));
   }
 
-  /** Does not wait for messages, unless `more` says so. */
+  /** Receives messages, without a long poll unless `more` asks for one. */
   async receive(name: string, more: Wire<'ReceiveRequest'> = {}): Promise<Wire<'Message'>[]> {
     const responses = await this.call('ReceiveMessage', receiveRequest(name, more));
     return responses.flatMap(({ message }) => message ?? []);
@@ -86,7 +86,7 @@ export function sendRequest(name: string, body: string | Buffer, system: Wire<'S
   return { messages: [{ topic: { name }, body: Buffer.from(body), system: { messageId: 'id', ...system } }] };
 }
 
-/** The group has the topic's name. */
+/** Builds a receive request whose consumer group has the topic's name. */
 export function receiveRequest(name: string, more: Wire<'ReceiveRequest'> = {}): Wire<'ReceiveRequest'> {
   const times = { invisible: toTime(3_600_000), wait: toTime(0) };
   return { group: { name }, queue: { topic: { name } }, batchSize: 32, ...times, ...more };

@@ -65,7 +65,7 @@ test('both protocols see the same messages, and a group continues where its clas
   expect(`${(await broker.readTopic(name))[2]!.value}`).toBe('grpc');
 });
 
-test('a FIFO message waits for its message group only, in a group without settings too', async () => {
+test('a FIFO message waits only for its own message group, even in a consumer group without settings', async () => {
   const { client, name } = await setUp();
   for (const text of ['a1', 'a2', 'b1']) await client.send(name, text, { messageGroup: text[0] });
   const first = await client.take(name, 2, { isRenewed: true });
@@ -134,7 +134,7 @@ test('bad requests get a status, store nothing, and leave the connection open', 
   expect(await client.code('Heartbeat', {})).toBe(Code.ClientIdRequired);
 });
 
-test('a client that does not read is given no more messages, and its memory goes with its connection', async () => {
+test('a client that does not read gets no more messages, and its memory is released when it disconnects', async () => {
   const { client, name } = await setUp();
   const retained = async (): Promise<unknown> =>
     (await broker.node.addedMetrics()).find((each) => each.name === 'varve_listener_retained_bytes')!.samples[0]![0];
@@ -167,7 +167,7 @@ test("a push consumer's messages come back if it cancels the receive before it h
   expect((await client.take(name, 1))[0]!.system!.attempt).toBe(2);
 });
 
-test('a new group starts in every queue at once, even if one fills its batches', async () => {
+test('a new group fixes its start offset in every queue at once, even if one queue fills its batches', async () => {
   const { client } = await setUp();
   const name = 'priorities';
   await broker.node.cluster.createTopic(name, { partitions: 2 });

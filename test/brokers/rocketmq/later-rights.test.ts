@@ -1,11 +1,11 @@
-/** What is written on a client's behalf needs its rights at that time. */
+/** Writes that the broker makes later on a client's behalf need the client's rights at that time. */
 import { expect, onTestFinished, test } from 'vitest';
 import { listenRocketmq, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
 import { TestClient } from './client.js';
 
-test('waiting messages are set aside once their sender has lost its right on the topic, and a retry topic gives no right on dead letters', async () => {
+test('delayed and half messages are set aside if their sender has lost its right, and a retry topic gives no right on dead letters', async () => {
   /** How many more times each topic may be produced to. */
   const left = { timers: 1, halves: 1, kept: 2, 'rocketmq.retry.g': 1 };
   const authorize = ({ operation, topic, resource }) =>

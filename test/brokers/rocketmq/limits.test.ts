@@ -1,4 +1,4 @@
-/** What requests cost, by the listener's counters, and what it refuses. */
+/** The cost of requests, measured by the listener's counters, and the requests that it refuses. */
 import { deflateSync } from 'node:zlib';
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
@@ -36,7 +36,7 @@ function batchWith(properties: Record<string, string | number>): Buffer {
   return Buffer.concat([message, text]);
 }
 
-test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s slow their client down', async (topic) => {
+test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s throttle their client', async (topic) => {
   const client = new TestClient(broker.port);
   const body = deflateSync(Buffer.alloc(4_000_000));
   expect(await codesOf(times(20, () => client.request(310, sendFields(topic, {}, ZLIB), body)))).toEqual([0]);
@@ -85,7 +85,7 @@ test("another client's batches that inflate to many records are read a page at a
   expect([body.equals(Buffer.alloc(2 * MIB, 2)), properties.KEYS, properties.n]).toEqual([true, 'k2', '2']);
 });
 
-test('a costly filter yields between messages', async () => {
+test('an expensive filter yields to the event loop between messages', async () => {
   const { client, topic } = await setUp();
   await Promise.all(times(12, () => client.send(topic, 'x', { p: 'a'.repeat(4000) })));
   const subscription = `p LIKE '%${'a'.repeat(2000)}b'`;
@@ -121,7 +121,7 @@ test('a request that the broker would not honour is refused, and not stored', as
   expect((await client.call(30, { topic, queueId: 0 })).extFields.offset).toBe('1');
 });
 
-test('while the disks are nearly full, sends are refused and pulls go on', async () => {
+test('while the disks are nearly full, sends are refused and pulls still work', async () => {
   const { client, topic } = await setUp();
   const blocked = vi.spyOn(await openQueues(broker.node), 'blocked', 'get').mockReturnValue('little space');
   const refusal = await client.request(310, sendFields(topic), Buffer.from('x'));
@@ -131,7 +131,7 @@ test('while the disks are nearly full, sends are refused and pulls go on', async
   expect((await client.send(topic, 'x')).extFields.queueOffset).toBe('1');
 });
 
-test('at the limit of groups, existing ones go on', async () => {
+test('at the limit on groups, existing groups keep working', async () => {
   const { client, topic } = await setUp();
   const commit = (consumerGroup: string) => client.call(15, { consumerGroup, topic, queueId: 0, commitOffset: 1 });
   await commit('old');

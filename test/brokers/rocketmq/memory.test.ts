@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => broker.close());
 
-test('a large message arrives whole, while more clients than the budgets have room for do not read it', async () => {
+test('a large message arrives intact, even while more clients than fit the memory budgets fail to read it', async () => {
   const client = new TestClient(broker.port);
   await client.send('large', body, { TAGS: 'tag' });
   const stall = async (_: unknown, i: number): Promise<unknown> => {
@@ -33,7 +33,7 @@ test('a large message arrives whole, while more clients than the budgets have ro
   expect([pulled.readInt32BE(0), pulled.readInt32BE(8)]).toEqual([pulled.length, crc32(body) & 0x7fff_ffff]);
 });
 
-test('the memory alarm refuses new groups, timers and half messages; sends and known groups go on', async () => {
+test('the memory alarm refuses new groups, timers and half messages, but not sends or existing groups', async () => {
   const [client, grpc, { memory }] = [new TestClient(broker.port), new GrpcClient(broker.port), broker.node];
   await client.send('t', 'x');
   await client.heartbeat('c', 'known');

@@ -37,7 +37,7 @@ async function connectRouted(): Promise<ReturnType<typeof connectAll>> {
   return clients;
 }
 
-test('only the broker "varve" is readable, and the standbys write to the same queues', async () => {
+test('in a route, only the broker "varve" is readable, and the standby brokers write to the same queues', async () => {
   const clients = await connectRouted();
   expect(await routeOf(clients[1], 3)).toEqual([
     ['varve', portOf(2), 6, 3],
@@ -90,7 +90,7 @@ test('a reply reaches the connection that sent the request, once, and no other t
   ]);
 });
 
-test('the answers of all brokers to a query by key have each message once', async () => {
+test('across all brokers, a query by key returns each message once', async () => {
   const clients = await connectRouted();
   for (const e of [0, 1, 2]) await clients[0].send('keyed', `${e}`, { KEYS: 'other wanted' }, { e });
   const query = { topic: 'keyed', key: 'wanted', maxNum: 32, beginTimestamp: 0, endTimestamp: '9223372036854775807' };
@@ -101,7 +101,7 @@ test('the answers of all brokers to a query by key have each message once', asyn
   await until('the nodes agree on the leaders', async () => `${await found()}` === '0,1,2');
 });
 
-test('a reset through one node is stored, and reaches a running consumer on another', async () => {
+test('an offset reset through one node is stored, and reaches a running consumer on another', async () => {
   const clients = await connectRouted();
   for (const client of clients.slice(0, 2)) await client.heartbeat('runner', 'resetting');
   await clients[0].send('orders', 'x', {}, { e: 1 });

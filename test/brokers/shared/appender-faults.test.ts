@@ -41,7 +41,7 @@ function batchOf(value: string): Buffer {
   return builder.finish();
 }
 
-/** Replaces the leader's replies to this node's appends with OUTCOME_UNKNOWN while `isLost` says so. */
+/** Replaces the leader's replies to this node's appends with OUTCOME_UNKNOWN while `isLost` returns true. */
 function loseReplies(node: Node, isLost: () => boolean | Promise<boolean>): void {
   const partition = partitionOn(node);
   partition.append = (...args) =>
@@ -140,7 +140,7 @@ test('a conditional append whose reply was lost succeeds, although the log has g
     OPTIONS,
   ));
 
-test('an offset is not reported as taken by a record that is never committed', () =>
+test('a conditional append is not told that its offset is taken by a record that is never committed', () =>
   SimulatedCluster.run(
     1,
     async (cluster) => {
@@ -171,7 +171,7 @@ test('without a majority, only an append that reached a leader has an unknown ou
     OPTIONS,
   ));
 
-test('every node refuses a conditional append while one is below feature level 6', () =>
+test('every node refuses a conditional append while any node is below feature level 6', () =>
   SimulatedCluster.run(
     1,
     async (cluster) => {
@@ -187,7 +187,7 @@ test('every node refuses a conditional append while one is below feature level 6
     (id) => ({ ...OPTIONS, ...(id === 3 && { featureLevel: 5 }) }),
   ));
 
-test('a call that is refused leaves no record, and does not fail the calls around it', () =>
+test('a refused append leaves no record, and does not fail the appends around it', () =>
   SimulatedCluster.run(
     1,
     async (cluster) => {

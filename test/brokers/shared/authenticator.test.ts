@@ -18,7 +18,7 @@ test('pending logins are limited, and later ones succeed again', async () => {
   await authenticator.checkPassword('alice', 'secret');
 });
 
-test('an unknown user gets a challenge with a salt of its own, the same each time', async () => {
+test('an unknown user gets a SCRAM challenge with a salt that is distinct and stable', async () => {
   const saltOf = async (user: string) => {
     const challenge = await authenticator.exchange('SCRAM-SHA-512', () => {}).step(Buffer.from(`n,,n=${user},r=x`));
     return /,s=([^,]+),i=4096$/.exec(challenge.toString())![1];
@@ -27,7 +27,7 @@ test('an unknown user gets a challenge with a salt of its own, the same each tim
   expect(await saltOf('nobody')).not.toBe(await saltOf('somebody'));
 });
 
-test('a password that was right needs no derivation again, until its user changes', async () => {
+test('a verified password is not hashed again until its user changes', async () => {
   const users = new Map<string, object>([['alice', { scram, isLoopbackOnly: true }]]);
   const own = new Authenticator({ users } as unknown as BrokerSecurity, undefined);
   const check = (password: string, from = '127.0.0.1') =>

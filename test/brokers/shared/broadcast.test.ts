@@ -170,7 +170,7 @@ const PROTOCOLS = {
   },
 };
 
-/** Resolves with how much it has read when that is the size of the body, or when the socket closes. */
+/** Reads until the body's size has arrived or the socket closes, and resolves with the bytes read. */
 function read(socket: Socket, isSlow: boolean): Promise<number> {
   let bytes = 0;
   return new Promise((resolve) => {
@@ -184,7 +184,7 @@ function read(socket: Socket, isSlow: boolean): Promise<number> {
   });
 }
 
-/** The node's anonymous memory at its highest. */
+/** Returns the node's peak anonymous memory while `work` runs. */
 async function peakMiBDuring(work: Promise<unknown>): Promise<number> {
   let peak = 0;
   do peak = Math.max(peak, Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))[1]) >> 10);

@@ -64,7 +64,7 @@ async function alter(resourceType: number, resourceName: string, ...changes: [nu
   return nameOf(responses[0].errorCode);
 }
 
-/** The configs that are not defaults or static. */
+/** Returns a resource's configs, except default and static ones. */
 async function overrides(resourceType: number, resourceName: string, from = client) {
   const resources = [{ resourceType, resourceName, configurationKeys: null }];
   const [{ errorCode, configs }] = (await from.send(apis.DescribeConfigs, 4, { resources })).results;
@@ -125,7 +125,7 @@ describe('topics', () => {
     expect(viewOf('t')).toBeUndefined();
   });
 
-  test('DeleteRecords moves the start on the leader, but not of a compacted topic', async () => {
+  test('DeleteRecords advances the log start on the leader, but is refused for a compacted topic', async () => {
     await create('log', { assignments: assigned([2]) });
     await create('table', { assignments: assigned([2]), configs: pairs({ 'cleanup.policy': 'compact' }) });
     await kafka.leaderOf('log');
@@ -149,7 +149,7 @@ describe('topics', () => {
 });
 
 describe('configs', () => {
-  test('changes are atomic, reach the engine, and are seen at once through another node', async () => {
+  test('config changes are atomic, reach the topic settings, and are visible at once through another node', async () => {
     await create('tuned', { configs: pairs({ 'segment.ms': '90000' }) });
     expect(
       await alter(
@@ -199,7 +199,7 @@ describe('configs', () => {
     expect(await both()).toEqual(['producer', {}]);
   });
 
-  test('new topics get the defaults of all brokers, and a deleted config goes back to them', async () => {
+  test('new topics inherit the cluster-wide broker defaults, and a deleted topic config reverts to them', async () => {
     await create('before');
     const defaults = { 'compression.type': 'zstd', 'log.retention.ms': '3600000' };
     expect(await alter(BROKER, '', [SET, 'log.retention.ms', '1'], [SET, 'compression.type', 'zip'])).toBe(

@@ -18,7 +18,7 @@ const entry = (names: Names, values: Record<string, number | null>) => ({
   ops: Object.entries(values).map(([key, value]) => ({ key, value: value ?? 0, remove: value === null })),
 });
 
-test('each entry of AlterClientQuotas has its own outcome, and what nothing enforces is refused', async () => {
+test('each entry of AlterClientQuotas has its own outcome, and unsupported quotas are refused', async () => {
   const client = await kafka.connect();
   const rate = { producer_byte_rate: 100 };
   const entries = [
@@ -55,7 +55,7 @@ test('each entry of AlterClientQuotas has its own outcome, and what nothing enfo
   expect(await kafka.node().quotas.list()).toEqual([]);
 });
 
-test('DescribeClientQuotas matches a name, the default, or any, and strictly only entities without other parts', async () => {
+test('DescribeClientQuotas matches by name, default or any, and in strict mode only entities without other components', async () => {
   const client = await kafka.connect();
   const entities = [{ user: 'a' }, { user: null }, { user: 'a', clientId: 'x' }, { clientId: null }];
   await kafka.node().quotas.change(entities.map((entity, i) => ({ ...entity, produceBytesPerSecond: i + 1 })));
@@ -77,7 +77,7 @@ test('DescribeClientQuotas matches a name, the default, or any, and strictly onl
   expect(await find(false, ['group', 2])).toBe(Errors.UNSUPPORTED_VERSION);
 });
 
-test('a connection counts for the user that it logs in as, and not as anonymous before', async () => {
+test('a connection counts against the quota of the user that it logs in as, and not as anonymous before the login', async () => {
   await kafka.node().quotas.change([
     { user: 'ANONYMOUS', maxConnections: 0 },
     { user: null, maxConnections: 1 },

@@ -78,7 +78,7 @@ test.each([
   expect(() => checked(configs)).toThrow(expect.objectContaining({ errorCode: Errors.INVALID_CONFIG }));
 });
 
-test('a setting that was changed natively is reported, and survives a change of another config', () => {
+test('a setting changed through the native API is reported as a config, and survives a change of another config', () => {
   const topic = topicWith({ 'retention.ms': '1000' }, { retentionMs: -1, cleanup: 'compact' });
   const configs = configsOf(topic);
   expect(Object.fromEntries(configs)).toEqual({ 'retention.ms': '-1', 'cleanup.policy': 'compact' });
@@ -100,7 +100,7 @@ test('remote.storage.enable makes a topic tiered, and only then does the local r
   expect(Object.fromEntries(native)).toEqual({ 'remote.storage.enable': 'true', 'local.retention.ms': '5' });
 });
 
-test('flush.messages can ask for fsync, and never turns it off', () => {
+test('flush.messages can turn fsync on, but never off', () => {
   expect(topicChangesFor(topicWith({}, { flush: 'none' }), checked({ 'flush.messages': '1' })).flush).toBe('sync');
   expect(topicChangesFor(topicWith({}), checked({ 'flush.messages': '1000' })).flush).toBeUndefined();
 });

@@ -1,4 +1,4 @@
-/** What one client stores in a coordinator does not hurt the others. */
+/** State that one client stores in a coordinator does not harm other clients. */
 import { beforeAll, describe, expect, test } from 'vitest';
 import {
   GROUP_TOPIC,
@@ -100,7 +100,7 @@ describe('ids that do not fit a Kafka string', () => {
     expect(described.transactionStates).toMatchObject(expected);
   });
 
-  test('of a client are cut when its group is described', async () => {
+  test('of a client are truncated when its group is described', async () => {
     const client = await kafka.connect();
     const join = {
       groupId: 'cut',
@@ -200,7 +200,7 @@ describe('a coordinator that fills up', () => {
 describe('the memory alarm', () => {
   const { kafka, commit, init } = useCoordinators();
 
-  test('makes new groups and transactional ids wait, while existing ones go on', async () => {
+  test('makes new groups and transactional ids wait, while existing ones keep working', async () => {
     const { memory } = kafka.node();
     expect([await commit('old'), await init('old')]).toEqual([0, 0]);
     const holders = memory.usage().holders.filter(({ bytes }) => bytes > 0);

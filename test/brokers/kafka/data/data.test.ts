@@ -56,7 +56,7 @@ describe('Metadata', () => {
     expect(topics).toMatchObject([{ name: null, errorCode: Errors.UNKNOWN_TOPIC_ID }]);
   });
 
-  test('an unknown topic is created if the client wants that, may do it, and gives a valid name', async () => {
+  test('an unknown topic is auto-created if the client asks for it, has the right, and gives a valid name', async () => {
     const client = await kafka.connect();
     const ask = async (name, allowAutoTopicCreation = true) =>
       (await client.send(Metadata, 12, { topics: [{ name }], allowAutoTopicCreation })).topics[0];
@@ -94,7 +94,7 @@ describe('Produce', () => {
     expect(shown(await decodeRead(await kafka.node().partition(name, 0).read(0)))).toEqual(values);
   });
 
-  test.each(COMPRESSIONS)('a batch with compression %s is stored as it came', async (compression) => {
+  test.each(COMPRESSIONS)('a batch with compression %s is stored unchanged', async (compression) => {
     const { name, client } = await setUp();
     const builder = new BatchBuilder();
     builder.append(Date.now(), null, 'a'.repeat(5000));
@@ -149,7 +149,7 @@ describe('Produce', () => {
     const second = { recordErrors: [{ batchIndex: 1 }] };
     expect(await send([0, 'a'], [7_200_000, 'b'])).toMatchObject({ errorCode: Errors.INVALID_TIMESTAMP, ...second });
     expect(await send([0, 'a'], [0, null])).toMatchObject({ errorCode: Errors.INVALID_RECORD, ...second });
-    // 61 bytes of header, and 7 around the key.
+    // The batch takes 61 bytes of header, and 7 bytes of record overhead besides the key.
     expect((await send([0, 'k'.repeat(33)])).errorCode).toBe(Errors.MESSAGE_TOO_LARGE);
     expect(await send([1000, 'k'.repeat(32)])).toMatchObject({ errorCode: 0, baseOffset: 0 });
   });
@@ -188,7 +188,7 @@ describe('Produce', () => {
     expect(await send(3)).toBe(-Errors.INVALID_PRODUCER_EPOCH);
   });
 
-  test('a batch that waits for verification keeps its place, and can be refused at the last moment', async () => {
+  test('a batch that waits for verification keeps its order, and can still be refused just before its append', async () => {
     const { name, client } = await setUp();
     const refuse = () => {
       throw new KafkaError('INVALID_TXN_STATE');
@@ -253,7 +253,7 @@ describe('Fetch', () => {
 
   test('a fetch session reports only changes, rotates and forgets partitions, and checks its id and epoch', async () => {
     const { name, topicId, client } = await setUp({ partitions: 3 });
-    // A new partition still commits hidden batches, which would give it a place in the order of turns.
+    // Write first: a new partition still commits Raft control batches, which would affect the session's rotation.
     for (const index of [0, 1, 2]) await produce(client, name, batchOf(['first']), { index });
     const at = (...positions: number[][]) => [
       {

@@ -1,4 +1,4 @@
-// Three nodes: what clients are told when leadership moves. The long election timeout keeps a busy machine from moving it.
+// What clients are told when leadership moves among three nodes. A long election timeout avoids spurious elections.
 import { expect, test } from 'vitest';
 import { Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { ListOffsets, OffsetForLeaderEpoch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
@@ -61,7 +61,7 @@ test('a topic that one node has created is known to the others at once', async (
   expect((await client.send(Metadata, 12, { topics: [{ name: 'fresh' }] })).topics[0].errorCode).toBe(0);
 });
 
-test('a stopped node leaves the brokers and the ISR; a node that is cut off names all brokers and hangs up', async () => {
+test('Metadata drops a stopped node from the brokers and the ISR; a node without a majority lists all brokers and disconnects', async () => {
   const { name } = await kafka.createTopic();
   const leader = await kafka.leaderOf(name);
   const [stopped, survivor] = kafka.ids.filter((id) => id !== leader);

@@ -23,7 +23,7 @@ async function produceMany(name: string, records: Buffer, count: number) {
   return responses[0].partitionResponses;
 }
 
-test('a request gets a limited number of record errors', async () => {
+test('a Produce response has a limited number of record errors', async () => {
   const { name } = await kafka.createTopic();
   const results = await produceMany(name, await compressed(1000, null, Date.now() + 7_200_000), 20);
   expect(new Set(results.map(({ errorCode }) => errorCode))).toEqual(new Set([Errors.INVALID_TIMESTAMP]));
@@ -59,7 +59,7 @@ test('a fetch session is charged to its connection until that closes', async () 
   await until('all is free', async () => (await budgetUse(kafka.node(), 'kafka')).heldBytes === 0);
 });
 
-test('a fetch that names an epoch is told where the log has diverged from it', async () => {
+test('a fetch with a last fetched epoch is told where the log has diverged', async () => {
   const { name } = await kafka.createTopic();
   const client = await kafka.connect();
   await produce(client, name, batchOf(['a']));
@@ -89,7 +89,7 @@ test('max.message.bytes is honoured up to 20 MiB, and reads back as it was set',
   expect((await produce(client, 'large', batchOf(['x'.repeat(10 * MIB)]))).errorCode).toBe(Errors.MESSAGE_TOO_LARGE);
 });
 
-test('fetches woken by one append are charged for their reads, so that few read in one turn', async () => {
+test('fetches woken by one append are charged for their reads, so that few read in one event-loop turn', async () => {
   const { name } = await kafka.createTopic();
   const clients = await Promise.all(Array.from({ length: 10 }, () => kafka.connect()));
   const before = await budgetUse(kafka.node(), 'kafka');

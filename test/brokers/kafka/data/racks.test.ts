@@ -44,7 +44,7 @@ test("a consumer is sent to its rack's follower, which serves it and nobody else
   );
 });
 
-test('Kafka tools see a cluster without ZooKeeper', async () => {
+test('Kafka tools recognize the cluster as a KRaft cluster', async () => {
   const { controller } = kafka.node(1).cluster.view;
   const client = await kafka.connect(controller);
   const { finalizedFeatures } = await client.send(ApiVersions, 3, {

@@ -1,4 +1,4 @@
-/** Fields of Produce and Fetch that ordinary clients leave alone. */
+/** Fields of Produce and Fetch that ordinary clients do not set. */
 import { expect, test } from 'vitest';
 import { Fetch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
@@ -9,7 +9,7 @@ import { batchOf, produce } from '../support/records.js';
 
 const kafka = useKafka();
 
-test('a Produce with very many batches takes several turns, and the next request is appended after it', async () => {
+test('a Produce with very many batches takes several event-loop turns, and the next request is appended after it', async () => {
   const { name } = await kafka.createTopic();
   const client = await kafka.connect();
   const partitionData = new Array(5000).fill({ records: batchOf(['x']) });
@@ -24,7 +24,7 @@ test('a Produce with very many batches takes several turns, and the next request
   expect(peakTurnSteps).toBeLessThan(2 * Pacer.SLICE_STEPS);
 });
 
-test('a fetch from past the end of its last epoch is told where that ended', async () => {
+test('a fetch from beyond the end of its last fetched epoch is told the end offset of that epoch', async () => {
   const { name: topic, topicId } = await kafka.createTopic();
   await produce(await kafka.connect(), topic, batchOf(['a', 'b']));
   const lastFetchedEpoch = kafka.node().partition(topic, 0).epoch;

@@ -40,7 +40,7 @@ function baseOffsetsOf(records: Buffer): number[] {
   return offsets;
 }
 
-test('a fetch holds only what producers wrote, and elections do not move the end', async () => {
+test('a fetch returns no Raft control batches, and elections do not move the end offset', async () => {
   const topic = await sparseTopic();
   expect(await topic.bounds()).toEqual([0, 0]);
   const a = await topic.write('a');
@@ -59,7 +59,7 @@ test('a fetch holds only what producers wrote, and elections do not move the end
   const { responses } = await (await topic.client()).send(Fetch, 12, { topics });
   expect(baseOffsetsOf(responses[0].partitions[0].records)).toEqual([b]);
 
-  // A position that an older release gave out stays valid.
+  // An offset that an older release gave to a client stays valid.
   for (const position of [b + 1, nativeEnd]) {
     const { errorCode, records, highWatermark } = await topic.fetch(position);
     expect([errorCode, records.length, highWatermark]).toEqual([0, 0, position]);

@@ -19,7 +19,7 @@ function assign(members, topics, assignor = null) {
 const sizes = fc.array(fc.integer({ min: 1, max: 12 }), { minLength: 4, maxLength: 4 });
 const NAMES = ['t0', 't1', 't2', 't3'];
 
-test('uniform gives each partition to one subscriber, within one of the others, and then leaves it there', () => {
+test('the uniform assignor gives each partition to one subscriber, balances within one partition, and is stable', () => {
   const subscriptions = fc.array(fc.subarray(NAMES), { minLength: 1, maxLength: 7 });
   fc.assert(
     fc.property(sizes, subscriptions, subscriptions, (counts, first, second) => {
@@ -46,7 +46,7 @@ test('uniform gives each partition to one subscriber, within one of the others, 
   );
 });
 
-test('uniform moves only the partitions that a new member gets', () => {
+test('the uniform assignor moves only the partitions that a new member gets', () => {
   fc.assert(
     fc.property(sizes, fc.integer({ min: 1, max: 8 }), (counts, length) => {
       const before = assign(
@@ -61,7 +61,7 @@ test('uniform moves only the partitions that a new member gets', () => {
   );
 });
 
-test('range co-partitions topics, in the order of instance ids', () => {
+test('the range assignor co-partitions topics, in the order of instance ids', () => {
   const members = [{ memberId: 'a', instanceId: 'z' }, { memberId: 'b' }].map((each) => ({
     ...each,
     topicNames: NAMES,

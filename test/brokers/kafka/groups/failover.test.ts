@@ -37,7 +37,7 @@ test('one node coordinates a group and reports its lag, and every node shows it'
   ]);
 });
 
-test('heartbeats write nothing, and a new coordinator continues without a needless rebalance', async () => {
+test('heartbeats write nothing to the log, and a new coordinator continues a group without a rebalance', async () => {
   const topic = await kafka.createTopic();
   const [a, b] = await stablePair(GROUPS[0]);
   const consumer = new Consumer(GROUPS[1], { subscribedTopicNames: [topic.name] });

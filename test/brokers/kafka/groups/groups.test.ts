@@ -26,7 +26,7 @@ test('keys map to partitions by Java’s string hash', () => {
   expect(['hello', '', 'polygenelubricants'].map(partitionOf)).toEqual([4, 0, 0]);
 });
 
-test('FindCoordinator checks the right on its key', async () => {
+test('FindCoordinator checks the right on the group or transactional id', async () => {
   const connection = await kafka.connect();
   const find = async (keyType) =>
     (await connection.send(apis.FindCoordinator, 6, { keyType, coordinatorKeys: ['secret'] })).coordinators[0];
@@ -61,7 +61,7 @@ describe('the classic protocol', () => {
     ]);
   });
 
-  test('refuses a bad join', async () => {
+  test('refuses an invalid JoinGroup', async () => {
     const join = async (groupId, fields, memberId = '') =>
       (await Object.assign(new Classic(groupId, fields), { memberId }).join()).errorCode;
     expect(await join('')).toBe(Errors.INVALID_GROUP_ID);
@@ -70,7 +70,7 @@ describe('the classic protocol', () => {
     expect(await join('bad', {}, 'made-up')).toBe(Errors.UNKNOWN_MEMBER_ID);
   });
 
-  test('removes a silent member, of any protocol type', async () => {
+  test('removes a member that stops heartbeating, of any protocol type', async () => {
     const member = new Classic('silent', { sessionTimeoutMs: 20, protocolType: 'connect' });
     expect((await member.join(0)).generationId).toBe(1);
     await until('the group is empty', async () => (await member.describe()).groupState === 'Empty');
@@ -175,7 +175,7 @@ describe('KIP-848', () => {
     expect(await old.heartbeat({ memberEpoch: next.epoch })).toBe(Errors.FENCED_INSTANCE_ID);
   });
 
-  test('follows the topics that match a regular expression and may be described', async () => {
+  test('subscribes to the topics that match a regular expression and that the member may describe', async () => {
     // A backtracking engine would not finish on this name.
     for (const name of ['a'.repeat(200), 'aaab-secret']) await kafka.createTopic({ name });
     const member = new Consumer('regex', { subscribedTopicRegex: '(a+)+b.*' });
@@ -188,7 +188,7 @@ describe('KIP-848', () => {
     }
   });
 
-  test('removes a silent member', async () => {
+  test('removes a member that stops heartbeating', async () => {
     const impatient = new TestKafka({ kafka: { consumerSessionTimeoutMs: 20 } });
     onTestFinished(() => impatient.close());
     await impatient.open();
@@ -201,7 +201,7 @@ describe('KIP-848', () => {
     });
   });
 
-  test('refuses a bad heartbeat', async () => {
+  test('refuses an invalid heartbeat', async () => {
     const heartbeat = (fields) => new Consumer('refused', { subscribedTopicNames: ['t'] }).heartbeat(fields);
     for (const fields of [
       { memberId: '' },

@@ -1,4 +1,4 @@
-/** The rules that depend on time or on the order of commands. After every command the machine is restored from its snapshot. */
+/** The group state machine's rules that depend on time or order. It is restored from a snapshot after each command. */
 import { describe, expect, test } from 'vitest';
 import { GroupMachine } from '../../../../src/brokers/kafka/groups/machine/group-machine.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
@@ -62,7 +62,7 @@ class Driver {
     return this.apply({ type: 'end-transaction', producerId: 7, producerEpoch: 0, coordinatorEpoch, result });
   }
 
-  /** Checks that `hasExpired` foresees the effect. */
+  /** Applies a clean-up, and checks that `hasExpired` predicted whether it changes anything. */
   async cleanUp(deletedTopicIds = []) {
     const before = [...this.machine.snapshotParts()];
     const isDue = this.machine.hasExpired('g', 7 * DAY, this.time) || this.machine.hasExpiredMarkers(this.time);
@@ -94,7 +94,7 @@ describe('a classic rebalance', () => {
     expect(d.classic).toBe('CompletingRebalance 1 leader=a a,b,c');
   });
 
-  test('drops a dynamic member that does not rejoin, keeps a static one, and then drops whoever does not sync', async () => {
+  test('drops a dynamic member that does not rejoin, keeps a static one, and then drops members that do not sync', async () => {
     const d = new Driver();
     await d.join('dynamic', { initialDelayMs: 1 });
     await d.join('static', { instanceId: 'i', initialDelayMs: 1 });
@@ -196,7 +196,7 @@ describe('a KIP-848 member', () => {
     assignor: null,
   };
 
-  /** In epoch 2, a got both partitions. In epoch 3, b is to get partition 1, and a has been told. */
+  /** Starts a revocation: member a got both partitions in epoch 2, and must give partition 1 to b in epoch 3. */
   async function revoking() {
     const d = new Driver();
     for (const [memberId, epoch, targets] of [
@@ -306,7 +306,7 @@ test('a snapshot in the first stored format is restored whole', async () => {
   expect(await d.commit(6, { group: 'h', memberId: 'b', epoch: 2, partition: 1 })).toBe(Errors.NONE);
 });
 
-test('a rebalance of 2,000 members visits each a few times, and wakes waiting requests once per phase', () => {
+test('a rebalance of 2,000 members visits each member only a few times, and wakes waiting requests once per phase', () => {
   const machine = new GroupMachine();
   let [visits, wakes] = [0, 0];
   machine.observer = { membershipChanged: () => wakes++ };
@@ -329,7 +329,7 @@ test('a rebalance of 2,000 members visits each a few times, and wakes waiting re
   expect(visits).toBeLessThan(10 * ids.length);
 });
 
-test('a share group is idle from the first clean-up that names it while empty, until it is used', async () => {
+test('a share group is idle from the first clean-up that finds it empty, until it is used again', async () => {
   const d = new Driver();
   const idleSince = async (groups) => {
     d.pass(DAY);

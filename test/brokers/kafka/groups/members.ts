@@ -8,7 +8,7 @@ export const LONG_MS = 600_000;
 const MOVED = [Errors.NOT_COORDINATOR, Errors.COORDINATOR_LOAD_IN_PROGRESS, Errors.COORDINATOR_NOT_AVAILABLE];
 
 export function membersOf(kafka) {
-  /** Follows the coordinator as a real client does. */
+  /** A client that finds and follows its group's coordinator, as a real client does. */
   class Client {
     constructor(groupId) {
       this.groupId = groupId;
@@ -96,7 +96,7 @@ export function membersOf(kafka) {
       return this.join(version);
     }
 
-    /** Assigns to each member its own id. */
+    /** Sends SyncGroup, with each member's own id as its assignment. */
     async sync() {
       const assignments = this.joined.members.map(({ memberId }) => ({ memberId, assignment: Buffer.from(memberId) }));
       const { errorCode, assignment } = await this.send(apis.SyncGroup, 4, { ...this.claim, assignments });
@@ -131,7 +131,7 @@ export function membersOf(kafka) {
       this.fields = { rebalanceTimeoutMs: LONG_MS, ...fields };
     }
 
-    /** Reports the assignment of the previous response as owned. */
+    /** Sends a heartbeat that reports the previous response's assignment as owned. */
     async heartbeat(fields) {
       const { memberId, epoch: memberEpoch, assigned: topicPartitions } = this;
       const response = await this.send(apis.ConsumerGroupHeartbeat, 1, {

@@ -69,7 +69,7 @@ function fromTable(fields: Fields, version: number) {
     }));
 }
 
-test.for(APIS)('$name is as in the jar, in every version', (api, { skip }) => {
+test.for(APIS)('the schema of $name matches the spec in the kafka-clients jar, in every version', (api, { skip }) => {
   skip(jar === undefined, NO_JAR);
   for (const [side, fields] of Object.entries({ Request: api.request, Response: api.response })) {
     const spec = specOf(api.name + side);

@@ -1,4 +1,4 @@
-/** Every advertised API, in every version, asked by users who lack the right. A new API needs a row here. */
+/** Calls every advertised API, in every version, as users who lack the right. A new API needs a row here. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel } from 'kafkajs';
@@ -35,11 +35,11 @@ const TOPIC = Errors.TOPIC_AUTHORIZATION_FAILED;
 const GROUP = Errors.GROUP_AUTHORIZATION_FAILED;
 const CLUSTER = Errors.CLUSTER_AUTHORIZATION_FAILED;
 const TXN = Errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-/** The answer has no error, and names nothing that the user may not know. */
+/** Expects a response without an error that lists nothing which the user may not see. */
 const FILTERED = Errors.NONE;
 
 const [name, groupId, transactionalId] = ['secret-topic', 'secret-group', 'secret-txn'];
-/** Has the field names of all APIs; the encoder takes those that it needs. */
+/** A partition entry with the field names of all APIs; the encoder uses those that it needs. */
 const partition = {
   index: 0,
   partition: 0,
@@ -58,7 +58,7 @@ const brokerResources = [{ resourceType: 4, resourceName: '1' }];
 const groupResources = [{ resourceType: 32, resourceName: groupId }];
 const joining = { groupId, sessionTimeoutMs: 10_000, protocolType: 'consumer', protocols: [{ name: 'range' }] };
 
-/** "nobody" and "neighbour" get the first code. The others get the code that they are listed with. */
+/** The users "nobody" and "neighbour" must get the error `code`, and those in `others` the code listed there. */
 type Row = [api: string, request: object, code: number, others?: Record<string, number>, versions?: [number, number]];
 
 const ROWS: Row[] = [
@@ -224,7 +224,7 @@ test('every advertised API has a row in the table of required rights', () => {
   ).toEqual([]);
 });
 
-test('every API refuses those without the right, and changes nothing for them', async () => {
+test('every API refuses users without the right, and their requests change nothing', async () => {
   const state = () => {
     const { start, highWatermark } = kafka.node().partition(name, 0);
     const topics = kafka

@@ -31,7 +31,7 @@ async function afterHandshake(version = 1) {
   return client;
 }
 
-test('before a login only ApiVersions is answered, and during one nothing else', async () => {
+test('before a login only ApiVersions is answered, and during a SASL exchange other requests close the connection', async () => {
   const client = await kafka.connect();
   expect((await client.send(ApiVersions, 0)).errorCode).toBe(0);
   await expect(client.send(Metadata, 1)).rejects.toThrow('connection closed');
@@ -39,7 +39,7 @@ test('before a login only ApiVersions is answered, and during one nothing else',
   await expect((await afterHandshake()).send(Metadata, 1)).rejects.toThrow('connection closed');
 });
 
-test('an unknown mechanism gets the list of known ones', async () => {
+test('an unknown SASL mechanism is answered with the list of supported ones', async () => {
   const client = await kafka.connect();
   const { errorCode, mechanisms } = await client.send(SaslHandshake, 1, { mechanism: 'GSSAPI' });
   expect([errorCode, mechanisms.length]).toEqual([Errors.UNSUPPORTED_SASL_MECHANISM, 3]);
@@ -75,7 +75,7 @@ test.each([plain('bob', 'wrong'), plain('nobody')])(
   },
 );
 
-test('after SaslHandshake v0, tokens are bare frames', async () => {
+test('after SaslHandshake v0, SASL tokens are sent as frames without a header', async () => {
   const sendToken = (client: RawClient, { authBytes }: { authBytes: Buffer }) => {
     client.socket.write(Buffer.concat([Buffer.of(0, 0, 0, authBytes.length), authBytes]));
     return client.nextFrame();

@@ -53,7 +53,7 @@ test('ApiVersions lists what is registered, also for a client without an id', as
   expect((await client.send(ApiVersions, 3, { clientSoftwareName: 'a b' })).errorCode).toBe(Errors.INVALID_REQUEST);
 });
 
-test('an ApiVersions from the future gets error 35 and the ranges in version 0, and the connection stays', async () => {
+test('an ApiVersions request of an unknown version gets UNSUPPORTED_VERSION and the ranges in version 0, and no disconnect', async () => {
   const client = await kafka.connect();
   client.sendOnly(ApiVersions, 99, {});
   const { errorCode, apiKeys } = decodeResponse(ApiVersions, 0, await client.nextFrame());
@@ -137,7 +137,7 @@ test('requests wait while a client does not read its responses, and continue whe
   expect(await Promise.all(responses)).toHaveLength(48);
 });
 
-test('a client that leaves during a long poll is noticed', async () => {
+test('the broker notices a client that disconnects during a long poll', async () => {
   const { name } = await kafka.createTopic();
   const client = await kafka.connect();
   await client.send(Probe, 1);
@@ -147,7 +147,7 @@ test('a client that leaves during a long poll is noticed', async () => {
   expect(probed.closed.aborted).toBe(true);
 });
 
-test('an acks=0 producer that leaves at once loses nothing, even while its requests are held back', async () => {
+test('an acks=0 producer that disconnects at once loses nothing, even while its requests are held back', async () => {
   const { name } = await kafka.createTopic();
   const client = await kafka.connect();
   await client.send(Probe, 1);

@@ -41,7 +41,7 @@ const ODD = {
 };
 let names: Names;
 
-/** Gives every named resource a large description. */
+/** Creates resources with large descriptions, for the requests to name. */
 beforeAll(async () => {
   const { name: topic, topicId } = await kafka.createTopic();
   names = { topic, topicId, group: 'group', transactionalId: 'producer' };
@@ -71,7 +71,7 @@ test('a partition that is named 100,000 times is described once', async () => {
   ]);
 });
 
-test('merging repeated request entries joins their arrays, and null asks for all', () => {
+test('merging repeated request entries joins their arrays, and a null array, which means all, wins', () => {
   const topic = (name, ...partitionIndexes) => ({ name, partitionIndexes });
   const groups = [
     { groupId: 'a', topics: [topic('t', 0, 1, 0), topic('u', 0)] },
@@ -87,7 +87,7 @@ test('merging repeated request entries joins their arrays, and null asks for all
   ]);
 });
 
-test('a request whose distinct elements exceed the budget is refused, and the connection stays', async () => {
+test('a request whose distinct elements exceed the budget is refused, and the connection stays open', async () => {
   const client = await kafka.connect();
   const producerIdFilters = Array.from({ length: 110_000 }, (_, i) => i);
   expect((await client.send(ListTransactions, 0, { producerIdFilters })).errorCode).toBe(Errors.INVALID_REQUEST);
@@ -107,7 +107,7 @@ test.each([
   expect(() => decode(table, 0, bytes, true)).toThrow(message);
 });
 
-test('a long response is written in slices, with the same bytes', () => {
+test('a long response that is encoded in slices has the same bytes as one encoded at once', () => {
   const partitions = Array.from({ length: 5000 }, (_, partitionIndex) => ({ partitionIndex, replicaNodes: [1] }));
   const body = { topics: [{ name: 't', partitions }, { name: null }] };
   for (const version of [0, 12]) {
@@ -138,7 +138,7 @@ test.each(seeds(2))('extreme requests of every API stay within their budget, see
     const api = APIS.find(({ key }) => key === apiKey)!;
     const version = pick([maxVersion, minVersion + Math.floor(random() * (maxVersion - minVersion + 1))]);
     const path = pick(arrayPaths(api.request, version)) ?? '';
-    // Odd values are large, so they get small counts. A few requests with the largest count suffice to find quadratic costs.
+    // Unusual values are large, so they get small counts. A few of the largest counts suffice to find quadratic costs.
     const hasOddValues = random() < 0.3;
     const count = countUpTo(hasOddValues ? 40 : pick([3000, 3000, 3000, 30_000]));
     const odd = (type: string) => (hasOddValues && random() < 0.3 ? pick(ODD[type] ?? []) : undefined);

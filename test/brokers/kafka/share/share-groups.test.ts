@@ -52,7 +52,7 @@ async function memberOf(groupId: string, memberId: string, topic: { name: string
 const accept = (firstOffset: number, lastOffset: number) => [{ firstOffset, lastOffset, acknowledgeTypes: [1] }];
 const WAIT = { maxWaitMs: 600_000, minBytes: 1 };
 
-test('a full window opens with an acknowledgement, and a closed connection gives its records to a waiting member', async () => {
+test('an acknowledgement frees room under the record lock limit, and a closed connection releases its records to a waiting member', async () => {
   const topic = await kafka.createTopic();
   for (const count of [100, 5]) await append(topic.name, count);
   const configs = { 'share.partition.max.record.locks': '100' };
@@ -64,7 +64,7 @@ test('a full window opens with an acknowledgement, and a closed connection gives
   expect(await waiting).toEqual(['0-0#2', '3-101#2']);
 });
 
-test('a group starts at a time, skips aborted records and markers, and waits for minBytes', async () => {
+test('a share group can start at a timestamp, skips aborted records and markers, and waits for minBytes', async () => {
   const topic = await kafka.createTopic({ offsets: 'dense' });
   const producer = { producerId: 7, producerEpoch: 0, baseSequence: 0, transactional: true };
   await append(topic.name, 1, 1000);

@@ -14,7 +14,7 @@ export class RawClient {
   readonly #waiting: { resolve: (frame: Buffer) => void; reject: (error: Error) => void }[] = [];
   #correlationId = 0;
 
-  /** @param socket connected; a TLS socket will do */
+  /** @param socket a connected TCP or TLS socket */
   constructor(socket: Socket) {
     this.socket = socket;
     socket.setNoDelay(true);
@@ -39,7 +39,7 @@ export class RawClient {
     return new RawClient(socket);
   }
 
-  /** Calls can be pipelined. Rejects with "connection closed" if the broker hangs up. */
+  /** Sends a request; calls can be pipelined. Rejects with "connection closed" if the broker disconnects. */
   async send<A extends Api>(
     api: A,
     version: number,
@@ -52,7 +52,7 @@ export class RawClient {
     return decodeResponse(api, version, frame);
   }
 
-  /** For a request without a response. @returns its correlation id */
+  /** Sends a request without waiting for a response. @returns its correlation id */
   sendOnly<A extends Api>(api: A, version: number, body: Encodable<A['request']>): number {
     const correlationId = ++this.#correlationId;
     this.socket.write(Buffer.concat(encodeRequest(api, { version, correlationId, clientId: this.clientId }, body)));

@@ -15,7 +15,7 @@ import { RawClient } from './client.js';
 export { until };
 
 export interface TestKafkaOptions {
-  /** Default 1. */
+  /** The number of nodes. Default 1. */
   readonly nodes?: number;
   readonly kafka?: KafkaOptions;
   readonly node?: Partial<NodeOptions>;
@@ -58,7 +58,7 @@ export class TestKafka {
   readonly #running = new Map<number, { node: Node; listener: KafkaListener; broker: Broker }>();
   readonly #clients: RawClient[] = [];
   #directory = '';
-  /** Native and Kafka port of each node in turn. They stay the same over restarts. */
+  /** The native and the Kafka port of each node, alternating. They stay the same across restarts. */
   #ports: number[] = [];
   #topics = 0;
 
@@ -155,7 +155,7 @@ export class TestKafka {
     return client;
   }
 
-  /** A topic with a new name unless one is given. Resolves when every partition can be read and written. */
+  /** Creates a topic, by default with a new name. Resolves when every partition can be read and written. */
   async createTopic({ name = `topic-${++this.#topics}`, ...options }: CreateTopicOptions & { name?: string } = {}) {
     const topicId = await this.nodes[0]!.cluster.createTopic(name, options);
     for (let index = 0; index < (options.partitions ?? 1); index++) await this.leaderOf(name, index);

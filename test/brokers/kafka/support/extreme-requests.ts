@@ -18,7 +18,7 @@ export interface Extreme {
   readonly count: number;
   /** The number of distinct elements in the long array. */
   readonly distinct: number;
-  /** May replace the value of a field. */
+  /** Returns an unusual value for a field of this type, if it is to have one. */
   odd?(type: string): unknown;
 }
 
@@ -38,7 +38,7 @@ const NUMBERS = {
   replicationFactor: 1,
 };
 
-/** One record of a megabyte in about a kilobyte. */
+/** A batch with one record of a megabyte, compressed to about a kilobyte. */
 const compressed = (() => {
   const plain = batchOf(['a'.repeat(500_000)]);
   const batch = Buffer.concat([plain.subarray(0, 61), gzipSync(plain.subarray(61))]);

@@ -1,4 +1,4 @@
-/** Short ways to write and read one partition through a `RawClient`. */
+/** Shorthands for writing and reading one partition through a `RawClient`. */
 import { Fetch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { BatchBuilder, type BatchProducer, decodeBatch, readBatchHeader } from '../../../../src/main.js';
 import type { RawClient } from './client.js';
@@ -21,7 +21,7 @@ export async function produce(
   return responses[0]!.partitionResponses[0]!;
 }
 
-/** @returns the partition's result, with the values of its records. Those of aborted transactions are among them. */
+/** @returns the partition's result, with the values of its records, including those of aborted transactions */
 export async function fetchFrom(
   client: RawClient,
   topic: string,

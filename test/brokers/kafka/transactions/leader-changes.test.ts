@@ -49,7 +49,7 @@ function simulate(scenario: (cluster: SimulatedCluster, kafka: Awaited<ReturnTyp
   return SimulatedCluster.run(1, async (cluster) => scenario(cluster, await setUp(cluster)), options, { size: 4 });
 }
 
-test('a commit is answered as soon as its coordinator hands over, and the successor writes the markers', () =>
+test('a commit is answered as soon as its coordinator transfers leadership, and the new coordinator writes the markers', () =>
   simulate(async (cluster, { send, stateOf }) => {
     const { leader, replicas } = stateOf(TRANSACTION_TOPIC.name, index);
     const successor = replicas.find((id) => id !== leader);
@@ -75,7 +75,7 @@ test('a commit is answered as soon as its coordinator hands over, and the succes
     expect(described.transactionStates).toMatchObject([{ transactionState: 'CompleteCommit' }]);
   }));
 
-test('no answer lacks a leader or a coordinator while replicas move', () =>
+test('no response lacks a leader or a coordinator while replicas are reassigned', () =>
   simulate(async (cluster, { send, find, stateOf }) => {
     const admin = cluster.admin();
     const errors = new Set<number>();
@@ -108,7 +108,7 @@ test('no answer lacks a leader or a coordinator while replicas move', () =>
     expect(errors).toEqual(new Set([Errors.NONE, Errors.NOT_COORDINATOR, Errors.INVALID_PRODUCER_ID_MAPPING]));
   }));
 
-test('a partition that is offline delays no Metadata', () =>
+test('an offline partition does not delay Metadata responses', () =>
   simulate(async (cluster, { send, stateOf }) => {
     const { replicas } = stateOf('orders', 0);
     for (const id of replicas.slice(1)) cluster.sim(id).kill();

@@ -22,7 +22,7 @@ import { batchOf, produce } from '../support/records.js';
 
 /** Resources that nobody may use, as "type:name". */
 const denied = new Set<string>();
-/** Runs once, between a batch's check and its append. */
+/** A callback that runs once, between a batch's verification and its append. */
 let afterCheck: (() => Promise<unknown>) | undefined;
 
 const interference: Family = {
@@ -64,7 +64,7 @@ async function coordinatorOf(key: string) {
   return { id, client: await kafka.connect(id) };
 }
 
-/** An initialized producer and a topic. */
+/** Creates a topic and an initialized transactional producer. */
 async function setUp({ transactionTimeoutMs = 600_000, transactionalId = `txn-${++ids}` } = {}) {
   const { name } = unusedTopics.pop()!;
   const coordinator = await coordinatorOf(transactionalId);
@@ -101,7 +101,7 @@ async function setUp({ transactionTimeoutMs = 600_000, transactionalId = `txn-${
   };
 }
 
-/** What a read-committed consumer gets, once no transaction is open. */
+/** Returns the values that a read-committed consumer gets, once no transaction is open. */
 async function committed(topic: string): Promise<string[]> {
   const partition = kafka.node(await kafka.leaderOf(topic)).partition(topic, 0);
   await until('no transaction is open', () => partition.lastStableOffset === partition.highWatermark);
@@ -135,7 +135,7 @@ test('only the coordinator answers for a transactional id', async () => {
   expect((await other.send(EndTxn, 3, producer)).errorCode).toBe(Errors.NOT_COORDINATOR);
 });
 
-test('a write outside its open transaction is refused, before it began and after it ended', async () => {
+test('a transactional write is refused before its transaction begins and after it ends', async () => {
   const it = await setUp();
   expect([await it.write('early', 0), await it.write('early', 0, 11)]).toEqual([
     Errors.INVALID_TXN_STATE,
@@ -151,7 +151,7 @@ test('a write outside its open transaction is refused, before it began and after
   expect(await committed(it.name)).toEqual(['pipelined 0', 'pipelined 1', 'pipelined 2']);
 });
 
-test('batches that are pipelined behind a first one wait until it is compressed', async () => {
+test('batches pipelined after the first of a transaction wait until the broker has compressed that one', async () => {
   const it = await setUp();
   await kafka.node(await kafka.leaderOf(it.name)).cluster.alterTopic(it.name, { compression: 'gzip' });
   const values = [0, 1, 2].map((i) => `${i}`.repeat(8000));
@@ -160,7 +160,7 @@ test('batches that are pipelined behind a first one wait until it is compressed'
   expect(await committed(it.name)).toEqual(values);
 });
 
-test('a marker between the check and the append refuses the write', async () => {
+test('a write is refused if a transaction marker arrives between its verification and its append', async () => {
   const it = await setUp();
   await it.add();
   afterCheck = () => it.end(false).then(it.completed);
@@ -187,7 +187,7 @@ test('with transaction version 2, writes add their partitions and every transact
   expect(await committed(it.name)).toEqual(['committed']);
 });
 
-test('a new instance aborts the open transaction, and the old one is told in the terms of its version', async () => {
+test('a new producer instance aborts the open transaction, and the old one gets the fencing error of its request version', async () => {
   const it = await setUp();
   await it.add();
   await it.write('zombie', 0);

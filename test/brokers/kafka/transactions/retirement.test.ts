@@ -25,7 +25,7 @@ class Coordinator {
     return this.machine.apply(command, this.entry);
   }
 
-  /** One instance with one transaction. @returns a function that sends its commit */
+  /** Runs one producer instance with one transaction. @returns a function that sends its commit */
   run(transactionalId: string, result = 'commit', bumpsEpoch = false) {
     const init = {
       type: 'init',
@@ -40,7 +40,7 @@ class Coordinator {
     return (changes = {}) => this.apply({ type: 'end', ...producer, result: 'commit', bumpsEpoch, ...changes });
   }
 
-  /** Continues from a snapshot. */
+  /** Retires ids, and then restores the state machine from its snapshot. */
   async retire(idleBefore = 0) {
     for (const command of await planRetirement(this.machine, idleBefore, new Pacer(systemEnvironment)))
       this.apply(command);
@@ -75,7 +75,7 @@ test.each([false, true])(
   },
 );
 
-test.each([false, true])('the producer of a retired id goes on (version 2: %s)', async (bumpsEpoch) => {
+test.each([false, true])('the producer of a retired id can continue (version 2: %s)', async (bumpsEpoch) => {
   const it = new Coordinator();
   const commits = SERIES.map((id) => it.run(id, 'commit', bumpsEpoch));
   await it.retire();
@@ -92,7 +92,7 @@ test.each([false, true])('the producer of a retired id goes on (version 2: %s)',
   if (bumpsEpoch) expect(commits[6]({ producerEpoch: 1, result: 'abort' })).toMatchObject({ producerEpoch: 2 });
 });
 
-test('a new instance of a retired id fences the old one for good, and sees by its epoch that the id was used', async () => {
+test('a new instance of a retired transactional id gets a higher epoch, and fences the old instance for good', async () => {
   const it = new Coordinator();
   for (const id of SERIES) it.run(id);
   await it.retire();
@@ -123,7 +123,7 @@ test('other transactional ids are evicted only if no series of ids can be retire
   expect(it.ids.filter((id) => !SERIES.includes(id))).toEqual(['billing']);
 });
 
-test('a new expiry applies to stored ids; before it, snapshots keep the released format', () => {
+test('a new id expiry applies to stored ids; until one is configured, snapshots keep the released format', () => {
   const it = new Coordinator();
   it.run('a');
   expect(it.machine.snapshotParts).toBeUndefined();

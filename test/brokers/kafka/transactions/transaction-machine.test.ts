@@ -1,4 +1,4 @@
-/** The coordinator's rules that need exact timing or states that take long to reach. */
+/** The transaction coordinator's rules that need exact timing, or states that take long to reach. */
 import { expect, test } from 'vitest';
 import {
   COORDINATOR_EPOCH_LIMITS,
@@ -18,7 +18,7 @@ const CONCURRENT = { error: 'CONCURRENT_TRANSACTIONS' };
 const INVALID = { error: 'INVALID_TXN_STATE' };
 const epoch = (producerEpoch: number, producerId = 1) => ({ producerId, producerEpoch });
 
-/** Producer 1 has been initialized, with a timeout of 100 ms. */
+/** Returns a coordinator in which producer 1 is initialized, with a transaction timeout of 100 ms. */
 function coordinator(stored: Partial<Transaction> = {}) {
   const rounds: MarkerRound[] = [];
   const machine = new TransactionMachine({
@@ -55,7 +55,7 @@ function coordinator(stored: Partial<Transaction> = {}) {
   return it;
 }
 
-test('a new instance aborts the open transaction and fences the old one for good', () => {
+test('a new producer instance aborts the open transaction and fences the old instance for good', () => {
   const it = coordinator();
   it.add(epoch(0));
   expect(it.init()).toEqual(CONCURRENT);
@@ -67,7 +67,7 @@ test('a new instance aborts the open transaction and fences the old one for good
   expect(it.state()).toBe('Ongoing');
 });
 
-test('a repeated request for a new epoch gets the same one', () => {
+test('a repeated request to bump the producer epoch gets the same epoch', () => {
   const it = coordinator();
   expect([it.init(epoch(0)), it.init(epoch(0))]).toMatchObject([epoch(1), epoch(1)]);
   it.add(epoch(1));
@@ -129,7 +129,7 @@ test('with transaction version 2, a delayed EndTxn cannot end the next transacti
   expect(it.state()).toBe('Ongoing');
 });
 
-test('exhausted epochs lead to a new producer id, after the markers of the old one', () => {
+test('exhausted producer epochs lead to a new producer id, once the markers of the old id are written', () => {
   const last = epoch(MAX_PRODUCER_EPOCH);
   const idle = coordinator(last);
   expect([idle.init(last), idle.init(last)]).toMatchObject([epoch(0, 2), epoch(0, 2)]);
@@ -158,7 +158,7 @@ test('exhausted coordinator epochs lead to a new producer id', () => {
   expect(it.init(epoch(0))).toEqual({ ...epoch(0, 2), coordinatorEpoch: 0 });
 });
 
-test('an idle id expires; one that waits for markers does not', () => {
+test('an idle transactional id expires, but not one that waits for markers', () => {
   const it = coordinator();
   it.add(epoch(0));
   it.end(epoch(0), 'commit');
