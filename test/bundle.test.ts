@@ -79,17 +79,17 @@ test.each(['esm', 'cjs'])(
   },
 );
 
-test.each(['darwin', 'win32'] as const)('on %s clients have every codec', async (platform) => {
+test.each(['darwin', 'win32'] as const)('on %s, clients without the addon support every codec', async (platform) => {
   const folder = projectWith((path) => symlinkSync(root, path));
   const codecs = ['snappy', 'lz4', 'zstd'];
   expect(await runBundled(roundTrips(codecs), { platform, folder })).toEqual(codecs.map((codec) => `${codec} true`));
 });
 
-test('off Linux a store opens without the addon, even in a lone bundle', async () => {
+test('on platforms other than Linux, a store opens without the addon, even in a bundle without the package', async () => {
   expect(await runBundled(OPENS_STORE, { platform: 'darwin' })).toEqual(['opened']);
 });
 
-test('a bundled store uses the package next to it, or says what is missing', async () => {
+test('a bundled store loads the addon from the installed package, or reports what is missing', async () => {
   const unbuilt = projectWith((path) => {
     mkdirSync(path);
     writeFileSync(join(path, 'package.json'), '{"name":"varve"}');

@@ -20,11 +20,11 @@ test('--broker overrides VARVE_BROKERS, which overrides the default', () => {
   expect(brokersOf('not an address', '--broker', 'b:2')).toEqual(['b:2']);
 });
 
-test.each(['', ' ', 'localhost'])('VARVE_BROKERS=%j is refused by name, not replaced by the default', (variable) => {
+test.each(['', ' ', 'localhost'])('VARVE_BROKERS=%j is refused, not replaced by the default', (variable) => {
   expect(() => brokersOf(variable)).toThrow(/VARVE_BROKERS/);
 });
 
-test('varve status finds its node the same way', () => {
+test('varve status chooses its broker by the same precedence', () => {
   expect(statusCommand().options.find(({ long }) => long === '--broker')).toMatchObject({
     envVar: 'VARVE_BROKERS',
     defaultValue: ['127.0.0.1:9101'],

@@ -1,4 +1,4 @@
-/** The commands on topics that a broker's clients have made. */
+/** CLI commands on topics that a broker's clients have created. */
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { type EmbeddedKafka, startKafka } from '../../src/exports/kafka.js';
@@ -32,7 +32,7 @@ test('read_committed leaves out an aborted transaction, and does not wait for an
   expect(await output('consume', 'payments', '--exit-at-end', '--isolation', 'read_committed')).toBe('commit\n');
 });
 
-test.each(['topic', 'partition'])('%s list is narrow, and shows internal topics on request', async (command) => {
+test.each(['topic', 'partition'])('%s list fits 120 columns, and hides internal topics by default', async (command) => {
   await expect.poll(() => output(command, 'list')).not.toMatch(/__transaction_state|__consumer_offsets/);
   const all = await output(command, 'list', '--internal');
   expect(all).toMatch(/__transaction_state.*payments|payments.*__transaction_state/s);

@@ -91,7 +91,7 @@ test('varve dev serves Kafka clients on every node, and creates topics on demand
   expect(await stop(child, 'SIGINT')).toBe(0);
 });
 
-test('varve user edits the file, keeps what else it holds, and stores no password', async () => {
+test('varve user edits the users file, keeps its other content, and stores no plain-text password', async () => {
   const path = join(temporaryDirectory(), 'users.yaml');
   const user = (command: string[], input = '') => varveWithInput(input, 'user', ...command, '--users-file', path);
   expect((await user(['set', 'alice'], '\ufeffpäss word \r\n')).code).toBe(0);

@@ -27,7 +27,7 @@ test('exits with 0 without anomalies, 1 with anomalies, and 2 if the history is 
   }
 });
 
-test('- reads standard input, --json is the verdict as one object', async () => {
+test('varve check - reads standard input, and --json prints the verdict as one object', async () => {
   const { code, stdout } = await check(['-', '--json'], readFileSync(`${HISTORIES}poll-skip.jsonl`, 'utf8'));
   expect(code).toBe(1);
   expect(JSON.parse(stdout)).toMatchObject({

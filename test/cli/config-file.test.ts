@@ -158,7 +158,7 @@ topics:
     );
   });
 
-  test('that lacks a setting names it, as flag and as key', () => {
+  test('that lacks a required setting gets an error with its flag and its key', () => {
     expect(() => nodeSettings(parseConfig('id: 1\n', 'node.yaml'))).toThrow(
       /--cluster-id <name> is missing \(in a file: clusterId\)/,
     );

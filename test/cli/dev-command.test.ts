@@ -14,7 +14,7 @@ function file(name: string, text: string, encoding: BufferEncoding = 'utf8'): st
   return path;
 }
 
-test('--all and flags without a number take the standard ports, and a flag wins over the file', () => {
+test('--all and listener flags without a port use the standard ports, and a flag overrides the file', () => {
   const config = file(
     'varve.yaml',
     '\ufeffall: true\r\nstomp: off\r\nkafka: 1000\r\nqueues: [0042]\r\nusers: { 007: 1.10 }\r\n',
@@ -70,7 +70,7 @@ test.each([
   });
 });
 
-test('a port in use is named', async () => {
+test('varve dev names a port that is already in use', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   onTestFinished(() => void server.close());
   await once(server, 'listening');
@@ -133,7 +133,7 @@ test('the nodes end when varve dev is killed', async () => {
   );
   const { pids } = JSON.parse(line);
   await stop(child, 'SIGKILL');
-  // An orphan that has ended stays a zombie where nothing reaps it.
+  // Count a zombie as ended, since an orphan stays one where no init process reaps it.
   const runs = (): boolean => {
     try {
       return !/^State:\s+Z/m.test(readFileSync(`/proc/${pids[0]}/status`, 'utf8'));

@@ -1,4 +1,4 @@
-/** A newcomer's first minutes: a cluster, records in, records out, a node that is killed. */
+/** A newcomer's first steps: start a cluster, produce and consume records, and kill a node. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -7,7 +7,7 @@ import { freePorts } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { PROGRAM, startVarve, stop, varve, varveProcess, varveWithInput } from './varve.js';
 
-test('a command reports that no node answers while it retries', async () => {
+test('a command reports that no node answers while it keeps retrying', async () => {
   const [port] = await freePorts(1);
   const args = ['consume', 'lines', '--broker', `127.0.0.1:${port}`];
   const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'ignore', 'pipe'] });

@@ -4,7 +4,7 @@ import { transferredBytes, whenBulk } from '../../src/cli/eager-compilation.js';
 
 const MIB = 2 ** 20;
 
-test('traffic counts as bulk by its rate, after a whole interval, and once', () => {
+test('whenBulk calls back once, after traffic has stayed at a high rate for a whole interval', () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   let bytes = 500 * MIB;
@@ -23,7 +23,7 @@ test('traffic counts as bulk by its rate, after a whole interval, and once', () 
   expect(onBulk).toHaveBeenCalledOnce();
 });
 
-test.runIf(process.platform === 'linux')('bytes written by the process count as traffic', () => {
+test.runIf(process.platform === 'linux')('whenBulk counts bytes written by the process as traffic', () => {
   const before = transferredBytes();
   writeFileSync('/dev/null', Buffer.alloc(MIB));
   expect(transferredBytes() - before).toBeGreaterThanOrEqual(MIB);

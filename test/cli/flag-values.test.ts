@@ -25,7 +25,7 @@ function flagsOf(command: Command, path = command.name()): { path: string; optio
 
 const flags = (await Promise.all([...COMMANDS.values()].map((load) => load()))).flatMap((each) => flagsOf(each));
 
-/** Undefined if the flag refuses the text. `varve bench` parses late, since scenario files share its flags. */
+/** Parses a flag's value; undefined if refused. `varve bench` parses late, since scenario files share its flags. */
 function read(option: Option, text: string): string | undefined {
   try {
     const { parseArg = () => planFrom({ [option.attributeName()]: text }) } = option;
@@ -60,7 +60,7 @@ test('a flag that takes a number takes every spelling of it, with or without a u
   expect(checked).toBeGreaterThan(150);
 });
 
-test('the subcommands of varve bench refuse a word with the error of the shared parsers', async () => {
+test('the subcommands of varve bench refuse a non-numeric value with the error of the shared parsers', async () => {
   const needed = { 'bench knee': ['--p99', '1'], 'bench ab': [], 'bench micro': [], 'bench peers': [] };
   for (const [command, args] of Object.entries(needed)) {
     for (const { path, option } of flags) {
@@ -71,7 +71,7 @@ test('the subcommands of varve bench refuse a word with the error of the shared 
   }
 });
 
-test('choices are read in any case', () => {
+test('flag values from a list of choices are case-insensitive', () => {
   for (const { option } of flags) {
     for (const choice of option.argChoices ?? [])
       expect(option.parseArg!(choice.toUpperCase(), undefined)).toBe(option.parseArg!(choice, undefined));

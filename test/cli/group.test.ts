@@ -36,7 +36,7 @@ async function append(topic: string, partition: number, ...values: string[]): Pr
   ).baseOffset;
 }
 
-/** Adds a control batch to every partition. */
+/** Forces an election, which adds a control batch to every partition. */
 async function elect(): Promise<void> {
   await cluster.stopNode(1);
   await cluster.startNode(1);
@@ -74,7 +74,7 @@ test('a group is listed, described, reset and deleted', async () => {
   await expect(admin.deleteGroup('audit')).rejects.toMatchObject({ code: 'UNKNOWN_GROUP' });
 });
 
-test('lag and --last count records, not the offsets that elections take', async () => {
+test('lag and --last count records, not the offsets of election control batches', async () => {
   const first = await append('elected', 0, 'a', 'b');
   await admin.resetGroup('reader', { topic: 'elected', to: first + 2 });
   await elect();
@@ -91,7 +91,7 @@ test('lag and --last count records, not the offsets that elections take', async 
   expect(stdout).toBe(`${first + 1}=b\n${third}=c\n`);
 });
 
-test('deleted records are no lag, and an offset beyond the end is reported', async () => {
+test('deleted records do not count as lag, and a committed offset beyond the end is reported', async () => {
   const first = await append('trimmed', 0, 'a', 'b', 'c');
   await admin.resetGroup('slow', { topic: 'trimmed', to: 'earliest' });
   await admin.deleteRecords('trimmed', 0, first + 2);
@@ -105,7 +105,7 @@ test('deleted records are no lag, and an offset beyond the end is reported', asy
   });
 });
 
-test('a reset finds a time, and changes nothing if it is refused', async () => {
+test('a group can be reset to a timestamp, and a refused reset changes nothing', async () => {
   const first = await append('resets', 0, 'a', 'b', 'c', 'd', 'e');
   await admin.resetGroup('timed', { topic: 'resets', to: { time: Date.now() + 86_400_000 } });
   expect(await lagOf('timed')).toBe(0);

@@ -50,7 +50,7 @@ test('exits with 0 if the directory is intact, 1 if it is corrupted, and 2 if it
   }
 });
 
-test('--json is one object; with --records one per line, the directory last', async () => {
+test('--json prints one object, or with --records one per line with the directory last', async () => {
   const path = await store();
   const whole = JSON.parse((await inspect(path, '--json')).stdout) as { partitions: { name: string; end: number }[] };
   expect(whole.partitions).toMatchObject([{ name: 'events-0', end: 2 }]);
@@ -64,7 +64,7 @@ test('--json is one object; with --records one per line, the directory last', as
   expect(lines[3]!.record).toMatchObject({ offset: 1, key: null, value: { base64: '/w==' } });
 });
 
-test('after kill -9 nothing that was acknowledged from memory is said to be missing', async () => {
+test('after kill -9, no record that was acknowledged from memory is reported as missing', async () => {
   const path = temporaryDirectory();
   const opened = await openStore(path, { create: true, journalFileBytes: 1024 * 1024 });
   const log = await opened.openLog('events', 0, { flush: 'async' });
@@ -86,7 +86,7 @@ test('the text output shows batches, records and the journal', async () => {
   expect((await inspect(path, '--partition', 'events-0', '--offset', '1')).stdout).toMatch(/offsets 1 to 1/);
 });
 
-test('reading follows the back-pressure of the output', async () => {
+test('varve inspect reads no faster than its output is consumed', async () => {
   const path = await store();
   const written: string[] = [];
   const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => {

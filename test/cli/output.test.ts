@@ -31,7 +31,7 @@ test('a slow reader gets the whole output', async () => {
   expect(await shell('"$0" "$1" inspect "$2" --records | (sleep 1; cat)', directory)).toEqual({ stdout, code: 0 });
 });
 
-test('records that could not be written to a full file are delivered again', async () => {
+test('records that varve consume could not write to a full file are consumed again by the next run', async () => {
   const cluster = await startCluster(1);
   const client = await cluster.client(await cluster.leader());
   const values = Array.from({ length: RECORDS }, (_, i) => `value-${i}`);

@@ -83,7 +83,7 @@ test('status reports the current state, not the state at startup', async () => {
   ]);
 });
 
-test('a list asks for all partitions at once: a node that hangs is waited for once', async () => {
+test('partition list queries all partitions concurrently, so a hanging node causes only one wait', async () => {
   const cluster = await FakeCluster.open(1, { t: 5 });
   onTestFinished(() => cluster.close());
   const waiting: FakeRequest[] = [];

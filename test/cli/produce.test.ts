@@ -55,7 +55,7 @@ describe('input as Windows saves it', () => {
     });
   });
 
-  test('JSON skips a byte order mark and blank lines, and stops at Windows-1252', async () => {
+  test('JSON input skips a byte order mark and blank lines, and stops at a line in Windows-1252', async () => {
     const latin = Buffer.from('{"key":"Müller"}\n{"value":"later"}\n', 'latin1');
     expect(await produce(Buffer.concat([Buffer.from('\ufeff{"value":"a"}\r\n\r\n'), latin]), ['--from-json'])).toEqual({
       code: 2,
@@ -86,7 +86,7 @@ describe('a refused record is named, and nothing after it is written', () => {
 describe('copying consumed JSON records', () => {
   const lines = (...records: object[]) => records.map((record) => JSON.stringify(record)).join('\n');
 
-  test('keeps records without a key in their partitions, where the topic has them', async () => {
+  test('keeps records without a key in their original partitions, if the target topic has those', async () => {
     const input = lines(...[2, 1, 2, 0, 7].map((partition, i) => ({ partition, value: `v${i}` })));
     const { stored } = await produce(input, ['--from-json'], { partitions: 3 });
     expect(stored.filter((each) => !each.endsWith('v4'))).toEqual(['0 null v3', '1 null v1', '2 null v0', '2 null v2']);
@@ -103,7 +103,7 @@ describe('copying consumed JSON records', () => {
   });
 });
 
-test('after a failure in flight, the lines that were written and those in doubt are listed', () => {
+test('after a failure in flight, the lines that were written and those with an unknown outcome are listed', () => {
   const outcome = new ProduceOutcome();
   for (const line of [1, 2, 4, 8, 9]) outcome.callbackFor(line)(null, 0, 0);
   for (const line of [6, 5, 10]) outcome.fail(line, new VarveError('OUTCOME_UNKNOWN', 'no answer'));

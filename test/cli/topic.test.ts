@@ -12,7 +12,7 @@ const varveAt =
   (...args: string[]) =>
     run(...args, '--broker', broker);
 
-test('topics are created, shown, changed and deleted, and exit codes tell what happened', async () => {
+test('topics are created, shown, changed and deleted, with the matching exit codes', async () => {
   const cluster = await startCluster(1, { topics: [], rack: 'r1' });
   const { host, port } = cluster.peers[0]!;
   const varve = varveAt(`${host}:${port}`);
@@ -38,7 +38,7 @@ test('topics are created, shown, changed and deleted, and exit codes tell what h
   expect((await varve('topic', 'list')).stdout).toBe('no topics\n');
 });
 
-test('defaults are changed and shown, and new topics get them', async () => {
+test('topic defaults are changed and shown, and new topics inherit them', async () => {
   const varve = varveAt((await startCluster(1)).brokers[0]!);
   expect((await varve('topic', 'defaults')).stdout).toBe('no defaults are set\n');
   expect((await varve('topic', 'defaults', 'compression=uncompressed,retentionMs=7d')).stdout).toMatch(
@@ -69,7 +69,7 @@ test('create takes --partitions and --replicas, and describe shows the settings 
   expect(stdout).toMatch(/segmentBytes +│ 256MiB +│ default/);
 });
 
-test('changes use the syntax of settings, and "default" resets one', () => {
+test('topic alter takes the same setting syntax as create, and "default" resets a setting', () => {
   expect(topicChanges('a:partitions=3,flush=none,retentionMs=default')).toEqual({
     name: 'a',
     partitions: 3,

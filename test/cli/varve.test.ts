@@ -53,7 +53,7 @@ describe('varve node', () => {
     expect(await stop(second.child, 'SIGINT')).toBe(0);
   });
 
-  test('takes settings from a file and flags, answers status and metrics, and shares no directory or port', async () => {
+  test('takes settings from a file and flags, serves status and metrics, and refuses a directory or port in use', async () => {
     await writeFile(
       'node.yaml',
       'id: 1\nclusterId: from-file\ndata: d1\nlisten: 127.0.0.1:0\ntopics:\n  - name: events\n    partitions: 2\nformatIfMissing: true\n',
@@ -89,7 +89,7 @@ describe('varve node', () => {
     expect((await varve('inspect', 'd3')).stdout).toContain('Opening it needs no recovery.');
   });
 
-  test('without a formatted directory it says what to do', async () => {
+  test('explains what to do if the directory is not formatted', async () => {
     await expectNoStart(
       single('nowhere'),
       /^varve: DIRECTORY_MISSING: .*varve format --data nowhere --id 1 --cluster-id demo.*\n$/,

@@ -17,7 +17,7 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** A pipe is a socket to Node.js, and commands tell it from a file by that. */
+/** A fake pipe. Node.js represents pipes as sockets, which is how commands tell them from files. */
 class Pipe extends Socket {
   text = '';
 
@@ -28,7 +28,7 @@ class Pipe extends Socket {
   }
 }
 
-/** One command at a time: it borrows the standard streams and the exit code of this process. */
+/** Runs a command with this input. Run one at a time: it borrows this process's standard streams and exit code. */
 export async function varveWithInput(input: string | Buffer, ...args: string[]): Promise<Ended> {
   if (process.stdout instanceof Pipe) throw new Error('another command is still running');
   const streams = { stdin: Readable.from([Buffer.from(input)]), stdout: new Pipe(), stderr: new Pipe() };
@@ -57,10 +57,10 @@ export function varveProcess(...args: string[]): Promise<Ended> {
   });
 }
 
-/** A process that runs until it is stopped, at the latest when the test has ended. Resolves at its first line of output. */
+/** Starts a process that is stopped when the test ends, at the latest. Resolves at its first line of output. */
 export async function startVarve(...args: string[]): Promise<{ child: ChildProcess; line: string }> {
   const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-  // `varve dev` has to end its nodes.
+  // Stop `varve dev` with SIGINT, so that it can stop its nodes.
   onTestFinished(async () => void (await stop(child, args[0] === 'dev' ? 'SIGINT' : 'SIGKILL')));
   let stderr = '';
   child.stderr.on('data', (chunk) => (stderr += chunk));

@@ -12,7 +12,7 @@ import { STORE_OPTIONS } from './workload.mjs';
 
 /** The delay of scheduled messages and timers. It is below the 15-minute timeout of the open Kafka transaction. */
 export const DELAY_MS = 600_000;
-/** The state of round 1 is in snapshots, and that of round 2 in the commands after them. */
+/** The fixture is written in two rounds: round 1 ends up in snapshots, and round 2 in the log after them. */
 export const ROUNDS = [1, 2];
 
 export type Brokers = Awaited<ReturnType<typeof startBrokers>>;
@@ -100,7 +100,7 @@ export async function snapshotAll({ node }: Brokers): Promise<void> {
   }
 }
 
-/** @returns the fields that name the undecided half message */
+/** Writes one round of the fixture. @returns the fields that identify its undecided half message */
 export async function writeBrokers(brokers: Brokers, n: number) {
   await writeQueues(brokers, n);
   await writeAmqp(brokers, n);
@@ -170,7 +170,7 @@ async function writeRocketmq({ rocketmq }: Brokers, n: number) {
   return rocketmq.prepare(topic, 'half', `producers-${n}`);
 }
 
-/** Everything that the queue engine shows, and the topics, as JSON. */
+/** Returns the queue engine's whole visible state, and the topics, as JSON. */
 export async function readBrokers({ node, engine }: Brokers) {
   const queues = {};
   for (const queue of engine.topology.queues()) {

@@ -127,7 +127,7 @@ export async function writeCluster(cluster) {
     await consumer.commit();
     await consumer.close();
 
-    // A new leader epoch, and a new membership.
+    // Give the partition a new leader epoch and a new membership.
     await lead(admin, 'codecs', 0, round + 1);
     const [leaving] = (await admin.describePartition('moved', round)).replicas;
     await admin.moveReplicas(
@@ -150,7 +150,7 @@ export async function writeCluster(cluster) {
     await log.compact();
   }
   await produce(cluster, 'compacted', [{ key: 'tail', value: 'not compacted yet' }]);
-  // Until the async log counts as idle, its proof of completeness is in shared memory, which no archive holds.
+  // Wait until the async log is idle. Until then, its proof of completeness is in unarchived shared memory.
   while (nodes.some((node) => node.replica('async', 0).log.state().relaxed)) await sleep(100);
 }
 

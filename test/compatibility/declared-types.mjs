@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { API, SignatureKind, SymbolFlags } from 'typescript/unstable/sync';
 
-/** Reachable from the declarations, but only for the project's own simulator and tests. */
+/** Names that the declarations expose, but that only the project's own simulator and tests use. */
 const INTERNAL = new Set([
   'Node.start(2)',
   'Store.open',
@@ -53,7 +53,7 @@ function flatten(checker, exported, dist) {
 
   function describe(path, type, parents = []) {
     const name = names.get(type.getAliasSymbol()?.id) ?? names.get(type.getSymbol()?.id);
-    // Whether a union keeps its name depends on how it was declared.
+    // Skip the names of unions, since whether one keeps its name depends on how it was declared.
     if (name !== undefined && !type.isUnionType()) facts.add(`${path}: ${name}`);
     else if (!parents.includes(type.id)) spellOut(path, type, [...parents, type.id]);
   }
@@ -63,7 +63,7 @@ function flatten(checker, exported, dist) {
     if (type.isUnionType() && checker.typeToString(type) !== 'boolean') {
       for (const each of type.getTypes()) describe(path, each, parents);
     } else if (type.isStringLiteralType() && path.startsWith('torture:ANOMALIES.')) {
-      // Descriptions for people, which may be reworded.
+      // These literals are descriptions for people, which may be reworded.
       facts.add(`${path}: string`);
     } else if (type.isTypeParameter()) {
       facts.add(`${path}: generic`);
@@ -76,7 +76,7 @@ function flatten(checker, exported, dist) {
       type.isIntersectionType() ||
       (type.isObjectType() && (!symbol || symbol.name.startsWith('__') || isOurs(symbol)))
     ) {
-      // A type that extends a pinned one may take its place.
+      // A type that extends one from the release may replace it.
       for (const part of type.isIntersectionType()
         ? type.getTypes()
         : type.isClassOrInterface()

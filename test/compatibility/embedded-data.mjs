@@ -47,7 +47,10 @@ export async function openEmbedded(varve, directory, create = false) {
   return { store, logs, ledger, produce, close };
 }
 
-/** Round 0 ends in a checkpoint, so a store that is killed after round 1 has each kind of change in the journal too. */
+/**
+ * Writes the embedded fixture. Round 0 ends in a checkpoint, so a store that is killed after round 1 has each kind of
+ * change in the journal too.
+ */
 export async function writeEmbedded(embedded) {
   await writeRound(embedded, 0);
   await embedded.store.checkpoint();
@@ -101,7 +104,7 @@ async function writeProducers({ logs: { producers: log }, produce }, round) {
   if (round === 1) produce(log, 'open', { producerId: PRODUCERS.open, baseSequence: 0, transactional: true });
 }
 
-/** What Raft does to a follower's log: a reset, a vote, a truncation and a new leader epoch. */
+/** Applies Raft's operations on a follower's log: a reset, a vote, a truncation and a new leader epoch. */
 async function writeReplica({ logs: { replica: log }, produce }, round) {
   const epoch = round * 2 + 1;
   log.reset(log.end + 100, epoch - 1, undefined);

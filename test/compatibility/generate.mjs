@@ -1,7 +1,7 @@
 /**
- * Has the last release write the fixtures: `node test/compatibility/generate.mjs [name…]`. Run it to cover more of the release, never
- * to make a failing test pass. Each archive holds data directories and `expected.json`, which is what the release read back
- * before it was closed or killed.
+ * Writes the fixtures with the last release: `node test/compatibility/generate.mjs [name…]`. Run it to cover more of
+ * the release, never to make a failing test pass. Each archive holds data directories and `expected.json`, which is
+ * what the release read back before it was closed or killed.
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -19,7 +19,7 @@ const NAMES = ['embedded-clean', 'embedded-killed', 'cluster-clean', 'cluster-ki
 const release = buildRelease();
 const { freePorts } = loadPackage(ROOT, './dist/harness/free-ports.js');
 
-/** Runs in a child process, which ends as the name says. */
+/** Writes one fixture. Runs in a child process, which closes cleanly or is killed according to the fixture's name. */
 async function writeData(name, folder) {
   const varve = loadPackage(release);
   const [open, write, read] = name.startsWith('embedded')

@@ -18,7 +18,7 @@ const session = (n: number) => ({
   properties: { sessionExpiryInterval: 86_400 },
 });
 
-/** Joins the share group that reads the stream's topic. @returns its fetch, which resolves to the acquired ranges */
+/** Joins the share group on the stream's topic. @returns a fetch function that resolves to the acquired ranges */
 async function joinShareGroup({ node, kafkaPort }: Brokers, n: number, configs = []) {
   const client = await RawClient.connect(kafkaPort);
   onTestFinished(() => client.close());

@@ -37,7 +37,7 @@ describe.each(RELEASES)('release %s', (release) => {
   });
 });
 
-test('requiring more than the release is a break, and requiring less is not', () => {
+test('requiring more arguments than the release is a breaking change, and requiring fewer is not', () => {
   const release = ['f requires {1,2}'];
   expect(brokenFacts(release, ['f requires {1}'])).toEqual([]);
   expect(brokenFacts(release, ['f requires {1,2,3}'])).toEqual(release);

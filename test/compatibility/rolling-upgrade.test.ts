@@ -90,7 +90,7 @@ function startLoad({ name, varve, brokers }, acknowledged: Map<string, string>[]
 
   return {
     consumed,
-    /** Resolves when more has been acknowledged and consumed on every partition. */
+    /** Resolves when more records have been acknowledged and consumed on every partition. */
     async progress() {
       const counters = () => [...counts, ...consumed.map(({ length }) => length)];
       const before = counters();
@@ -106,7 +106,7 @@ function startLoad({ name, varve, brokers }, acknowledged: Map<string, string>[]
   };
 }
 
-/** Under load a log's end keeps moving, so this waits for every replica to reach where it was. */
+/** Waits until every replica reaches the log's current end, which keeps moving under load. */
 async function caughtUp(admin, topic: string, partition: number) {
   const { logEnd } = await vi.waitUntil(async () => {
     const description = await admin.describePartition(topic, partition);
@@ -174,7 +174,7 @@ test.runIf(process.env.UPGRADE)('a rolling upgrade from the release loses nothin
     }
   };
 
-  /** The node leads when it stops, and returns behind the log start of `trimmed`, so that `leader` has to reset it. */
+  /** Restarts a node that leads. It returns behind the log start of `trimmed`, so `leader` must reset it. */
   const restart = async (id: number, signal: NodeJS.Signals, leader: number, root: string, ...flags: string[]) => {
     await leadAll(id);
     expect(await nodes.stop(id, signal)).toEqual(signal === 'SIGKILL' ? [null, signal] : [0, null]);
@@ -186,7 +186,7 @@ test.runIf(process.env.UPGRADE)('a rolling upgrade from the release loses nothin
   };
 
   await progress();
-  // While the feature level is held, a node can go back to the release.
+  // While the feature level is pinned, a node can be downgraded to the release.
   await restart(1, 'SIGTERM', 2, ROOT, '--feature-level', `${RELEASE_FEATURE_LEVEL}`);
   await restart(2, 'SIGKILL', 1, ROOT);
   await restart(1, 'SIGTERM', 2, release);

@@ -51,7 +51,7 @@ if (WRITER !== undefined) {
   });
 }
 
-/** The fixture holds timers and expiry times, so the clock goes on from when it was written. */
+/** The fixture holds timers and expiry times, so the clock continues from the time at which it was written. */
 function setClock(to: number): void {
   const shiftMs = to - performance.now();
   vi.spyOn(Date, 'now').mockImplementation(() => Math.round(performance.now() + shiftMs));
@@ -146,7 +146,7 @@ async function checkKafka({ kafkaAdmin, kafkaTransaction, kafkaPort }: Brokers, 
   expect(await read()).toMatchObject({ values: ['committed', 'aborted'], abortedTransactions: [{}] });
   expect(await offsetOf(`group-${n}`)).toBe('1');
 
-  // The coordinator knows the open transaction, and aborts it for its producer's successor.
+  // The coordinator knows the open transaction, and aborts it when a new producer instance starts.
   await kafkaTransaction(`open-${n}`);
   await expect.poll(read).toMatchObject({ values: ['committed', 'aborted', 'open'], abortedTransactions: [{}, {}] });
   expect(await offsetOf(`pending-${n}`)).toBe('-1');

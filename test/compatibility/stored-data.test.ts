@@ -1,4 +1,4 @@
-// Data written by a release opens whole, and can be written to. generate.mjs made the fixtures.
+// Data written by a release opens intact, and can be written to. generate.mjs made the fixtures.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -42,7 +42,7 @@ test.each(
   onTestFinished(() => embedded.close());
   const { logs, produce } = embedded;
   expect(logs.codecs.recovery).toMatchObject(recovery);
-  // How far compaction got is stored in checkpoints only; after a crash it starts from an earlier offset.
+  // Compaction progress is stored only in checkpoints, so after a crash it restarts from an earlier offset.
   if (!recovery.clean) expected.logs.compacted.compaction[0] = expect.any(Number);
   expect(await readEmbedded(embedded)).toEqual(expected);
   for (const log of Object.values(logs)) {

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { declaredTypes } from './declared-types.mjs';
 import { loadPackage } from './release.mjs';
 
-/** Uses every topic setting that the release's `--topic` takes. */
+/** A topic spec with every setting that the release's `--topic` accepts. */
 const TOPIC =
   'events:partitions=1,flush=sync,segmentBytes=1MiB,segmentMs=600000,segmentJitterMs=0,retentionMs=-1,retentionBytes=1GiB,' +
   'indexIntervalBytes=4KiB,maxBatchBytes=64KiB,producerIdExpirationMs=60000,cleanup=compact+delete,' +
@@ -27,7 +27,7 @@ function entryPoints(root) {
 }
 
 /**
- * Every section but the types.
+ * Describes every section of the public surface except the types.
  * @param settings the checkout's table of configuration file settings
  */
 export async function describeSurface(root, settings, scratch) {

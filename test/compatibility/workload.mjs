@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 
 const CENTURY_MS = 100 * 365 * 86_400_000;
 
-/** Fixtures are opened years after they were written, so nothing in them may expire or be compacted unasked. */
+/** Fixtures are opened years after they were written, so nothing in them may expire or be compacted on its own. */
 export const LOG_OPTIONS = {
   segmentBytes: 1 << 20,
   segmentMs: CENTURY_MS,
@@ -34,7 +34,7 @@ export function variedRecords(label, round) {
   ];
 }
 
-/** Three of these fill a segment. */
+/** Returns a record so large that three fill a segment. */
 export function largeRecord(label) {
   return { key: label, value: Buffer.alloc(300_000, label), timestamp: FIRST_TIMESTAMP };
 }
@@ -73,7 +73,7 @@ export class Ledger {
   }
 }
 
-/** Leaves a snapshot with commands on both sides of it; the earlier ones are deleted from the log. */
+/** Writes commands before and after a snapshot. Those before it are deleted from the log. */
 export async function writeLedger(running, round) {
   await running.submit({ round, text: 'größe', bytes: Buffer.from([0, 255]), list: [1.5, -1, 2 ** 40, null, true] });
   if (round === 0) await running.upgrade();

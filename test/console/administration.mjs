@@ -191,7 +191,7 @@ export const ADMINISTRATION = {
     await sees(page.getByRole('dialog'), 'the first rule locks out');
     await refused(page, 'Add', { who: 'carol', may: 'consume', name: 'pay*' }, /User:/);
     await audit('rule-form');
-    // The other scenarios keep their rights.
+    // Grant all rights, so that the other scenarios keep working once ACLs are enforced.
     await answer(page, 'Add', { who: 'User:alice', may: 'all', on: 'all', name: '' });
     await row(page, 'User:alice', 'everything').waitFor();
     await button(page, 'New rule').click();

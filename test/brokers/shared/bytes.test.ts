@@ -23,7 +23,7 @@ test('numbers are big-endian, and read back signed or unsigned', () => {
   expect(() => b.skip(-1)).toThrow('-1 bytes expected');
 });
 
-test('a size counts the parts that were not copied, and later writes leave taken bytes alone', () => {
+test('a size prefix includes uncopied parts, and later writes do not change bytes that were already taken', () => {
   const [writer, long] = [new ByteWriter(8, 3), Buffer.from('abc')];
   const first = writer.int8(1).take();
   const mark = writer.bytes(long).beginSize();
@@ -33,7 +33,7 @@ test('a size counts the parts that were not copied, and later writes leave taken
   expect([[...first], writer.takeParts()]).toEqual([[1], []]);
 });
 
-test('a name that was read in one encoding is not taken for the same bytes in another', () => {
+test('a name that was decoded in one encoding is not reused for the same bytes in another encoding', () => {
   const reader = new Reader(Buffer.from([0xe9, 0xe9]));
   expect([reader.name(1, 'latin1'), reader.name(1)]).toEqual(['é', '\ufffd']);
 });

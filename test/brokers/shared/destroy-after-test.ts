@@ -9,7 +9,7 @@ interface Connection {
 const open = new Set<Connection>();
 let hasHook = false;
 
-/** One hook serves all connections of a test, since Vitest keeps the stack of each hook's caller, and with it the client. */
+/** Registers one hook per test, not per connection: Vitest keeps each hook's call stack, and with it the client. */
 export function destroyAfterTest(connection: Connection): void {
   if (!hasHook) onTestFinished(destroyAll);
   hasHook = true;

@@ -1,4 +1,4 @@
-/** For each listener's property test: seeded extreme values, and the listener's own count of what they cost. */
+/** Seeded extreme values for each listener's property test, and the listener's own measure of their cost. */
 import { expect, vi } from 'vitest';
 import { randomFrom } from '../../../harness/statistics.js';
 import { MAX_REQUEST_BYTES, MAX_REQUEST_STEPS } from '../../../src/brokers/shared/request-budget.js';
@@ -14,12 +14,12 @@ export function extremes(seed: number) {
   const pick = <T>(values: readonly T[]): T => values[Math.floor(random() * values.length)]!;
   /** A number from 1 to `max`: often one of the bounds, otherwise of any magnitude. */
   const count = (max: number): number => pick([1, max, max, Math.ceil(max ** random()), Math.ceil(max ** random())]);
-  /** Up to `max` items, of which one, a few or all differ. */
+  /** Returns up to `max` items, with one, a few or only distinct values. */
   const repeats = <T>(max: number, item: (i: number) => T): T[] => {
     const distinct = pick([1, 3, max]);
     return Array.from({ length: count(max) }, (_, i) => item(i % distinct));
   };
-  /** Up to `maxBytes` that compress a thousandfold. */
+  /** Returns up to `maxBytes` bytes that compress a thousandfold. */
   const compressible = (maxBytes: number): Buffer => Buffer.alloc(count(maxBytes), pick([0, 97]));
   return { random, pick, count, repeats, compressible };
 }
@@ -40,7 +40,7 @@ export async function budgetUse(node: Node, listener: string) {
   };
 }
 
-/** Call it after the clients have closed: all memory comes back, and neither memory nor work ever passed its bound. */
+/** Checks that all memory was released, and that memory and work stayed in bounds. Call it after the clients close. */
 export async function expectWithinBudget(node: Node, listener: string, maxBytes = 3 * MAX_REQUEST_BYTES) {
   await vi.waitFor(async () => expect((await budgetUse(node, listener)).heldBytes).toBe(0), { timeout: 30_000 });
   const use = await budgetUse(node, listener);

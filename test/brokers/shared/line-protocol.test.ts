@@ -17,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-/** Sends the input and ends its side. A frame is a line and `tailBytes` more. @returns all that the listener has answered */
+/** Sends the input and half-closes. A frame is a line plus `tailBytes`. @returns all of the listener's output */
 async function exchange(
   input: string,
   respond: (frame: Buffer) => string | Promise<string>,
@@ -50,12 +50,12 @@ test.each([0, 200_000])(
   },
 );
 
-test('a frame without an end is refused at the limit, which is 64 KiB before a login', async () => {
+test('an unterminated frame is refused at the size limit, which is 64 KiB before a login', async () => {
   expect(await exchange('x'.repeat(MAX_BYTES), lengthOf)).toBe('too long');
   expect(await exchange('x'.repeat(65_536), lengthOf, { options: { users: { alice: 'secret' } } })).toBe('too long');
 });
 
-test('replies keep the order of their frames, and one that fails closes the connection after those before it', async () => {
+test('replies keep the order of their frames, and a failed reply closes the connection after the earlier ones', async () => {
   const finishes: (() => void)[] = [];
   const finishLastFirst = () => {
     finishes.pop()();

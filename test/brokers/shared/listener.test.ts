@@ -13,7 +13,7 @@ import { Authority } from '../../security/authority.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 
 const MIB = 2 ** 20;
-/** The first byte of the bodies that the protocol does not keep. */
+/** A body that starts with this byte is only borrowed: the toy protocol does not keep its memory. */
 const BORROWED = 0xff;
 const directory = sharedDirectory();
 const accessFile = join(directory, 'access.yaml');
@@ -140,7 +140,7 @@ test('strings are sent as Latin-1, in order with buffers, however many are joine
   expect(received().equals(Buffer.from(pieces.join(''), 'latin1'))).toBe(true);
 });
 
-test('frames that a client sent before it hung up are delivered after a pause', async () => {
+test('frames that a client sent before it disconnected are still delivered when reading resumes', async () => {
   const seen: string[] = [];
   const { client } = await serve({}, (bytes, connection) => {
     seen.push(bytes.subarray(4).toString());
@@ -176,7 +176,7 @@ test.each([
   expect(await metric('request_bytes')).toBe(0);
 });
 
-test('at the connection limit, a client that has not authenticated makes room, and one that has does not', async () => {
+test('at the connection limit, an unauthenticated client is evicted for a new one, and an authenticated one is not', async () => {
   const { client, connections } = await serve({
     users: { alice: 'secret' },
     maxConnections: 1,
@@ -210,7 +210,7 @@ test('unanswered requests hold bounded memory, per connection and in total', asy
   await answerUpTo(8);
   expect(most).toBe(2);
   for (let i = 0; i < 4; i++) send();
-  // Three fit, and one at a time may pass the limit.
+  // Three requests fit the memory limit, and one at a time may exceed it.
   await until(() => expect(held).toBe(4));
   await answerUpTo(40);
   expect(most).toBe(4);
@@ -230,7 +230,7 @@ test('a client that does not read holds bounded output, and gets all of it when 
   await until(() => expect(socket.bytesRead).toBe(64 * MIB));
 });
 
-test('when all output memory is taken, others wait, and the client that does not read is disconnected', async () => {
+test('when all output memory is in use, other clients wait, and the client that does not read is disconnected', async () => {
   const { client, connections } = await serve({ maxTotalBytes: MIB });
   client().socket.pause();
   await until(() => expect(connections).toHaveLength(1));
@@ -245,7 +245,7 @@ test('when all output memory is taken, others wait, and the client that does not
   expect(await metric('unsent_bytes')).toBe(0);
 });
 
-test('a login gives the rights of the user, and a wrong password none', async () => {
+test('a login grants the rights of its user, and a wrong password grants none', async () => {
   const { client, connections } = await serve({ users: { alice: 'secret' } });
   client();
   await until(() => expect(connections).toHaveLength(1));
@@ -267,7 +267,7 @@ test('a login gives the rights of the user, and a wrong password none', async ()
   expect(access.mayKnow({ ...group, type: 'queue' })).toBe(false);
 });
 
-test('with a CA, only clients with a certificate from it are served, under its names', async () => {
+test('with a CA, only clients with a certificate from it are served, under the names in the certificate', async () => {
   const { client, connections } = await serve({ tls: serverTls });
   const showing = ({ certFile, keyFile }: typeof serverTls) => ({
     cert: readFileSync(certFile),
@@ -301,7 +301,7 @@ test.each([{ user: { alice: 'secret' } }, { tls: { ...serverTls, ca: 'ca.pem' } 
   },
 );
 
-test('memory may be reused once afterSent says so, however slowly the client reads', async () => {
+test('a written buffer may be reused once afterSent calls back, however slowly the client reads', async () => {
   const { client, connections } = await serve();
   const { received } = client();
   await until(() => expect(connections).toHaveLength(1));
@@ -352,7 +352,7 @@ test('clients that have not logged in hold bounded memory together, and the olde
   await until(() => expect(connections[0]!.closed).toBe(true));
 });
 
-test('a flood of frames is handled in slices, between which the event loop turns', async () => {
+test('a flood of frames is handled in slices, with event-loop turns between them', async () => {
   let [count, inTurn, most] = [0, 0, 0];
   const { client } = await serve({}, (_bytes, _connection, budget) => {
     if (inTurn++ === 0) setImmediate(() => (inTurn = 0));
@@ -367,7 +367,7 @@ test('a flood of frames is handled in slices, between which the event loop turns
   expect(await metric('peak_turn_steps')).toBeLessThanOrEqual(Pacer.SLICE_STEPS);
 });
 
-test('a request is refused above its limits, waits for memory that others hold, and gives all back', async () => {
+test('a request budget refuses charges above its limits, waits for memory that others hold, and releases all at the end', async () => {
   const requests: { budget: RequestBudget; answer: () => void }[] = [];
   const { client, connections } = await serve({}, (_bytes, _connection, budget) => {
     return new Promise<void>((answer) => requests.push({ budget, answer }));
@@ -411,7 +411,7 @@ test("a node's listeners share one budget, in which heavy clients wait and light
   expect([heavy.writable, light.writable]).toEqual([false, true]);
 });
 
-test('a client is disconnected if its handler goes on writing what it does not read', async () => {
+test('a client that does not read is disconnected if its handler keeps writing to it', async () => {
   const mebibyte = Buffer.alloc(MIB);
   const { client } = await serve({}, (_, connection) => {
     for (let i = 0; i < 1000; i++) connection.write(mebibyte);
@@ -423,7 +423,7 @@ test('a client is disconnected if its handler goes on writing what it does not r
   expect(await metric('peak_bytes')).toBeLessThan(130 * MIB);
 });
 
-test('large frames that stall do not hold up a small one', async () => {
+test('stalled large frames do not block a small frame', async () => {
   const { client, connections } = await serve({ maxTotalBytes: 16 * MIB });
   const unfinished = frame(Buffer.alloc(5 * MIB), 6 * MIB);
   for (let i = 0; i < 40; i++) client().socket.write(unfinished);

@@ -64,7 +64,7 @@ test("a RocketMQ client's routes have only the addresses of its listener", async
   ]);
 });
 
-test.each(Object.entries<Dialect>(DIALECTS))('the listeners of %s serve one broker', async (_, dialect) => {
+test.each(Object.entries<Dialect>(DIALECTS))('all named listeners of %s serve the same broker', async (_, dialect) => {
   await start(1, (node, id) => dialect.listen(node, optionsOf(id, { allowAnonymous: true })));
   const [producer, consumer] = [new RawPeer(dialect, 2001, 'producer'), new RawPeer(dialect, 3001, 'consumer')];
   await sleep(500);
@@ -117,7 +117,7 @@ test('if one port cannot be opened, none stays open, and closing a listener clos
   await expect(RawClient.connect(3001)).rejects.toThrow();
 });
 
-test('a named listener is published only at level 6, and a node that lacks it stays ready', async () => {
+test('a named listener is advertised only from feature level 6, and a node that lacks it stays ready', async () => {
   const listen = (node: Node, id: number) => listenKafka(node, { ...optionsOf(id), ...(id > 1 && { listeners: [] }) });
   const cluster = await start(3, listen, (id) => (id === 3 ? { featureLevel: 5 } : {}));
   const known = () => Object.keys(cluster.node(2).cluster.view.nodes[0]!.advertised);

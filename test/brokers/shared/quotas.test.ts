@@ -40,7 +40,7 @@ async function serve(node: Node, dialect: Dialect): Promise<(clientId: string) =
   };
 }
 
-/** How much a count grows in ten seconds, after the burst. */
+/** Returns how much a count grows in ten seconds, after the quota's initial burst. */
 async function inTenSeconds(count: () => number): Promise<number> {
   await sleep(2000);
   const before = count();
@@ -54,7 +54,7 @@ function expectWithinTenPercent(actual: number, expected: number): void {
 }
 
 describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
-  test('a greedy producer and a greedy consumer get their rates, and a client beside them is not slowed', async () => {
+  test('a greedy producer and a greedy consumer are held to their quotas, and another client is not slowed', async () => {
     const node = await startNode(
       { clientId: 'producer', produceBytesPerSecond: RATE },
       { clientId: 'consumer', consumeBytesPerSecond: RATE / 2 },
@@ -87,7 +87,7 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     if (dialect.heartbeat !== undefined) expect(producer.silenceMs).toBeLessThan(1500);
   });
 
-  test('a connection beyond the limit is refused until another one closes, and open ones count', async () => {
+  test('a connection beyond the quota is refused until another closes, and already open connections count', async () => {
     const node = await startNode();
     const connect = await serve(node, dialect);
     const isServed = async (peer: RawPeer): Promise<boolean> => {
@@ -114,7 +114,7 @@ test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the
   const node = await startNode({ clientId: 'greedy', produceBytesPerSecond: 4 * RATE });
   const connect = await serve(node, DIALECTS[name]);
   const [greedy, light] = await Promise.all([connect('greedy'), connect('light')]);
-  // A stall in one of 200 syncs would decide the p99.
+  // Disable disk stalls, since one stall in 200 syncs would determine the p99.
   SimulatedHost.current!.stopDiskStalls();
   const p99 = async (): Promise<number> => {
     const latencies: number[] = [];
@@ -144,7 +144,7 @@ test("a user's connections share one rate over all protocols, and each client id
   for (const rate of await rates()) expectWithinTenPercent(rate, 100);
 });
 
-test('an AMQP client that has to wait with its next message still acknowledges, and gets deliveries', async () => {
+test('an AMQP client whose next publish is throttled can still acknowledge and get deliveries', async () => {
   const node = await startNode({ clientId: 'worker', produceBytesPerSecond: 100 });
   const connect = await serve(node, DIALECTS.amqp);
   const [worker, other] = await Promise.all([connect('worker'), connect('other')]);
@@ -158,7 +158,7 @@ test('an AMQP client that has to wait with its next message still acknowledges, 
   expect(worker.received).toBe(2);
 });
 
-test('a Kafka client is told its wait at once, and is not closed as idle while it keeps it', async () => {
+test('a Kafka client gets its throttle time at once, and is not closed as idle while it waits for that long', async () => {
   const node = await startNode({ clientId: 'test', produceBytesPerSecond: BODY.length / 4 });
   const { port } = await listenKafka(node, { ...(await anyPort()), connectionIdleMs: 2000 });
   const client = await RawClient.connect(port);
@@ -166,7 +166,7 @@ test('a Kafka client is told its wait at once, and is not closed as idle while i
   const produce = () => client.send(Produce, 9, { acks: -1, timeoutMs: 1000, topicData });
   const start = node.environment.monotonic();
   const { throttleTimeMs } = await produce();
-  // Key and value take 8 s, less the burst.
+  // The key and value use 8 s of quota, less the burst allowance.
   expectWithinTenPercent(throttleTimeMs, 7000);
   await client.send(Metadata, 9, {});
   expect(node.environment.monotonic() - start).toBeLessThan(500);
@@ -174,7 +174,7 @@ test('a Kafka client is told its wait at once, and is not closed as idle while i
   await produce();
 });
 
-test('new connections do not escape the debt of their quota', async () => {
+test('a client cannot escape throttling by opening a new connection', async () => {
   const node = await startNode({ clientId: 'app', produceBytesPerSecond: BODY.length / 8 });
   const connect = await serve(node, DIALECTS.kafka);
   const first = await connect('app');

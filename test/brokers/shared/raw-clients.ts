@@ -1,4 +1,4 @@
-/** The least of each protocol that publishes and consumes, for tests on simulated time that treat all listeners alike. */
+/** Minimal publishers and consumers for each protocol, for tests on simulated time that treat all listeners alike. */
 import { activeMqMachines, listenOpenWire, listenStomp } from '../../../src/brokers/activemq/listener.js';
 import * as openwire from '../../../src/brokers/activemq/openwire/commands.js';
 import { DataWriter } from '../../../src/brokers/activemq/openwire/data.js';
@@ -26,19 +26,19 @@ export const ALL_MACHINES = { ...kafkaMachines, ...activeMqMachines, ...mqttMach
 export const TOPIC = 'jobs';
 export const BODY = Buffer.alloc(8192, '~');
 
-/** Clients ask for heartbeats of one second, where the protocol has them. */
+/** One protocol's frames. Clients ask for heartbeats of one second, where the protocol has them. */
 export interface Dialect {
   listen(node: Node, options: ListenerOptions): Promise<RunningListener>;
   frameBytes(head: Buffer): number;
-  /** Ends with a request that is answered. */
+  /** The handshake frames, of which the last gets a response. */
   hello(clientId: string): Buffer[];
   heartbeat?: Buffer;
-  /** @param number counts from 1 */
+  /** @param number the message's number, from 1 */
   publish(clientId: string, number: number): Buffer;
-  /** How many messages are stored, after this frame. */
+  /** The number of messages confirmed as stored after this frame, given the number before it. */
   stored(frame: Buffer, before: number): number;
   subscribe(clientId: string): Buffer;
-  /** What a consumer answers to a frame. */
+  /** The frame that a consumer sends in response to a received frame, if any. */
   next?(clientId: string, frame: Buffer, received: number): Buffer | undefined;
 }
 
@@ -200,7 +200,7 @@ export const DIALECTS = {
   },
 } satisfies Record<string, Dialect>;
 
-/** A connection that says hello, sends heartbeats, and counts what it is sent. */
+/** A connection that does the handshake, sends heartbeats, and counts the messages that it receives. */
 export class RawPeer {
   readonly frames: Buffer[] = [];
   stored = 0;
@@ -245,7 +245,7 @@ export class RawPeer {
     if (!this.#stream.destroyed) this.#stream.write(bytes);
   }
 
-  /** Sends them at once, whatever the broker says. */
+  /** Publishes `count` messages at once, ignoring any flow control from the broker. */
   publish(count: number): void {
     for (let i = 0; i < count; i++) this.write(this.#dialect.publish(this.#clientId, ++this.#published));
   }

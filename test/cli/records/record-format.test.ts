@@ -19,7 +19,7 @@ test.each([
   expect(recordFormat(template)(record).toString()).toBe(expected);
 });
 
-test('bytes that are not text stay as they are, and "json" is --json', () => {
+test('a record format leaves non-text bytes unchanged, and the format "json" equals --json', () => {
   expect(recordFormat('%v\\0')({ ...record, value: Buffer.of(0xff) })).toEqual(Buffer.of(0xff, 0));
   expect(JSON.parse(recordFormat('json')(record).toString())).toMatchObject({ offset: 2, value: 'é%k' });
 });

@@ -36,7 +36,7 @@ const problems = (findings: readonly Finding[], ...checks: string[]) =>
     .filter(({ level, check }) => level !== 'ok' && (checks.length === 0 || checks.includes(check)))
     .map(({ level, message }) => `${level}: ${message}`);
 
-test('a host and its running node are checked, and an address that nobody serves is found', async () => {
+test('doctor checks a host and its running node, and reports an advertised address that nothing listens on', async () => {
   const { out, config, edit, port, kafka, unused } = await initialized();
   const before = await doctor('--config', config, '--wait', '0');
   expect(before).toMatchObject({ code: 1, cluster: [{ level: 'failure', check: 'nodes' }] });
@@ -61,7 +61,7 @@ test('a host and its running node are checked, and an address that nobody serves
     .toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node.*FAILURE +addresses [^\n]*\n +Set advertise.kafka on/s);
 });
 
-test('a cluster that is still starting is waited for', async () => {
+test('doctor waits for a cluster that is still starting', async () => {
   const [port] = await freePorts(1);
   const listen = { host: '127.0.0.1', port };
   const options = { nodeId: 1, clusterId: 'test', dataDirectory: temporaryDirectory(), listen, formatIfMissing: true };
@@ -72,7 +72,7 @@ test('a cluster that is still starting is waited for', async () => {
   expect(findings.filter(({ level }) => level === 'failure')).toEqual([]);
 });
 
-test('mistakes in the files of a host are found before its node starts', async () => {
+test('doctor reports mistakes in the files of a host before its node starts', async () => {
   const { data, host, config, edit, kafka } = await initialized('--days', '3');
   const found = async () => problems((await doctor('--config', config, '--no-cluster')).host, 'config', 'certificates');
   const expiry = expect.stringMatching(/^warning: .*node-1.pem expires on/);
@@ -102,7 +102,7 @@ test("a named listener's certificate must name the host that it advertises", asy
   ]);
 });
 
-test('disks, limits and ports are checked', () => {
+test('doctor checks disks, limits and ports', () => {
   const ext4 = { type: 0xef53, bavail: 5e6, blocks: 1e7, bsize: 4096 };
   const levelOf = (changes: object) => judgeFileSystem('/d', { ...ext4, ...changes })[0]!.level;
   expect([{}, { type: 0x1021994 }, { type: 0x6969 }, { bavail: 9e5 }, { bavail: 10 }].map(levelOf)).toEqual([
@@ -136,7 +136,7 @@ const status = (nodeId: number, changes: object) => ({
   ...{ clockSkewMs: 0, journal: { syncLatencyBuckets: [0, 0, 9] }, ...changes },
 });
 
-test('differences between nodes are reported', () => {
+test('doctor reports differences between nodes', () => {
   const expired = new X509Certificate(readFileSync(new Authority().issue({ commonName: 'k', days: -1 }).certFile));
   const findings = judgeCluster({
     cluster: {
@@ -171,7 +171,7 @@ test('differences between nodes are reported', () => {
   expect(findings.filter(({ level, advice }) => level !== 'ok' && !advice)).toEqual([]);
 });
 
-test('a named listener may be out of reach or on loopback, but every node needs it, at an address of its own', () => {
+test('doctor accepts a named listener that is unreachable or on loopback, but requires it on every node at a distinct address', () => {
   const external = { 'kafka.external': {} };
   const check = (third: object, ...addresses: object[]) =>
     judgeCluster({
@@ -192,7 +192,7 @@ test('a named listener may be out of reach or on loopback, but every node needs 
   ]);
 });
 
-test('token settings are compared by what they mean', () => {
+test('doctor compares token settings by meaning, not by spelling', () => {
   const tokens = { issuer: 'https://login.example', audience: ['a', 'b'] };
   const given = [
     tokens,

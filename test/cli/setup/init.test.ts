@@ -25,7 +25,7 @@ function folder(out = temporaryDirectory()) {
   };
 }
 
-test('each host gets a certificate for its node and its name, and no key but its own', async () => {
+test('each host gets a certificate for its node and host name, and no private key but its own', async () => {
   const { out, init, read, names } = folder();
   expect(await init('a.example', '10.0.0.2', 'fd00::3', '--cluster-id', '007')).toMatchObject({ code: 0, stderr: '' });
 
@@ -45,7 +45,7 @@ test('each host gets a certificate for its node and its name, and no key but its
   expect(read('users.yaml')).not.toContain(read('admin/password').trim());
 });
 
-test('a configuration has every setting, and those that are commented out can be switched on', async () => {
+test('a generated configuration lists every setting, and the commented-out ones are valid when enabled', async () => {
   const { init, read, node } = folder();
   expect((await init('a', '--all')).stdout).toContain('Warning: with 1 host');
   expect(node('a', 1).brokers.map(({ row }) => row.name)).toEqual(LISTENERS.map(({ name }) => name));
@@ -62,7 +62,7 @@ test('a configuration has every setting, and those that are commented out can be
   });
 });
 
-test('the nodes of a host share its rack, and spread over its disks and ports', async () => {
+test('the nodes of a host share its rack, and get separate disks and ports', async () => {
   const { init, node } = folder();
   const flags = ['--data', '/mnt/a,/mnt/b', '--nodes-per-host', '4', '--stomp', '--openwire', '--json'];
   expect(JSON.parse((await init('a,b', 'c', ...flags)).stdout).nodes).toHaveLength(12);
@@ -162,7 +162,7 @@ test("certificates keep an operator's names when they are renewed, and get those
   ]);
 });
 
-test('a new cluster demands rights on virtual topics, and a host that joins an older one does not', async () => {
+test('a new cluster enables virtualTopicAcls, and a host added to an older cluster does not', async () => {
   const { out, init, read, node } = folder();
   await init('a');
   writeFileSync(
@@ -173,7 +173,7 @@ test('a new cluster demands rights on virtual topics, and a host that joins an o
   expect([node('a', 1).node.virtualTopicAcls, node('b', 2).node.virtualTopicAcls]).toEqual([true, undefined]);
 });
 
-test('without the key of its CA, a folder gets no second CA', async () => {
+test('cluster init does not create a second CA in a folder whose CA key is missing', async () => {
   const { out, init, contents } = folder();
   await init('a');
   rmSync(join(out, 'ca.key'));
@@ -206,7 +206,7 @@ test.each([
   expect(names()).toEqual([]);
 });
 
-test('a layout that was saved on Windows still takes hosts', async () => {
+test('hosts can be added to a cluster.json that was saved on Windows', async () => {
   const { out, init, read, names } = folder();
   await init('a');
   writeFileSync(join(out, 'cluster.json'), `\uFEFF${read('cluster.json').replaceAll('\n', '\r\n')}`);
@@ -214,7 +214,7 @@ test('a layout that was saved on Windows still takes hosts', async () => {
   expect(names()).toContain('hosts/b/node-2.yaml');
 });
 
-test.skipIf(noSmallDisk)('runs that a full disk has ended leave no truncated file for the next one', async () => {
+test.skipIf(noSmallDisk)('init on a full disk leaves no truncated file for the next run', async () => {
   const disk = await smallDisk(2 ** 20);
   const { init, contents, names } = folder(join(disk, 'cluster'));
   let failures = 0;

@@ -43,7 +43,7 @@ export class RawStomp {
     return this.next();
   }
 
-  /** Headers stay escaped. At the end, the command is 'closed'. */
+  /** Returns the next frame, with its headers still escaped. After the socket closes, the command is 'closed'. */
   async next() {
     for (;;) {
       const frame = this.#take();

@@ -1,6 +1,6 @@
 /**
- * STOMP through @stomp/stompjs, and malformed frames through a bare socket. Arguments: the folder of the library, the address, and
- * the prefix. That a message does not come is shown by a later one that does.
+ * Tests STOMP through @stomp/stompjs, and malformed frames through a plain socket. Arguments: the library's folder, the
+ * address, and the name prefix. To show that a message is not delivered, a scenario waits for a later one.
  */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';

@@ -56,7 +56,7 @@ async function call() {
   console.log(`event: ${await event}`);
 }
 
-/** See failover.mjs. Nest fails the requests that were under way when a connection ends, so the caller repeats them. */
+/** The failover mode (failover.mjs). Nest fails requests in flight when a connection ends, so the caller retries. */
 async function carryOn() {
   const ask = () => defer(() => client.send('sum', [20, 22])).pipe(timeout(10_000), retry({ delay: 100 }));
   const answered = async () => assert.equal(await firstValueFrom(ask()), 42);

@@ -51,7 +51,7 @@ export class RawClient {
     this.socket.write(Buffer.concat(frames));
   }
 
-  /** Sends the whole handshake and opens channel 1. @returns `channel.open-ok`, or what came in its place */
+  /** Sends the whole handshake and opens channel 1. @returns `channel.open-ok`, or the method received instead */
   async open({ login = {}, tune = {}, vhost = '/' } = {}) {
     const steps = [
       PROTOCOL_HEADER,
@@ -71,7 +71,7 @@ export class RawClient {
     return answer;
   }
 
-  /** Undefined when the socket has closed. */
+  /** Returns the next frame, or undefined once the socket has closed. */
   async nextFrame() {
     for (;;) {
       const length = frameBytes(this.unread);

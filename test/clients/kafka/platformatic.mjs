@@ -118,7 +118,7 @@ async function transactions() {
     await transaction.send({ messages: values.map((value) => ({ topic, value })) });
     return transaction;
   };
-  // By default it claims to be producer 0, and is refused if the transactional id has another.
+  // Pass producer id -1: by default the library sends 0, which is refused if the transactional id has another.
   const [first, second] = range(2, () =>
     newProducer({ transactionalId: `${prefix}id`, producerId: -1n, producerEpoch: -1 }),
   );

@@ -1,7 +1,7 @@
 /**
- * `node test/clients/kafka/share-cpu.mjs [ROUNDS] [RECORDS]`: the server CPU time per record of share consumption on three nodes of
- * Kafka and of Varve, in alternating rounds with ShareLoad.java. The median is of the later half, since both compile at first.
- * Exits with 1 if Varve takes more than half of Kafka's time, and with 3 if Java is missing.
+ * `node test/clients/kafka/share-cpu.mjs [ROUNDS] [RECORDS]`: the server CPU time per record of share consumption on
+ * three nodes of Kafka and of Varve, in alternating rounds with ShareLoad.java. The median covers the later half of the
+ * rounds, after JIT warm-up. Exits with 1 if Varve takes more than half of Kafka's time, and with 3 if Java is missing.
  */
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';

@@ -34,7 +34,7 @@ export class RawMqtt {
     this.socket.write(Buffer.isBuffer(packet) ? packet : generate(packet, this.options));
   }
 
-  /** The next packet, or the next of one kind. `{ cmd: 'closed' }` follows the last. */
+  /** The next packet, optionally of the given kinds. After the last one it returns `{ cmd: 'closed' }`. */
   async next(...kinds) {
     for (;;) {
       const at = this.#packets.findIndex(({ cmd }) => kinds.length === 0 || [...kinds, 'closed'].includes(cmd));
@@ -59,14 +59,14 @@ export class RawMqtt {
     return answer.granted?.[0] ?? answer;
   }
 
-  /** The next message, which is acknowledged. */
+  /** Receives and acknowledges the next message. */
   async receive() {
     const packet = await this.next('publish');
     if (packet.qos === 1) this.send({ cmd: 'puback', messageId: packet.messageId, reasonCode: 0 });
     return { ...packet, payload: packet.payload?.toString() };
   }
 
-  /** The messages before the one with this payload. */
+  /** Receives the messages that come before the one with this payload. */
   async receiveUntil(last) {
     const messages = [];
     for (let each = await this.receive(); each.payload !== last; each = await this.receive()) {

@@ -41,7 +41,7 @@ async function createTopic(name, type = 'NORMAL', queues = 1, topic = prefix + n
   return topic;
 }
 
-/** @returns its dead-letter topic */
+/** Creates a consumer group. @returns the name of its dead-letter topic */
 async function createGroup(groupName, settings) {
   const status = await remoting(broker, 200, {}, JSON.stringify({ groupName, ...settings }));
   if (status !== 0) throw new Error(`creating ${groupName} got status ${status}`);
@@ -200,7 +200,7 @@ async function delays() {
   await producer.send(message(topic, 'much later', { delay: LONG_MS }));
   await producer.send(message(topic, 'later', { deliveryTimestamp }));
   const [got] = await take(consumer, 1);
-  // RocketMQ rounds down to the second.
+  // Allow a second of slack, since RocketMQ rounds delivery times down to the second.
   say('delay', `${got.body}`, +got.deliveryTimestamp === +deliveryTimestamp, Date.now() >= deliveryTimestamp - 1000);
   say('delay of a month', await outcome(producer.send(message(topic, 'x', { delay: 30 * 86_400_000 }))));
 }
@@ -227,7 +227,7 @@ async function transactions() {
     if (!text.startsWith('late')) await transaction[text]();
   }
   await until(() => checked.has('late rollback'));
-  // RocketMQ may commit a message twice.
+  // Deduplicate, since RocketMQ may commit a message twice.
   const seen = new Set();
   while (seen.size < 2) for (const text of texts(await take(consumer, 1, 8))) seen.add(text);
   say('transactions', [...seen].sort());

@@ -12,7 +12,7 @@ import classic from '../rocketmq/suite.mjs';
 const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx768m'];
 const PROXY = mavenPackage('rocketmq-proxy-5.5.0', ['org.apache.rocketmq:rocketmq-proxy:5.5.0']);
 const PROXY_SETTINGS = { rocketMQClusterName: 'DefaultCluster', proxyMode: 'cluster', grpcServerPort: 8081 };
-/** The proxy registers a producer only with its next heartbeat, and checks count until then. */
+/** The proxy registers a producer only at its next heartbeat, and transaction checks before that count as attempts. */
 const BROKER_PROPERTIES = `enablePropertyFilter=true
 transactionTimeOut=1000
 transactionCheckInterval=1000

@@ -8,7 +8,7 @@ const KEYS = Array.from({ length: 24 }, (_, i) => `customer-${i}`);
 const from = (offset, more) => ({ arguments: { 'x-stream-offset': offset, ...more } });
 const shown = (message) => `${message.properties.headers['x-stream-offset']}:${text(message)}`;
 
-/** Each body is confirmed before the next, so each is a batch of its own. */
+/** Creates a stream with these messages. Each is confirmed before the next, so each is a batch of its own. */
 async function withStream(session, ...bodies) {
   const channel = await session.channel();
   const stream = await declare(channel, session.name('s'), STREAM);
@@ -17,7 +17,7 @@ async function withStream(session, ...bodies) {
   return { channel, stream };
 }
 
-/** What a consumer gets up to a message that is published after it has started. */
+/** Returns what a new consumer gets, up to a message that is published after it has started. */
 async function startingAt(session, options) {
   const { channel, stream } = await withStream(session, 'a', 'b', 'c');
   const { take } = await subscribe(channel, stream, options);
@@ -27,7 +27,7 @@ async function startingAt(session, options) {
   return seen;
 }
 
-/** The queue of each key, as its index in `bindingKeys`. */
+/** Returns the queue that each routing key reaches, as an index into `bindingKeys`. */
 async function placement(session, type, args, bindingKeys, messageOf, change) {
   const channel = await session.channel();
   const { exchange } = await channel.assertExchange(session.name('x'), type, { arguments: args });

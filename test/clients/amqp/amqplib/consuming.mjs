@@ -11,7 +11,7 @@ async function filled(session, letters, args = {}) {
   return { channel, queue };
 }
 
-/** Takes a to e, settles some of them, closes the channel, and lists what is left. */
+/** A scenario that gets messages a to e, settles some, closes the channel, and lists the remaining ones. */
 const settling = (settle, left) => async (session) => {
   const { channel, queue } = await filled(session, 'abcde');
   const consumer = await session.channel();

@@ -1,4 +1,4 @@
-/** Requests that are wrong or nearly so, with the reply code and text of each. */
+/** Invalid and borderline requests, with the reply code and text of each. */
 import amqp from 'amqplib';
 import { declare, fill, subscribe } from './session.mjs';
 
@@ -17,7 +17,7 @@ const redeclaringExchange = (type, options) => async (channel, name) => {
   await channel.assertExchange(name, type, options);
 };
 const publishing = (options) => (channel, name) => channel.publish('', name, body, options);
-/** Uses another connection's exclusive queue. */
+/** A scenario that uses another connection's exclusive queue. */
 const locked = (use) => async (channel, name, session) => {
   await declare(await session.channel(), name, {}, { exclusive: true });
   await use(channel, name);

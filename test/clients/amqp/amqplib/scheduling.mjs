@@ -3,7 +3,7 @@ import { declare, drain, fill, subscribe, text, until, untilDepth } from './sess
 
 const QUORUM = { 'x-queue-type': 'quorum' };
 
-/** A consumer with a higher priority joins while the active one holds a message. */
+/** A scenario in which a consumer with a higher priority joins while the active one holds a message. */
 const takeover = (args) => async (session) => {
   const [first, second] = [await session.channel(), await session.channel()];
   const queue = await declare(first, session.name('q'), { ...args, 'x-single-active-consumer': true });
@@ -22,7 +22,7 @@ const takeover = (args) => async (session) => {
   return { early, low: low.waiting.map(text), high: high.waiting.map(text) };
 };
 
-/** The order of a queue after its first message has come back. */
+/** A scenario that reports a queue's order after its first message was requeued. */
 const returned = (args, giveBack) => async (session) => {
   const [channel, worker] = [await session.channel(), await session.channel({ confirms: false })];
   const queue = await declare(channel, session.name('q'), args);
@@ -32,7 +32,7 @@ const returned = (args, giveBack) => async (session) => {
   return (await drain(channel, queue)).map((m) => [text(m), m.properties.headers['x-delivery-count']].join(' ').trim());
 };
 
-/** Five messages are rejected into a queue that takes two. */
+/** Rejects five messages into a dead-letter queue that holds only two. */
 async function overflowingLetters(session, args) {
   const channel = await session.channel();
   const target = await declare(channel, session.name('dead'), { 'x-max-length': 2, 'x-overflow': 'reject-publish' });

@@ -20,7 +20,7 @@ export class Session {
     return `${this.#prefix}${suffix}`;
   }
 
-  /** Each connection goes to the next node. */
+  /** Opens a connection, to each node in turn. */
   async connect(options = {}, socketOptions = {}) {
     const [hostname, port] = this.#addresses[this.#connections.length % this.#addresses.length].split(':');
     const connection = await amqp.connect({ hostname, port, ...options }, { noDelay: true, ...socketOptions });
@@ -97,7 +97,7 @@ export async function untilDepth(channel, queue, count) {
   await until(async () => (await channel.checkQueue(queue)).messageCount === count);
 }
 
-/** Starts a consumer. `take(count)` waits for its next messages; `null` stands for a cancellation. */
+/** Starts a consumer. `take(count)` waits for its next messages; `null` means that it was cancelled. */
 export async function subscribe(channel, queue, options = {}) {
   const waiting = [];
   const { consumerTag } = await channel.consume(queue, (message) => waiting.push(message), options);

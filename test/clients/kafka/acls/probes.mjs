@@ -2,7 +2,7 @@
 import { batch } from '../requests/batches.mjs';
 import * as api from '../requests/protocol.mjs';
 
-/** The first two exist. */
+/** The topic names to probe. Only the first two exist. */
 export const TOPICS = ['orders', 'orders-eu', 'other'];
 export const GROUPS = ['billing', 'billing-eu', 'audit'];
 export const TRANSACTIONAL_IDS = ['txn', 'txn-eu', 'import'];
@@ -16,7 +16,7 @@ const REFUSALS = [
 ];
 const NAME_FIELDS = ['name', 'topic', 'topicName', 'resourceName', 'groupId', 'key', 'transactionalId'];
 
-/** Has the field names of all APIs; the encoder takes those that it needs. */
+/** A partition entry with the field names of all APIs; the encoder uses those that it needs. */
 const partition = { index: 99, partition: 99, partitionIndex: 99, offset: 0, timestamp: -1, records: null };
 const topicOf = (name) => ({ name, topic: name, partitionIndexes: [99], partitions: [partition] });
 
@@ -105,7 +105,7 @@ export function probes(pick) {
   ];
 }
 
-/** The authorization errors of an answer, each with the name of what it is about. */
+/** The authorization errors in a response, each with the name of its resource. */
 export function refusalsIn(value, about = '') {
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return [];
   const name = NAME_FIELDS.map((field) => value[field]).find((each) => typeof each === 'string') ?? about;

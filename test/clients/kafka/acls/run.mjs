@@ -27,7 +27,7 @@ const { sets, seed } = script('test:long kafka-acls', "compare Varve's ACLs with
   .parse()
   .opts();
 
-/** The subject has what Java and OpenSSL write differently: an attribute without a keyword, two in one part, and escapes. */
+/** Java and OpenSSL format this subject differently: a keyword-less attribute, a multi-valued RDN, and escapes. */
 const SUBJECT = '/DC=org/O=Müller, Söhne/OU=a=b+UID=7/emailAddress=a@b.c/CN=#1 orders';
 const PRINCIPAL = 'User:CN=\\#1 orders,1.2.840.113549.1.9.1=#16056140622e63,OU=a\\=b+UID=7,O=Müller\\, Söhne,DC=org';
 const PRINCIPALS = ['User:alice', 'User:alice', 'User:*', 'User:*', PRINCIPAL, PRINCIPAL, 'User:bob', 'Group:alice'];
@@ -220,7 +220,7 @@ async function answersOf({ admin, ready, clients }, acls, filters, requests) {
   };
   await Promise.all(clients.map(probe));
   for (const filter of filters) answers.set(`DescribeAcls ${JSON.stringify(filter)}`, [[], await describe(filter)]);
-  // One filter in each request: of several that match a rule, Varve reports it for the first, and Kafka for all.
+  // Send one filter per request: if several match a rule, Varve reports it for the first, and Kafka for all.
   for (const filter of [filters[0], EVERY_ACL]) {
     const left = await describe(EVERY_ACL);
     const deleted = textsOf((await admin(api.DeleteAcls, 3, { filters: [filter] })).filterResults[0].matchingAcls);

@@ -79,7 +79,7 @@ export function describeBatches(bytes) {
     const words = [`${baseOffset}-${baseOffset + lastOffsetDelta}`];
     if (attributes & 7) words.push(`codec${attributes & 7}`);
     if (attributes & Attribute.APPEND_TIME) words.push('append-time');
-    // The last byte of the marker's key, after five one-byte fields of the record.
+    // Read the marker's type from the last byte of its key, which follows five one-byte fields of the record.
     if (attributes & Attribute.CONTROL) words.push(['abort', 'commit'][rest[HEADER_BYTES + 8]] ?? 'control');
     else if (attributes & Attribute.TRANSACTIONAL) words.push('transactional');
     if (crc !== CRC32C.buf(rest.subarray(21, length + 12))) words.push('wrong-crc');

@@ -50,7 +50,7 @@ export async function reconciliation(s, v) {
   const describe = (label, omit) =>
     group.show(label, ConsumerGroupDescribe, v(0, 1), { groupIds: [group.groupId] }, { omit });
   const show = (label, body, options) => group.show(label, ConsumerGroupHeartbeat, v(0, 1), body, options);
-  /** Sends heartbeats until the member is told that it has `count` partitions. Which ones is the broker's choice. */
+  /** Sends heartbeats until the member is assigned `count` partitions, whichever the broker chooses. */
   const settle = async (label, member, count, first = {}) => {
     let response = await group.send(ConsumerGroupHeartbeat, v(0, 1), { ...member, ...first });
     const until = (latest) => {

@@ -31,7 +31,7 @@ export class Group {
     return this.show(label, OffsetCommit, version, { topics, ...fields }, options);
   }
 
-  /** @param topic null for all */
+  /** @param topic the topic, or null for all topics */
   fetch(
     label,
     topic,

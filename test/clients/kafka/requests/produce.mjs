@@ -5,7 +5,7 @@ import { missingTopic, Topic } from './session.mjs';
 
 const GZIP = { attributes: Attribute.GZIP };
 
-/** Each accepted batch moves the offsets of the later ones: they are left out, so that one difference is one line. */
+/** Offsets are omitted by default: an accepted batch shifts later ones, so one difference would change many lines. */
 function producer(s, version, topic, omit = ['baseOffset']) {
   return (label, records, fields, options) =>
     s.show(label, Produce, version, topic.produceRequest(records, fields), { to: topic.to, omit, ...options });
@@ -35,7 +35,7 @@ export async function produce(s, v) {
 export async function batches(s, v) {
   const topic = await s.topic('t');
   const show = producer(s, v(3, 13), topic);
-  // Null records are left out: Kafka never answers them.
+  // Null records are not tested, since Kafka never answers such a request.
   await show('no bytes', Buffer.alloc(0));
   await show('no records', batch(0));
   await show('two batches', Buffer.concat([batch(), batch()]));

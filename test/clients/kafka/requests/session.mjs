@@ -98,7 +98,7 @@ export class Session {
   #idle = new Map();
   #all = [];
 
-  /** @param addresses of the nodes, in the order of their ids */
+  /** @param addresses the nodes' addresses, in the order of their ids */
   constructor(addresses, prefix, section) {
     this.#addresses = addresses;
     this.#prefix = prefix;
@@ -123,10 +123,10 @@ export class Session {
   }
 
   /**
-   * Sends a request, and repeats it after errors that mean "not yet" or "not here".
+   * Sends a request, and retries after errors that mean "not yet" or "not here".
    * @param to a node's id, or a function that finds it
-   * @param until also repeats it while this does not hold: a change reaches the nodes one by one
-   * @param isFinal takes the first response
+   * @param until also retry until the response satisfies this, since a change reaches the nodes one by one
+   * @param isFinal whether to accept the first response
    */
   async send(api, version, body, { to = 1, until = () => true, isFinal = false } = {}) {
     for (const deadline = performance.now() + LIMIT_MS; ; await delay(RETRY_MS)) {
@@ -195,7 +195,7 @@ export class Session {
   }
 }
 
-/** Builds the usual requests for a topic. They name it both ways, and the version picks one. */
+/** Builds the usual requests for a topic. They carry both its name and its id, and the version picks one. */
 export class Topic {
   #session;
 

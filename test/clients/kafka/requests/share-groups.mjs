@@ -35,7 +35,7 @@ async function join(s, groupId, memberId, topic) {
 const leave = (s, groupId, memberId) =>
   s.send(api.ShareGroupHeartbeat, 1, { groupId, memberId, memberEpoch: -1 }, { to: s.coordinator(groupId) });
 
-/** A group that starts at offset 0. */
+/** Returns a share group that starts at offset 0. */
 async function groupOn(s, topic) {
   const groupId = s.name('g');
   const topics = [{ topicName: topic.name, partitions: [{ partitionIndex: 0, startOffset: 0 }] }];
@@ -63,7 +63,7 @@ async function memberOf(s, groupId, memberId, topic, version = 2) {
       s.report(label, api.ShareAcknowledge, await send(api.ShareAcknowledge, batches, fields), shown),
     fetch: async (label, batches, fields) =>
       s.report(label, api.ShareFetch, await send(api.ShareFetch, batches, fields), shown),
-    /** Kafka answers with nothing while it loads a partition's state. */
+    /** Fetches until records arrive, since Kafka returns none while it loads a partition's state. */
     async take(label, fields) {
       for (let attempt = 0; ; attempt++) {
         const response = await send(api.ShareFetch, [], fields);

@@ -1,6 +1,6 @@
 /**
- * Transactions. In the sections that run twice, "newest" is the last version before the second part of KIP-890. The later
- * versions are another protocol, in which a write adds its partition and every end raises the epoch.
+ * Transactions. In the sections that run twice, "newest" is the last version before the second part of KIP-890. Later
+ * versions use another protocol, in which a write adds its partition and every commit or abort bumps the epoch.
  */
 import { Attribute, batch } from './batches.mjs';
 import { Group } from './group.mjs';

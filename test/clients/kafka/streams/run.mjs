@@ -18,7 +18,7 @@ const STREAMS = mavenPackage('kafka-streams-4.4.0', [
   'org.apache.kafka:kafka-streams:4.4.0',
   'org.slf4j:slf4j-simple:1.7.36',
 ]);
-/** So that a node is sometimes back before the election, and sometimes after it. */
+/** A random downtime up to this long brings a node back sometimes before the election, and sometimes after it. */
 const DOWN_MS_MAX = 3000;
 const COUNTS_BETWEEN_KILLS = 200;
 

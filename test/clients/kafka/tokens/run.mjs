@@ -44,7 +44,7 @@ function newKey(kid) {
   return { ...generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' }), kid };
 }
 
-/** @param keys are published, and the first one signs */
+/** @param keys the keys to publish, of which the first signs tokens */
 function useKeys(...keys) {
   const credentials = { client_secret: 'secret', grant_types: ['client_credentials'], response_types: [] };
   const resource = { scope: 'kafka', audience: 'varve', accessTokenFormat: 'jwt' };
@@ -63,7 +63,7 @@ function useKeys(...keys) {
   serve = provider.callback();
 }
 
-/** Resolves when every client has got a token, that one has expired, and the client has got another. */
+/** Resolves when every client has got a token, and has fetched another after that one expired. */
 async function outliveToken(programs) {
   const since = performance.now();
   const hasOutlived = (times) => times.at(-1) > times.find((time) => time > since) + 1000 * TOKEN_SECONDS;
