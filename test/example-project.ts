@@ -1,4 +1,4 @@
-/** A program of examples/ as a user has it: in a project of its own, compiled by the line that it names itself. */
+/** Compiles a program of examples/ as a user would: in its own project, with the command given in the example. */
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { inParallel } from '../src/in-parallel.js';
 
-/** Work that ends when the test says so. */
+/** Returns tasks that finish when the test tells them to. */
 function scripted() {
   const begun: number[] = [];
   const ends: ((error?: Error) => void)[] = [];

@@ -73,7 +73,7 @@ describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_
       await run(withTools, 'npm', ['install', '--ignore-scripts', tarball, `node-linux-${process.arch}@26`], bare);
     }, 10 * 60_000);
 
-    test('it has at most 40 packages and 25 MB, with room for the other addons', async () => {
+    test('the install has at most 40 packages and 25 MB, counting the addons of other platforms', async () => {
       const { packages } = JSON.parse(readFileSync(join(alone, 'node_modules/.package-lock.json'), 'utf8'));
       expect(Object.keys(packages).length).toBeLessThanOrEqual(40);
       const bytes = async (path: string) => Number.parseInt((await run(alone, 'du', ['-sB1', path])).stdout, 10);
@@ -81,7 +81,7 @@ describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_
       expect((await bytes('node_modules')) - (await bytes(`${packed}/prebuilds`)) + allAddons).toBeLessThan(25e6);
     });
 
-    test('its addons export their entry point and nothing else', async () => {
+    test('the addons export their entry point and nothing else', async () => {
       const files = readdirSync(join(packed, 'prebuilds'), { recursive: true }).filter((file) => /\.node$/.test(file));
       expect(files).not.toEqual([]);
       for (const file of files) {
@@ -90,19 +90,19 @@ describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_
       }
     });
 
-    test('it has the licenses of what it bundles', () => {
+    test('the package has the licenses of the code that it bundles', () => {
       const licenses = readFileSync(join(packed, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8');
       for (const name of ['pino', 'msgpackr', 'kafkajs', 'd3-scale', 'node-addon-api']) {
         expect(licenses).toMatch(new RegExp(`^${name} \\d.*\n\n[^=]*Copyright`, 'm'));
       }
     });
 
-    test.concurrent('publint and arethetypeswrong find nothing', async () => {
+    test.concurrent('publint and arethetypeswrong report no problem', async () => {
       await run(withTools, 'npx', ['publint', '--strict', tarball]);
       await run(withTools, 'npx', ['attw', tarball]);
     });
 
-    test.concurrent('its types serve ES modules and CommonJS', async () => {
+    test.concurrent('the types work for ES modules and CommonJS', async () => {
       const tsc = [join(root, 'node_modules/typescript/bin/tsc'), '--noEmit', '--strict', '--module', 'node16'];
       const types = ['--types', 'node', '--typeRoots', join(root, 'node_modules/@types')];
       await run(withTools, process.execPath, [...tsc, ...types, 'types.mts', 'types.cts']);
@@ -116,7 +116,7 @@ describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_
       },
     );
 
-    test.concurrent('a program can be bundled with it, as CommonJS', async () => {
+    test.concurrent('a program can be bundled with the package, as CommonJS', async () => {
       const program =
         "const { openStore } = require('varve'); openStore('d', { create: true }).then((s) => s.close());";
       writeFileSync(join(alone, 'program.cjs'), program);

@@ -26,7 +26,7 @@ if (executablePath === undefined) {
   process.exit(3);
 }
 
-/** Checks what the page shows now: light on a desktop, and dark on a phone. */
+/** Audits the current page twice: in the light theme on a desktop, and in the dark theme on a phone. */
 async function audit(page, name) {
   if (await page.evaluate(() => window.axe === undefined)) await page.evaluate(axe.source);
   for (const [colorScheme, viewport] of [

@@ -234,7 +234,7 @@ export const SCENARIOS = {
     await answer(page, 'Move');
     await sees(page, /Node \d leads payments-0/);
 
-    // Node 1 serves the page. The victim is read from the page, which must then report that it lost its lead.
+    // Node 1 serves the page. The node to kill is read from the page, which must then show that it lost its leadership.
     await page.goto('/cluster');
     const victim = (
       await page

@@ -1,4 +1,4 @@
-/** What the scenarios do on a page. */
+/** The page actions that the scenarios share. */
 import assert from 'node:assert/strict';
 
 export const button = (scope, name) => scope.getByRole('button', { name, exact: true });
@@ -19,7 +19,7 @@ async function fill(dialog, fields) {
   }
 }
 
-/** Fills in the open dialog and submits it, and expects it to stay with this error. */
+/** Fills in and submits the open dialog, and expects it to stay open with this error. */
 export async function refused(page, verb, fields, error) {
   const dialog = page.getByRole('dialog');
   await fill(dialog, fields);
@@ -27,7 +27,7 @@ export async function refused(page, verb, fields, error) {
   await dialog.getByRole('alert').filter({ hasText: error }).waitFor();
 }
 
-/** Fills in the open dialog and submits it. With `confirm`, checks that it wants that name first. */
+/** Fills in and submits the open dialog. With `confirm`, checks that it first requires that name to be typed. */
 export async function answer(page, verb, { confirm, ...fields } = {}) {
   const dialog = page.getByRole('dialog');
   const submit = dialog.locator('[type=submit]', { hasText: verb });

@@ -1,4 +1,4 @@
-/** A three-node `varve dev` with kafkajs and amqplib clients on it, and something to see in every view. */
+/** A three-node `varve dev` with kafkajs and amqplib clients, which give every console view some data. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ export const PATIENCE_MS = 120_000;
 export const HOSTILE = '<img src=x onerror=alert(1)>"&#?/../\u202egnp';
 export const HOSTILE_SHOWN = HOSTILE.replace('\u202e', '\\u202e');
 export const ORDERS = 600;
-/** Order `i` has the timestamp of `i` seconds after this. */
+/** The timestamp of the first order record. Order `i` is `i` seconds later. */
 export const FIRST_ORDER_AT = Math.floor(Date.now() / 1000) * 1000 - 3_600_000;
 
 const CONFIG = {

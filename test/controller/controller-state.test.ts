@@ -36,7 +36,7 @@ test('a repeated request creates a topic only once', () => {
   expect(made?.partitions.map((founders) => founders.length)).toEqual([3, 3]);
 });
 
-test('the initial voters do not change when their disks do', () => {
+test('the initial voters of existing partitions do not change when a node registers a new disk', () => {
   const state = withNodes(1, 2, 3);
   create(state, 'events', 'a');
   const before = state.topics.get('events')!.partitions;
@@ -147,7 +147,7 @@ test('a node is removed only once it hosts no partition', () => {
   expect(state.nodes).toHaveLength(3);
 });
 
-test('replica counts follow every change, and equal those of a restored snapshot', () => {
+test('per-node replica counts follow every change, and equal those of a restored snapshot', () => {
   const state = withNodes(1, 2, 3);
   const place = (partition: number, term: number, node: number): ControllerCommand => {
     return { type: 'place-replicas', topicId: idOf('a'), partition, term, offset: 0, replicas: [[node, idOf('disk')]] };

@@ -1,4 +1,4 @@
-/** The topics of the queue engine and the coordinators belong to them alone; a program's own topics are not affected. */
+/** Only the queue engine and the coordinators may use their internal topics. A program's own are not affected. */
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { kafkaMachines } from '../../src/exports/kafka.js';
@@ -99,7 +99,7 @@ test('commands that earlier releases allowed still replay, and their effects can
   expect(state.isDeleted(shards)).toBe(true);
 });
 
-test('rights on all topics do not reach an internal one', async () => {
+test('rights on all topics do not cover internal topics', async () => {
   const authority = new Authority();
   const tls = authority.client('team');
   const { cluster, node, admin } = await start(
@@ -123,7 +123,7 @@ test('rights on all topics do not reach an internal one', async () => {
   }
 });
 
-test('the replicas of an internal topic grow, move and leave with a node', async () => {
+test('an internal topic gains replicas, has them moved, and loses them when a node is removed', async () => {
   const { cluster, node } = await start();
   const name = '__rocketmq_groups';
   await node.cluster.createTopic(name, { machine: INTERNAL[name] });

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type Candidate, placeReplicas } from '../../src/controller/placement.js';
 
-/** Places many partitions, one after the other. @returns replicas by node, and of each partition its nodes */
+/** Places partitions one after the other. @returns the replicas by node, and each partition's nodes */
 function placeAll(racks: readonly string[], partitions: number, replicas: number) {
   const load = racks.map(() => 0);
   const placed = Array.from({ length: partitions }, (_, partition) => {
@@ -30,7 +30,7 @@ test('a partition is spread over as many racks as there are, and no node has two
   );
 });
 
-test('without racks no node has more than one replica more than another', () => {
+test('without racks, the replica counts of the nodes differ by at most one', () => {
   const cases = fc.tuple(fc.integer({ min: 1, max: 9 }), fc.integer({ min: 1, max: 5 }), fc.nat(40));
   fc.assert(
     fc.property(cases, ([count, replicas, partitions]) => {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { type PositionAnswer, type PositionChange, PositionState } from '../../src/controller/position-state.js';
 
-/** One consumer: each call is its next request. */
+/** Simulates one consumer, whose calls get consecutive sequence numbers. */
 function consumer(state: PositionState, owner: string) {
   let sequence = 0;
   return {
@@ -59,7 +59,7 @@ test('offsets are separate for each partition, topic and group, and all are in a
   expect(copy.snapshot()).not.toEqual(state.snapshot());
 });
 
-test('a snapshot has a part for each group, once every node can restore that', async () => {
+test('a snapshot has one part per group, once every node supports snapshots in parts', async () => {
   const [state, copy] = [new PositionState(() => true), new PositionState()];
   const change: PositionChange = ['orders', 'id', 0, 1, 7, 1];
   for (const name of ['a', 'b']) state.apply({ name, owner: 'o', sequence: 1, changes: [change] });

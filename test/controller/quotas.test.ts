@@ -18,13 +18,13 @@ test("the quota that applies follows Kafka's order of precedence", () => {
   const quotas = new Quotas([...others, ...order].map((entity) => ({ ...entity, produceBytesPerSecond: 1 })));
   for (const entity of order) {
     expect(quotas.find('produceBytesPerSecond', 'alice', 'app')).toEqual({ ...entity, produceBytesPerSecond: 1 });
-    // A quota without this limit hides no other.
+    // A quota that does not set this limit must not hide a less specific quota that does.
     quotas.apply([{ ...entity, produceBytesPerSecond: null, maxConnections: 1 }]);
   }
   expect(quotas.find('produceBytesPerSecond', 'alice', 'app')).toBeUndefined();
 });
 
-test('a change keeps the limits that it leaves out, a quota ends with its last one, and a snapshot has the rest', () => {
+test('a quota change keeps the limits that it omits, removing the last limit deletes the quota, and snapshots keep the rest', () => {
   const state = new ControllerState();
   const change = (...changes: object[]) => state.apply({ type: 'change-quotas', changes });
   change({ user: 'a', produceBytesPerSecond: 1 }, { user: null, maxConnections: 0 }, { user: 'b', maxConnections: 1 });
@@ -37,7 +37,7 @@ test('a change keeps the limits that it leaves out, a quota ends with its last o
   ]);
 });
 
-test('beyond 10,000 quotas, a list of changes is refused whole, and stored ones can still change', () => {
+test('beyond 10,000 quotas, a list of changes is refused as a whole, and existing quotas can still change', () => {
   const quotas = new Quotas(Array.from({ length: 10_000 }, (_, i) => ({ user: `${i}`, maxConnections: 1 })));
   const raise = { user: '0', maxConnections: 2 };
   expect(quotas.apply([raise, { user: 'new', maxConnections: 1 }])?.message).toMatch(/at most 10000 quotas/);
@@ -56,7 +56,7 @@ test.each([
   expect(() => checkQuotaChanges([change])).toThrow(message);
 });
 
-test('quotas are refused while a node of level 5 may come back, and then reach every node and survive a restart', async () => {
+test('quotas are refused while a node at feature level 5 may return; afterwards they reach every node and survive a restart', async () => {
   const cluster = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: 5 } : {}));
   const quota = { user: null, clientId: 'app', produceBytesPerSecond: 2 ** 40 };
   await cluster.node(1).cluster.sync();

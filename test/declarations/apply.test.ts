@@ -31,7 +31,7 @@ beforeAll(async () => {
 });
 afterAll(() => broker.close());
 
-test('a client logs in with the URL, and finds what was declared', async () => {
+test('a client logs in with the generated URL, and finds the declared resources', async () => {
   const connection = await connect(`${clientUrl('amqp', [broker.address], loginOf(plan))}/shop`);
   const channel = await connection.createConfirmChannel();
   for (const größe of [3, 4]) channel.publish('in', 'é.x', Buffer.from('x'), { headers: { größe } });
@@ -40,7 +40,7 @@ test('a client logs in with the URL, and finds what was declared', async () => {
   await connection.close();
 });
 
-test('an existing topic gains partitions and settings, and loses no partition', async () => {
+test('applying declarations adds partitions and settings to an existing topic, and never removes a partition', async () => {
   await apply({ topics: ['orders:partitions=3,retentionMs=1h'] });
   const topic = broker.node.cluster.view.topic('orders')!;
   expect(topic.partitions.map(({ leader }) => leader)).toEqual([1, 1, 1]);
@@ -48,7 +48,7 @@ test('an existing topic gains partitions and settings, and loses no partition', 
   await expect(apply({ topics: ['orders:partitions=1'] })).rejects.toThrow('topics[0]: topic "orders" already has 3');
 });
 
-test('a queue that exists with other arguments is refused, and the rest can go on', async () => {
+test('a queue that exists with other arguments is refused, and the other declarations are still applied', async () => {
   const other = checkDeclarations({ vhosts: ['shop'], queues: [{ name: 'größe', vhost: 'shop' }, 'next'] });
   const refused: string[] = [];
   await applyDeclarations(broker.node, other, ['amqp'], ({ message }) => refused.push(message));
@@ -56,7 +56,7 @@ test('a queue that exists with other arguments is refused, and the rest can go o
   expect((await openQueues(broker.node)).topology.queue('next')).toBeDefined();
 });
 
-test('without an AMQP listener, a queue is a JMS queue, and the rest is refused', async () => {
+test('without an AMQP listener, a declared queue becomes a JMS queue, and other AMQP declarations are refused', async () => {
   await apply({ queues: ['jms'] }, ['stomp']);
   expect((await openQueues(broker.node)).topology.queue('jms')!.settings).toMatchObject({ stickyGroups: true });
   await expect(apply({ queues: ['q'] }, ['kafka'])).rejects.toThrow('queues[0]: a queue needs the amqp, openwire or');

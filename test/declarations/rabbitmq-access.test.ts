@@ -30,7 +30,7 @@ const definitions = {
   policies: [{ vhost: 'shop', name: 'ha', pattern: '^a', definition: { 'ha-mode': 'all', 'max-length': 3 } }],
 };
 
-test('permissions that cannot be expressed are listed, and none is widened', () => {
+test('permissions that cannot be expressed are reported as skipped, and none is widened', () => {
   expect(checkDeclarations({ definitions }).skipped).toEqual(
     [
       /users\[2\]: user "md5": invalid algorithm/,

@@ -1,5 +1,5 @@
-// Gives the files of deploy/ to their own tools: systemd-analyze, ShellCheck, Compose, promtool and a Kubernetes API server.
-// It needs Debian, systemd-analyze, micromamba and network namespaces, and exits with 3 without them.
+// Validates the files of deploy/ with their own tools: systemd-analyze, ShellCheck, Compose, promtool and a Kubernetes
+// API server. It needs Debian, systemd-analyze, micromamba and network namespaces, and exits with 3 without them.
 //
 //   node test/deploy/formats.mjs [rollout]      rollout: also replace pods under a controller manager
 import { spawn, spawnSync } from 'node:child_process';

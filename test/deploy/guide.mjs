@@ -60,7 +60,7 @@ export async function checkGuide(context) {
   console.log(own.shell(init, { env }));
   for (const host of hosts) installOn(host, install);
   const stops = hosts.map(startUnit);
-  // The brokers create their internal topics after the cluster has formed, so one host's success does not settle the next.
+  // The brokers create internal topics after the cluster has formed, so retry on each host, not only the first.
   for (const host of hosts) console.log(await eventually(() => host.shell(doctor)));
   console.log(own.shell(administer + connect, { env }));
 

@@ -1,4 +1,4 @@
-/** The Dockerfile, the Compose file and the StatefulSet: their steps, arguments, users and probes, without an engine. */
+/** Tests the Dockerfile, Compose file and StatefulSet (steps, arguments, users, probes) without a container engine. */
 import assert from 'node:assert/strict';
 import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -6,7 +6,7 @@ import { parse, parseAllDocuments } from 'yaml';
 import { Machine } from './machine.mjs';
 import { eventually, read, run } from './tools.mjs';
 
-/** Runs each instruction. @returns the image's layers and settings */
+/** Runs each Dockerfile instruction. @returns the image's layers and settings */
 export function buildImage({ folder, base, tarball, npmCache }) {
   const builder = new Machine(folder, 'builder', base);
   // The build inherits the machine's registry settings. Its npm cache then serves the hosts, which cannot reach the registry.
@@ -43,7 +43,7 @@ export function buildImage({ folder, base, tarball, npmCache }) {
   return image;
 }
 
-/** As Docker does, the volume starts with the owner of the image's folder. */
+/** Creates a container. As in Docker, its volume starts with the owner of the image's folder. */
 function container(folder, name, image) {
   const machine = new Machine(folder, name, image.layers);
   const owner = machine.shell(`stat -c %u:%g ${image.volume}`).trim();
@@ -92,7 +92,7 @@ export async function checkStatefulSet({ folder }, image) {
   const { securityContext, containers, volumes } = spec.template.spec;
   const [{ args, env, ports, volumeMounts, securityContext: own, ...probes }] = containers;
 
-  // The commands at the top of the file, with a kubectl that lists the secret's files.
+  // Run the commands at the top of the manifest, with a stub kubectl that lists the secret's files.
   const operator = new Machine(folder, 'operator', image.layers);
   const commands = Array.from(text.matchAll(/^# {3}(.*)$/gm), ([, command]) => command);
   const doctor = commands.find((command) => command.includes('doctor'));

@@ -19,7 +19,7 @@ const RECORDS = 400;
 need('kcat', 'nft', 'ip', 'unshare', 'nsenter', 'openssl');
 if (spawnSync('unshare', [...ISOLATED, 'true']).status !== 0) skip('needs network namespaces');
 
-// Every process ends with the inner one, since they are in its PID namespace.
+// Every process ends with the inner process, since all are in its PID namespace.
 const { VARVE_DEPLOY_FOLDER: folder } = process.env;
 if (folder === undefined) {
   const env = { ...process.env, VARVE_DEPLOY_FOLDER: mkdtempSync(join(tmpdir(), 'varve-listeners-')) };

@@ -21,7 +21,7 @@ export function createBridge() {
 }
 
 export class Machine {
-  /** @param layers read-only, the uppermost first */
+  /** @param layers the read-only file system layers, the uppermost first */
   constructor(folder, name, layers) {
     const number = machines.push(this);
     const [upper, work, root] = ['upper', 'work', 'root'].map((part) => join(folder, name, part));
@@ -78,7 +78,7 @@ export class Machine {
     return async () => child.kill() && (await once(child, 'exit'))[0];
   }
 
-  /** `isOnline`: with the caller's network, for npm. */
+  /** With `isOnline`, the command uses the caller's network, which npm needs. */
   #command(words, { env = {}, user = '0:0', cwd = '/root', isReadOnly = false, isOnline = false } = {}) {
     const variables = Object.entries({ PATH, HOME: cwd, ...env }).map(([name, value]) => `${name}=${value}`);
     const all = [

@@ -9,7 +9,7 @@ const pods = () => JSON.parse(kubectl('get', 'pods', '--output=json')).items;
 const isReady = ({ status }) => status.conditions?.some((each) => each.type === 'Ready' && each.status === 'True');
 const readyCount = () => pods().filter(isReady).length;
 
-/** The transition is dated back, so that minReadySeconds has passed. */
+/** Sets a pod's readiness. The transition is backdated, so that minReadySeconds has passed. */
 function setReady(name, ready) {
   const condition = { type: 'Ready', status: ready ? 'True' : 'False', lastTransitionTime: '2020-01-01T00:00:00Z' };
   const patch = JSON.stringify({ status: { phase: 'Running', conditions: [condition] } });
@@ -34,7 +34,7 @@ export async function checkRollout() {
   assert.equal(readyCount(), 2);
   console.log('passed: while one pod is not ready, a rollout keeps the other two');
 
-  // Only this loop makes pods ready, so it cannot miss a minimum.
+  // Track the fewest ready pods. Only this loop makes pods ready, so it cannot miss the minimum.
   let fewest = 2;
   await eventually(() => {
     const all = pods();

@@ -1,4 +1,4 @@
-/** Outside programs for the checks of deploy/. They are installed once, into the user's cache. */
+/** External programs for the checks of deploy/. They are installed once, into the user's cache. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';

@@ -31,7 +31,7 @@ function startNode(
   return { child, logged };
 }
 
-test('the commands of the page make certificates that a node and `varve status` take, and SIGHUP renews them', async () => {
+test('the commands in the security guide make certificates that a node and `varve status` accept, and SIGHUP reloads them', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'varve-certificates-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'varve'), `#!/bin/sh\nexec ${process.execPath} ${program} "$@"\n`);

@@ -1,4 +1,4 @@
-// The guides' code and commands run. test/deploy and test/migration have those that need hosts or other brokers.
+// Runs the guides' code and commands. Those that need hosts or other brokers are in test/deploy and test/migration.
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -27,7 +27,7 @@ afterAll(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-test.each(['testing', 'tuning'])('the program of %s.md prints what it says', async (guide) => {
+test.each(['testing', 'tuning'])('the program in %s.md prints its documented output', async (guide) => {
   const [program] = blocksOf(`docs/guides/${guide}.md`, 'js');
   await writeFile(join(folder, 'guide.mjs'), program!.replace('127.0.0.1:9101', address));
   const { stdout } = await promisify(execFile)(process.execPath, ['guide.mjs'], { cwd: folder });

@@ -59,7 +59,7 @@ test("doctor tries the store of a node's file", async () => {
   expect(await check()).toMatchObject([{ level: 'warning', message: expect.stringContaining('NoSuchBucket') }]);
 });
 
-test('doctor warns of a long upload lag, and says nothing without tiered topics', () => {
+test('doctor warns of a long upload lag, and gives no such warning without tiered topics', () => {
   const tier = { lagBytes: 2 ** 20, lagMs: 601_000, remoteBytes: 0, error: '' };
   expect(judgeUploads([{ nodeId: 1 }])).toEqual([]);
   expect(judgeUploads([{ nodeId: 1 }, { nodeId: 2, tier }])).toMatchObject([

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 export const root = new URL('../../', import.meta.url);
 export const read = (file: string | URL): string => readFileSync(new URL(file, root), 'utf8');
 
-/** Paths from the root, of the files in a folder and below it. */
+/** Lists the matching files in a folder and below it, as paths from the repository root. */
 export function filesOf(folder: string, pattern: RegExp): string[] {
   const names = readdirSync(new URL(folder, root), { recursive: true, encoding: 'utf8' });
   return names

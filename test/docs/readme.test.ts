@@ -1,4 +1,5 @@
-// The TypeScript examples of the README, docs/reference/embedding.md and docs/reference/machines.md compile against the published types and print what they say.
+// The TypeScript examples of the README, docs/reference/embedding.md and docs/reference/machines.md compile against the
+// published types and print their documented output.
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -26,7 +27,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(project, { recursive: true, force: true }));
 
-test('the embedded example of the README is at most 15 lines, compiles and prints what it says', async () => {
+test('the embedded example of the README is at most 15 lines, compiles and prints its documented output', async () => {
   const readme = await readFile(join(root, 'README.md'), 'utf8');
   const example = /```ts\n([\s\S]*?)```/.exec(readme)?.[1];
   expect(example, 'README.md has a ```ts block').toBeDefined();
@@ -34,19 +35,19 @@ test('the embedded example of the README is at most 15 lines, compiles and print
   await expectToPrintWhatItSays(example!);
 });
 
-test('the replicated example of the README prints what it says, and ends', async () => {
+test('the replicated example of the README prints its documented output, and exits', async () => {
   const [, example] = blocksOf('README.md', 'ts');
   await expectToPrintWhatItSays(example!.replace('9101, 9102, 9103', (await freePorts(3)).join()));
 });
 
-test('the blocks of docs/reference/embedding.md, concatenated, are a program that prints what it says', async () => {
+test('the blocks of docs/reference/embedding.md, concatenated, are a program that prints its documented output', async () => {
   const page = await readFile(join(root, 'docs/reference/embedding.md'), 'utf8');
   const blocks = [...page.matchAll(/```(\w*)\n([\s\S]*?)```/g)];
   expect(blocks.map(([, language]) => language)).toEqual(blocks.map(() => 'ts'));
   await expectToPrintWhatItSays(blocks.map(([, , code]) => code).join('\n'));
 });
 
-test('the example of docs/reference/machines.md prints what it says, and ends', async () => {
+test('the example of docs/reference/machines.md prints its documented output, and exits', async () => {
   const page = await readFile(join(root, 'docs/reference/machines.md'), 'utf8');
   const example = /```ts\n([\s\S]*?)```/.exec(page)![1]!;
   const [port] = await freePorts(1);

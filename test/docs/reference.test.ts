@@ -1,4 +1,4 @@
-// The manual stays in step with the code: the generated pages are current, and what the others name exists.
+// The manual matches the code: the generated pages are current, and the other pages refer only to things that exist.
 import { existsSync, readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { COMMANDS } from '../../src/cli/program.js';
@@ -32,7 +32,7 @@ function linksOf(page: string): URL[] {
 
 const isBroken = (target: URL) => !existsSync(target) || (target.hash !== '' && !anchors(target).includes(target.hash));
 
-test.each(Object.keys(PAGES))('%s is what "npm run docs:reference" writes', async (file) => {
+test.each(Object.keys(PAGES))('%s equals the output of "npm run docs:reference"', async (file) => {
   expect(read(new URL(file, FOLDER))).toBe(await PAGES[file]());
 });
 
@@ -56,7 +56,7 @@ test('relative links lead to existing files and headings', () => {
   expect(broken).toEqual([]);
 });
 
-test('the pages of the package link only to what it holds', () => {
+test('the pages shipped in the package link only to files in the package', () => {
   const files: string[] = [...JSON.parse(read('package.json')).files, 'README.md', 'LICENSE', 'package.json'];
   const isPacked = (path: string) => files.some((file) => `${path}/`.startsWith(`${file}/`));
   const targets = (page: string) => linksOf(page).map(pathOf);
@@ -80,7 +80,7 @@ test('the index links to every page', () => {
   expect(['docs/README.md', ...linksOf('docs/README.md').map(pathOf)]).toEqual(expect.arrayContaining(manual));
 });
 
-test('the pages that the source names exist', () => {
+test('the manual pages that the source code refers to exist', () => {
   const folders = [
     'bench',
     'console',

@@ -10,7 +10,7 @@ import { referenceCrc, referenceScan } from './reference-scan.js';
 
 const ALL = 0x7fff_ffff;
 
-/** A run of batches as a log stores them: offsets join, epochs rise. */
+/** Builds consecutive batches as a log stores them, with contiguous offsets and rising epochs. */
 function run(sizes: readonly number[]): Buffer {
   const builder = new BatchBuilder();
   const batches: Buffer[] = [];
@@ -35,7 +35,7 @@ function repair(bytes: Buffer): void {
   }
 }
 
-test('the native scan and the reference agree about every changed run of batches', () => {
+test('the native scan and the reference agree on every mutated sequence of batches', () => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(
@@ -56,7 +56,7 @@ test('the native scan and the reference agree about every changed run of batches
         seen.add(reference.end);
       },
     ),
-    // A changed byte of the records with nothing else wrong is rare enough to be missed by chance.
+    // Add a fixed example in which only a record byte is changed, since random runs may miss that case.
     { numRuns: Math.max(RUNS, 300), examples: [[[10], [{ kind: 'flip', at: 0.99, mask: 1 }], false, -1, -1]] },
   );
   // The mutations must produce every verdict, or the test proves little.

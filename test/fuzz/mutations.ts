@@ -1,7 +1,7 @@
 // Mutations of real bytes, like those from disk faults, crashes and hostile clients.
 import fc from 'fast-check';
 
-/** Positions are fractions, so that one list of changes fits bytes of any length. */
+/** A mutation. Positions are fractions, so that one list of mutations fits input of any length. */
 export type Mutation =
   | { readonly kind: 'flip'; readonly at: number; readonly mask: number }
   | { readonly kind: 'number'; readonly at: number; readonly value: number; readonly bytes: 1 | 2 | 4 | 8 }
@@ -11,7 +11,7 @@ export type Mutation =
 
 const place = fc.double({ min: 0, max: 1, noNaN: true });
 const length = fc.integer({ min: 1, max: 300 });
-/** What decoders trip over: bounds, and numbers that look small but are not. */
+/** Numbers that trip up decoders: boundary values, and those that look small but are not. */
 const number = fc.oneof(
   fc.constantFrom(0, 1, -1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fffffff, 0x80000000, 0xffffffff, 2 ** 53),
   fc.integer(),
@@ -52,7 +52,7 @@ export const mutation: fc.Arbitrary<Mutation> = fc.oneof(
 
 export const mutations = fc.array(mutation, { minLength: 0, maxLength: 4 });
 
-/** Runs of each property; VARVE_FUZZ_RUNS=100000 for a long one. */
+/** The number of runs of each property. Set VARVE_FUZZ_RUNS=100000 for a long test. */
 export const RUNS = Number(process.env.VARVE_FUZZ_RUNS ?? 300);
 
 export function mutate(original: Buffer, changes: readonly Mutation[]): Buffer {

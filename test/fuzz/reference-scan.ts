@@ -1,4 +1,4 @@
-// The scan of stored batches, from the page about the format (docs/internals/format.md) alone: it shares nothing with src/ or native/.
+// A reference scan of stored batches, written from docs/internals/format.md. It shares no code with the product.
 export interface ReferenceScan {
   readonly end: 'complete' | 'short' | 'malformed' | 'bad-crc' | 'out-of-order';
   readonly validEnd: number;

@@ -55,7 +55,7 @@ test('a mutated frame decodes, or is refused with PROTOCOL_ERROR', () => {
   expect([...outcomes].sort()).toEqual(['number', 'refused']);
 });
 
-test('a mutated batch is refused, or decodes to no more than it holds', () => {
+test('a mutated batch is refused, or decodes to no more bytes than it contains', () => {
   const budget = { work() {}, charge() {} };
   const property = fc.property(mutations, (changes) => {
     const bytes = mutate(batchBody('one', '', 'three'), changes);
@@ -68,7 +68,7 @@ test('a mutated batch is refused, or decodes to no more than it holds', () => {
   fc.assert(property, { numRuns: 3 * RUNS });
 });
 
-test('properties are the entries that have a name and a value, with or without a last separator', () => {
+test('parsed properties are the entries that have a name and a value, with or without a trailing separator', () => {
   const property = fc.property(fc.string({ unit: fc.constantFrom('a', 'b', '\x01', '\x02') }), (text) => {
     const entries = text.split('\x02').map((entry) => entry.split('\x01'));
     const pairs = entries.map(([name, ...rest]) => [name, rest.join('\x01')] as const);
@@ -77,7 +77,7 @@ test('properties are the entries that have a name and a value, with or without a
   fc.assert(property, { numRuns: RUNS });
 });
 
-test('each RocketMQ name has its own valid topic name', () => {
+test('each RocketMQ name maps to a distinct, valid topic name', () => {
   const parts = fc.constantFrom('%RETRY%', '%DLQ%', '%', '|', '25', '7c', 'rocketmq', 'retry', 'dlq', 'a');
   const property = fc.property(fc.array(parts, { minLength: 1 }), (chosen) => {
     const name = varveName(chosen.join(''));

@@ -30,7 +30,7 @@ function simulation(lateMs = 0) {
   return { clock, flow, run };
 }
 
-test.each([0, 5])('connections share the bandwidth, with timers %i ms late', (lateMs) => {
+test.each([0, 5])('emulated connections share the bandwidth, with timers %i ms late', (lateMs) => {
   const { clock, flow, run } = simulation(lateMs);
   const link = new Link(100, clock);
   const flows = [flow(0.5), flow(0)];
@@ -63,7 +63,7 @@ test('an emulated process echoes more than its buffers hold, then the end of the
   expect(`${await notice}`).toContain('emulated: fsync 1.5 ms, 3,000 IOPS, 125 MiB/s, round trip 1 ms, 1 Gbit/s');
 });
 
-test('later limits override a named environment, and unknown ones are refused', () => {
+test('explicit limits override those of a named environment, and unknown ones are refused', () => {
   expect(parseLimits('cloud,fsyncMs=150')).toEqual({ ...ENVIRONMENTS.cloud, fsyncMs: 150 });
   expect(() => parseLimits('fsync=2')).toThrow('one of fsyncMs');
 });

@@ -5,7 +5,7 @@ import { expect, test, vi } from 'vitest';
 import { checkDistinct, outputPath } from '../../harness/output-paths.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
-test('a usable path is accepted, and nothing is created or changed', () => {
+test('checking a usable output path accepts it, and creates or changes nothing', () => {
   const folder = temporaryDirectory();
   writeFileSync(join(folder, 'old.json'), 'old');
   for (const name of ['old.json', 'new.json', 'a/b/c.json']) {
@@ -30,7 +30,7 @@ test('a path that cannot be written is refused with the flag and the cause', () 
   expect(() => outputPath('--hgrm', file, 'folder')).toThrow(/it is a file/);
 });
 
-test('two flags may not use one file', () => {
+test('two output flags may not name the same file', () => {
   expect(() => checkDistinct({ '--json': 'a', '--payload': './a' })).toThrow(/--json and --payload both use/);
   expect(() => checkDistinct({ '--json': 'a' }, { '--hgrm': 'a/b' })).toThrow(/--json and --hgrm/);
   expect(() => checkDistinct({ '--json': 'a/x', '--csv': 'a/xy' }, { '--hgrm': 'a' })).not.toThrow();

@@ -1,4 +1,4 @@
-// The power of one machine goes while another one runs: what was not synced is gone, and the disk works again.
+// A power cut of one machine while another keeps running: unsynced data is lost, and the disk works again afterwards.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** A device that can run out of room while somebody writes to it. */
+/** A thin-provisioned device that can run out of space during writes. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { statfsSync, writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ if (missing !== undefined) console.warn(`thin devices skipped: ${missing}`);
 
 const MIB = 1024 * 1024;
 
-test.skipIf(missing)('a device shrinks to what it holds, however busy it is', async () => {
+test.skipIf(missing)('a thin device shrinks to its current contents, even during continuous writes', async () => {
   const device = await ThinDevice.create(join(temporaryDirectory(), 'device'), 512 * MIB);
   onTestFinished(() => device.unmount());
   writeFileSync(join(device.path, 'image'), Buffer.alloc(MIB));

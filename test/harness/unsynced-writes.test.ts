@@ -6,7 +6,7 @@ import { Trace, type TraceEvent } from '../../src/disk/trace.js';
 import { openStore } from '../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 
-test('a write survives only if an fsync began after it, reached it and succeeded', () => {
+test('a write survives a power cut only if a later fsync covered it and succeeded', () => {
   const root = temporaryDirectory();
   writeFileSync(join(root, 'renamed'), 'abcd');
   const unsynced = new UnsyncedWrites();

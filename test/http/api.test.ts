@@ -141,7 +141,7 @@ test('a topic is published to, paged, searched, tailed and exported', async () =
   expect((await call('GET /v1/partitions', { topic })).items[1]).toMatchObject({ leader: 1, replicas: [{ lag: 0 }] });
 });
 
-test('idle tails leave the response budget to other readers', async () => {
+test('idle tail requests leave the response budget to other readers', async () => {
   const topic = 'tailed';
   await call('POST /v1/topic/create', { topic, partitions: 1 });
   await call('POST /v1/topic/publish', { topic, value: utf8('old') });
@@ -153,7 +153,7 @@ test('idle tails leave the response budget to other readers', async () => {
   await node.cluster.deleteTopic(topic);
 });
 
-test('a reset is previewed, and then shows as lag', async () => {
+test('a group reset can be previewed, and once applied shows as lag', async () => {
   const reset = { group: 'g', protocol: 'varve', topic, partition: 0, to: 1 };
   const preview = await call('POST /v1/group/reset', { ...reset, dryRun: true });
   expect((await call('GET /v1/groups', {})).total).toBe(0);
@@ -178,7 +178,7 @@ test('a queue shows ready, delayed and unacknowledged messages, and who holds th
   expect((await call('GET /v1/queue', { queue })).counts).toMatchObject({ ready: 2, delayed: 1, unacknowledged: 1 });
 });
 
-test('dead letters are edited and redriven, and those that do not fit stay', async () => {
+test('dead letters are edited and redriven, and those that do not fit the target queue stay', async () => {
   const channel = await rabbit.createConfirmChannel();
   await channel.assertQueue('dead');
   await channel.bindQueue('dead', 'amq.topic', 'failed.*');
@@ -289,7 +289,7 @@ test('other sites, other host names and bad requests are refused', async () => {
   expect((await send('GET /', {}, {})).headers['content-security-policy']).toContain("default-src 'none'; ");
 });
 
-test('a session ends with its logout, and logins are limited', async () => {
+test('a session ends with its logout, and login attempts are limited', async () => {
   const { headers } = await send('POST /v1/login', { user: 'root', password: 'secret' }, {});
   const cookie = String(headers['set-cookie']).split(';')[0]!;
   expect((await send('GET /v1/topics', {}, { cookie })).status).toBe(200);
@@ -302,7 +302,7 @@ test('a session ends with its logout, and logins are limited', async () => {
   expect((await send('GET /v1/topics', {}, basic('root'))).status).toBe(200);
 });
 
-test('a connection is closed, and the log says by whom without quoting messages', async () => {
+test('the API closes a connection, and the audit log names the caller without quoting messages', async () => {
   const closed = new Promise((resolve) => rabbit.once('close', resolve));
   const { id } = (await call('GET /v1/connections', { search: 'worker' })).items[0]!;
   await call('POST /v1/connection/close', { id });

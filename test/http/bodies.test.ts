@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 import { Bodies } from '../../src/http/bodies.js';
 
-test('a body counts with the objects that it parses to, but not with those in its strings', async () => {
+test('the memory charged for a JSON body includes its parsed objects, but not JSON text inside its strings', async () => {
   const bodies = new Bodies(100_000);
   const send = (json: string) =>
     bodies.hold(Object.assign(Readable.from([Buffer.from(json)]), { headers: {} }), 50_000, async () => 'read');

@@ -119,7 +119,7 @@ test.each([
   expect(await engine.peek(spare, 2)).toMatchObject([{ message: { body: Buffer.from('kept') } }]);
 });
 
-test('the API moves a leader between other nodes', async () => {
+test('the API transfers leadership between two other nodes', async () => {
   const leader = await cluster.leader();
   for (const node of leader === 2 ? [3, 2] : [2, 3]) {
     expect(await post('partition/leader', { topic: 'events', partition: 0, node })).toEqual({});

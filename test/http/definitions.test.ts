@@ -218,7 +218,7 @@ const declarations = fc.tuple(
   ),
 );
 
-test('an export restores every declaration, and changes nothing where they exist', {
+test('importing an export restores every declaration, and changes nothing if they already exist', {
   timeout: 20_000 * RUNS,
 }, async () => {
   const property = fc.asyncProperty(declarations, async (kinds) => {

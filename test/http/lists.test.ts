@@ -3,7 +3,7 @@ import { systemEnvironment } from '../../src/environment.js';
 import { listed } from '../../src/http/rabbitmq/lists.js';
 import { Pacer } from '../../src/scheduler.js';
 
-test('a pattern is matched over many turns, and one that is too large for a turn is refused', async () => {
+test('a name regex is matched over many event-loop turns, and one that is too expensive for a turn is refused', async () => {
   let [clock, turns] = [0, 0];
   // Every match takes 30 ms.
   const environment = {

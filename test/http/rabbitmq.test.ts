@@ -82,7 +82,7 @@ test('the memory alarm shows in the nodes, the health checks, the metrics and th
   await expect.poll(alarms, { timeout: 20_000 }).toEqual([false]);
 });
 
-test('a message is published through a binding, looked at and taken', async () => {
+test('a message is published through a binding, peeked at and consumed', async () => {
   await call(201, 'PUT /vhosts/a%2Fb');
   await call(201, 'PUT /exchanges/a%2Fb/events', { type: 'topic' });
   await call(201, 'PUT /queues/a%2Fb/50%25', { durable: 'true', arguments: { 'x-max-length': 9 } });
@@ -105,7 +105,7 @@ test('a message is published through a binding, looked at and taken', async () =
   expect(await call(200, 'POST /exchanges/a%2Fb//publish', message('50%', ''))).toEqual({ routed: true });
 });
 
-test('a stream has the counts of its topic, which goes with its virtual host', async () => {
+test('a stream reports the counts of its topic, which is deleted with its virtual host', async () => {
   await call(201, 'PUT /vhosts/logs');
   await call(201, 'PUT /queues/logs/audit', { durable: true, type: 'stream' });
   await call(200, 'POST /exchanges/logs/amq.default/publish', message('audit', 'hello'));
@@ -146,7 +146,7 @@ test('lists are filtered, sorted and paged', async () => {
   await call(400, 'GET /queues/pages?page=2');
 });
 
-test('a user reaches only what the permission names', async () => {
+test('a user can access only the resources that its permission matches', async () => {
   await call(201, 'PUT /vhosts/shop');
   for (const name of ['own', 'other']) await call(201, `PUT /queues/shop/${name}`);
   await call(201, 'PUT /users/ann', { password: 'secret', tags: 'management' });
@@ -175,7 +175,7 @@ test('a user reaches only what the permission names', async () => {
   expect(await call(401, 'GET /whoami', undefined, 'ann')).toMatchObject({ error: 'not_authorized' });
 });
 
-test('what is not implemented is refused', async () => {
+test('unimplemented routes and options are refused', async () => {
   await call(501, 'PUT /parameters/shovel/%2F/s', {});
   await call(501, 'GET /overview?lengths_age=60');
   await call(400, 'PUT /vhosts/traced', { tracing: true });
@@ -183,7 +183,7 @@ test('what is not implemented is refused', async () => {
   await call(400, 'PUT /users/typo', { pasword: 'secret' });
 });
 
-test('an import takes over what it can and reports the rest, and an export imports again', async () => {
+test('an import applies what it can and reports the rest, and an export can be imported again', async () => {
   const salt = Buffer.from('salt');
   const hash = Buffer.concat([salt, createHash('sha256').update(salt).update('secret').digest()]).toString('base64');
   const { skipped } = await call(400, 'POST /definitions', {
@@ -215,7 +215,7 @@ test('an import takes over what it can and reports the rest, and an export impor
   expect(JSON.stringify(events)).not.toMatch(/secret|hello/);
 });
 
-test('the tag "monitoring" shows queues and nodes but no message, and a user who can see nothing is told so', async () => {
+test('the tag "monitoring" shows queues and nodes but no message, and a user who can see nothing gets an error', async () => {
   await call(201, 'PUT /vhosts/watched', {});
   await call(201, 'PUT /queues/watched/jobs', { durable: true });
   await call(200, 'POST /exchanges/watched/amq.default/publish', message('jobs', 'x'));

@@ -9,11 +9,11 @@ import { boundedResponses, oneAtATime } from '../../src/http/responses.js';
 
 const LARGE = new Uint8Array(24 * 2 ** 20);
 
-test('a large response waits for memory, which is taken from clients that do not read', async () => {
+test('a large response waits for memory, which is reclaimed from clients that do not read', async () => {
   let [made, now, step] = [0, 0, 0];
   const environment = {
     ...systemEnvironment,
-    // Time stands still for the second client, which may read slowly.
+    // Stop the clock for the second client, so that it may read slowly.
     monotonic: () => (now += made === 1 ? step : 0),
     every: (_, task) => systemEnvironment.every(10, task),
   };

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { EpochIndex } from '../../src/index/epoch-index.js';
 
-/** A log as the list of its records' epochs, starting at offset `start`; runs of equal epochs, growing. */
+/** Generates a log as the list of its records' epochs, which never decrease, from offset `start` on. */
 const logs = fc
   .record({
     start: fc.constantFrom(0, 5, 1000),
@@ -31,7 +31,7 @@ function endForEpoch(start: number, epochs: number[], epoch: number) {
 }
 
 describe('the leader-epoch index', () => {
-  test('answers epochAt and endForEpoch as the list of all records does', () => {
+  test('answers epochAt and endForEpoch as a linear search of all records does', () => {
     fc.assert(
       fc.property(logs, ({ start, epochs, end }) => {
         const index = build(start, epochs);
@@ -46,7 +46,7 @@ describe('the leader-epoch index', () => {
     );
   });
 
-  test('after a truncation is the index of the shorter log', () => {
+  test('equals the index of the shorter log after a truncation', () => {
     fc.assert(
       fc.property(logs, fc.nat(80), ({ start, epochs }, keep) => {
         const index = build(start, epochs);
@@ -57,7 +57,7 @@ describe('the leader-epoch index', () => {
     );
   });
 
-  test('after the log start moved still knows every record from the one before it on', () => {
+  test('still knows the epoch of every record from just before the log start, after the start has moved', () => {
     fc.assert(
       fc.property(logs, fc.nat(80), ({ start, epochs, end }, dropped) => {
         const index = build(start, epochs);
@@ -110,7 +110,7 @@ describe('the leader-epoch index', () => {
     expect(EpochIndex.fromBytes(Buffer.from(text), { endOffset: 100 })).toBeUndefined();
   });
 
-  test('refuses an epoch that goes back', () => {
+  test('refuses a decreasing epoch', () => {
     const index = EpochIndex.fromEntries([{ epoch: 4, startOffset: 10 }]);
     const refused = expect.objectContaining({ code: 'INVARIANT_BROKEN' });
     expect(() => index.append(3, 20)).toThrow(refused);

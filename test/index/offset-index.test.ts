@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { OFFSET_INDEX_ENTRY_BYTES, OffsetIndex } from '../../src/index/offset-index.js';
 
-/** Entries as steps: both columns grow strictly. */
+/** Generates index entries as positive increments, so that offsets and positions strictly increase. */
 const steps = fc.array(fc.tuple(fc.integer({ min: 1, max: 5000 }), fc.integer({ min: 1, max: 9000 })), {
   maxLength: 200,
 });

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { TIME_INDEX_ENTRY_BYTES, TimeIndex } from '../../src/index/time-index.js';
 
-/** Batches: number of records and the largest timestamp in each; times go back and forth as producers' clocks do. */
+/** Generates batches as a record count and a largest timestamp. Timestamps are unordered, like producers' clocks. */
 const batches = fc.array(
   fc.record({ records: fc.integer({ min: 1, max: 50 }), time: fc.integer({ min: -1, max: 2000 }) }),
   { maxLength: 120 },
@@ -30,7 +30,7 @@ describe('the time index', () => {
         const start = index.lookup(time);
         const answer = log.find((batch) => batch.time >= time);
         if (answer) expect(start).toBeLessThanOrEqual(answer.last);
-        // With an entry per batch, it starts at the last batch that raised the maximum and is still too old.
+        // With an entry per batch, the search starts at the last batch that raised the maximum to below `time`.
         const older = log.filter((batch, i) => batch.time < time && log.slice(0, i).every((b) => b.time < batch.time));
         const nearest = older.filter((batch) => !answer || batch.last < answer.first).at(-1);
         expect(start).toBe(nearest?.last ?? baseOffset);
@@ -53,7 +53,7 @@ describe('the time index', () => {
     );
   });
 
-  test('after a truncation is the index of the batches that are left', () => {
+  test('equals the index of the remaining batches after a truncation', () => {
     fc.assert(
       fc.property(base, batches, fc.nat(120), (baseOffset, input, keep) => {
         const { index, log } = build(baseOffset, input);

@@ -1,4 +1,4 @@
-// The kinds of files that have no parser in src/input still go through its decoding.
+// File types that have no parser in src/input still use its text decoding.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { describe, expect, test } from 'vitest';

@@ -17,7 +17,7 @@ describe.each(ENCODINGS)('%s', (_, encode) => {
     .array(fc.constantFrom('a', '\n', 'ü', '😀', '\u0a0a', '\u0100'))
     .map((parts) => `x${parts.join('')}`);
 
-  test('gives the same lines however the stream is cut', async () => {
+  test('gives the same lines however the stream is split', async () => {
     await fc.assert(
       fc.asyncProperty(texts, fc.integer({ min: 1, max: 9 }), async (text, size) => {
         const bytes = encode(text);
@@ -39,7 +39,7 @@ test('lines that may be binary keep their bytes', async () => {
   expect(await lines([bytes, Buffer.from('\n')], { mayBeBinary: true })).toEqual([bytes]);
 });
 
-test('an endless line is refused with its number', async () => {
+test('an endless line is refused with its line number', async () => {
   function* endless() {
     yield Buffer.from('a\n');
     for (;;) yield Buffer.alloc(100, 'x');
@@ -62,7 +62,7 @@ test('JSON lines: blank lines and the byte order marks of concatenated files are
   expect(() => parse('{}\r{}\r')).toThrow('not CR');
 });
 
-test('a file that is missing, a folder or endless is refused by name', () => {
+test('a missing file, a folder or an endless file is refused with an error that names it', () => {
   expect(() => readTextFile('/no/such')).toThrow('cannot read /no/such: no such file or directory');
   expect(() => readTextFile('/')).toThrow('cannot read /: illegal operation on a directory');
   expect(() => readTextFile('/dev/zero', { maxBytes: 1000 })).toThrow('larger than the limit of 1000 bytes');

@@ -40,7 +40,7 @@ test.each([
   expect(texts.map((text) => parseDuration(text, 'ms'))).toEqual(texts.map(() => ms));
 });
 
-test('a duration without a unit has the unit of its setting', () => {
+test('a duration without a unit takes the default unit of its setting', () => {
   expect(['90', '0.5', '.5', '1e2', '500ms', '2h'].map((text) => parseDuration(text, 's'))).toEqual([
     90, 0.5, 0.5, 100, 0.5, 7200,
   ]);
@@ -51,7 +51,7 @@ test.each(['', 'd', '1M', '1y', '1h30', '60.000', '1,5h', '0.5ms', '-1', '-5s', 
   (text) => expect(() => parseDuration(text, 'ms')).toThrow(refused(`invalid duration "${text}"`)),
 );
 
-test('-1 is accepted where the bounds allow it, and bounds are named with their unit', () => {
+test('-1 is accepted where the bounds allow it, and errors give the bounds with their unit', () => {
   expect([parseSize('-1', [-1, 10]), parseDuration('-1', 'ms', [-1, 10])]).toEqual([-1, -1]);
   expect(() => parseSize('1k', [2 ** 20, 2 ** 30])).toThrow(refused('expected 1MiB to 1GiB'));
   expect(() => parseDuration('2m', 'ms', [1, 60_000])).toThrow(refused('expected 1ms to 60000ms'));

@@ -15,6 +15,6 @@ test.each([
   expect(parse).toThrow(new RegExp(`^file:2: (?!.*hunter2).*${cause}`));
 });
 
-test('an open bracket is not blamed on the indentation', () => {
+test('an unclosed bracket is reported as such, not as an indentation error', () => {
   expect(() => parseYaml('a: [1\nb: 2\n', 'file', { isSecret: true })).toThrow('bracket is not closed');
 });

@@ -15,7 +15,7 @@ const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB };
 
-/** Names, sizes, times and bytes of everything in a directory. */
+/** Fingerprints the names, sizes, times and contents of all files in a directory. */
 function fingerprint(directory: string): string {
   const hash = createHash('sha256');
   for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
@@ -168,7 +168,7 @@ test('corruption in a sealed segment is reported with its position and extent, a
   expect(segment.batches).toBe(sound.batches - 1);
 });
 
-test('a corrupted epoch, which no CRC covers, is detected by the seal', async () => {
+test('a corrupted leader epoch, which no CRC covers, is detected by the segment seal', async () => {
   const directory = await fill(true);
   const file = fileOf(directory, '.log', 1);
   // Corrupt the last batch's epoch, so that epochs still do not decrease.
@@ -184,7 +184,7 @@ test('a corrupted epoch, which no CRC covers, is detected by the seal', async ()
   expect(found.partitions[0]!.segments[1]).toMatchObject({ seal: 'wrong', damaged: [] });
 });
 
-test('without --verify, reads only what opening would read, and says so', async () => {
+test('without --verify, reads only what opening would read, and reports what it skipped', async () => {
   const directory = await fill(true);
   flip(fileOf(directory, '.log', 0), 100);
   const found = await inspect(directory, { verify: false });
@@ -194,7 +194,7 @@ test('without --verify, reads only what opening would read, and says so', async 
   expect(segments[0]).toMatchObject({ verified: false, index: { state: 'unchecked' } });
 });
 
-test('an index that contradicts the batches is damage; one that is gone or does not fit is rebuilt', async () => {
+test('an index that contradicts the batches counts as damage; a missing or mismatched index does not, since it is rebuilt', async () => {
   const wrong = await fill(true);
   flip(fileOf(wrong, '.index', 0), 7, 1);
   flip(fileOf(wrong, '.timeindex', 1), 7, 64);
@@ -222,7 +222,7 @@ test('journal corruption that would prevent opening is reported with file and po
   await expect(openStore(directory, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
 });
 
-test('a checkpoint that cannot be read is damage, whether or not the one before is used instead', async () => {
+test('an unreadable checkpoint counts as damage, whether or not the previous one is used instead', async () => {
   const directory = await fill(true);
   flip(join(directory, 'checkpoint'), 40);
   const found = await inspect(directory);
@@ -238,7 +238,7 @@ test('a checkpoint that cannot be read is damage, whether or not the one before 
   expect(damageOf(lost)[0]!.what).toMatch(/restore the directory from a backup/);
 });
 
-test('half deleted: a partition, a segment or the journal gone is damage, and the rest is shown', async () => {
+test('a missing partition, segment or journal counts as damage, and the rest is still shown', async () => {
   const noPartition = await fill(true);
   rmSync(partitionOf(noPartition), { recursive: true });
   expect(damageOf(await inspect(noPartition))[0]!.what).toMatch(/the partition directory t-0\.\w+ is missing/);

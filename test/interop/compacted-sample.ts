@@ -1,4 +1,4 @@
-/** A compacted segment, with everything that compaction leaves, for programs that know nothing of this project. */
+/** A compacted segment with every kind of batch that compaction produces, for third-party readers. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -9,7 +9,10 @@ import { asProducer } from '../log/compaction/batches.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 import { sampleRecords } from './samples.js';
 
-/** Every codec, tombstones, producers whose records are all replaced, two epochs of control batches. */
+/**
+ * Builds a segment with every codec, tombstones, producers whose records are all compacted away, and control batches of
+ * two epochs.
+ */
 export async function compactedSegment(): Promise<{ bytes: Buffer; records: readonly Record[] }> {
   const path = temporaryDirectory();
   const store = await openStore(path, { create: true });

@@ -41,7 +41,7 @@ function check(files: Awaited<ReturnType<typeof indexedSegment>>) {
 }
 
 describe.skipIf(reason !== undefined)('an independent check of index files', () => {
-  test('finds every entry where the segment says it is', async () => {
+  test('confirms that every index entry matches the segment', async () => {
     const files = await indexedSegment();
     const { batches, offsets, times, faults } = check(files);
     expect(faults).toEqual([]);

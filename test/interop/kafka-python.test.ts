@@ -37,7 +37,7 @@ function read(bytes: Buffer): { batches: ReadBatch[]; validBytes: number } {
 
 describe.skipIf(reason !== undefined)('kafka-python', () => {
   test.each(COMPRESSIONS)('reads batches written here with %s', async (compression) => {
-    // Sizes of one block and of several, for the codecs that have blocks. kafka-python's zstd stops at 1 MiB.
+    // Test sizes of one block and of several, for codecs that have blocks. kafka-python's zstd stops at 1 MiB.
     for (const [count, valueBytes] of [
       [1, 5000],
       [50, 200],
@@ -81,7 +81,7 @@ describe.skipIf(reason !== undefined)('kafka-python', () => {
     expect(batches.flatMap((batch) => (batch.isControl ? [] : batch.records))).toEqual(plain(records));
   });
 
-  test('sees that a byte has changed', async () => {
+  test('detects a changed byte', async () => {
     const batch = await buildBatch(sampleRecords(1, 3));
     batch[batch.length - 1]! ^= 1;
     const { batches } = read(batch);

@@ -1,7 +1,7 @@
 /**
- * Batches written here are read by the decoder of kafkajs, and batches of its encoder are read here, in every codec. It
- * brings gzip itself; the other codecs are plugged in from libraries, by functions that the engine does not use: lz4's
- * own frames, a stream reader of snappy's blocks written out in this file, zstd unbounded.
+ * kafkajs decodes batches written here, and its batches are read here, in every codec. It has gzip built in; the other
+ * codecs are plugged in with functions that the engine does not use: the lz4 library's own framing, a snappy block
+ * reader in this file, and unbounded zstd.
  */
 import zstd from '@toondepauw/node-zstd';
 import Decoder from 'kafkajs/src/protocol/decoder.js';
@@ -64,7 +64,7 @@ function hex(buffer: Buffer | null): string | null {
   return buffer?.toString('hex') ?? null;
 }
 
-/** Bytes as hex: comparing buffers element by element takes seconds. */
+/** Renders a record's bytes as hex, since comparing buffers element by element takes seconds. */
 function text(record: Awaited<ReturnType<typeof read>>[number]) {
   const headers = Object.entries(record.headers).map(([key, value]) => [key, (value as Buffer).toString('hex')]);
   const { offset, timestamp, key, value } = record;

@@ -9,7 +9,7 @@ import { runPython, whyNoPython } from './python.js';
 
 const reason = whyNoPython(['struct']);
 
-/** Two segments, plain and idempotent and transactional producers, a sequence that wraps, one open transaction. */
+/** Builds two segments: plain, idempotent and transactional writes, a wrapping sequence and an open transaction. */
 async function closedLog(): Promise<{ log: Buffer; snapshot: Buffer; txnindex: Buffer }> {
   const path = temporaryDirectory();
   const store = await openStore(path, { create: true, journalFileBytes: 1024 * 1024 });
@@ -57,7 +57,7 @@ function check(files: Awaited<ReturnType<typeof closedLog>>) {
 }
 
 describe.skipIf(reason !== undefined)('an independent reader of producer files', () => {
-  test('finds the state that the batches imply', async () => {
+  test('derives the same producer state from the batches', async () => {
     const { producers, transactions, faults } = check(await closedLog());
     expect(faults).toEqual([]);
     expect(producers).toHaveLength(4);

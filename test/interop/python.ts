@@ -1,11 +1,11 @@
-/** Runs the Python scripts of this folder; says why when it cannot. */
+/** Runs the Python scripts of this folder, or reports why it cannot. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-/** Debian's own interpreter: the packages python3-kafka, -lz4, -snappy and -zstandard belong to it and to no other. */
+/** Debian's own interpreter, the only one that sees the packages python3-kafka, -lz4, -snappy and -zstandard. */
 const PYTHON = '/usr/bin/python3';
 
-/** Undefined when Python can import the modules; else the reason, printed once. */
+/** Returns why Python cannot import the modules, and prints that once; undefined if it can. */
 export function whyNoPython(modules: readonly string[]): string | undefined {
   const program = modules.map((name) => `import ${name}`).join('\n');
   const { status, error, stderr } = spawnSync(PYTHON, ['-c', program], { encoding: 'utf8' });

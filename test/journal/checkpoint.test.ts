@@ -35,13 +35,13 @@ test('a checkpoint with a flipped bit, or one byte more or less, is refused', ()
   }
 });
 
-test('a checkpoint of another format version says which build to use', () => {
+test('a checkpoint of another format version is refused with DIRECTORY_MISMATCH', () => {
   const bytes = encodeCheckpoint(checkpoint);
   bytes.writeUInt32LE(3, 8);
   expect(() => decodeCheckpoint(bytes, 'checkpoint')).toThrow(expect.objectContaining({ code: 'DIRECTORY_MISMATCH' }));
 });
 
-test('a row may omit configurations, and invalid ones are refused', () => {
+test('a checkpoint row may omit its Raft configurations, and invalid ones are refused', () => {
   const row = checkpoint.logs[0]!;
   const encode = (configurations: unknown): Buffer =>
     encodeCheckpoint({ ...checkpoint, logs: [{ ...row, configurations: configurations as [] }] });

@@ -6,7 +6,7 @@ import { ControlKind, encodeControlBatch } from '../../src/record/control-batch.
 const stamped = (offset: number, stamp?: number) =>
   encodeControlBatch(ControlKind.LeaderChange, Buffer.alloc(0), offset, 1, 0, stamp);
 
-test('offsets translate both ways as counting does, after any deletion, truncation and checkpoint', () => {
+test('offset translation around hidden batches matches a simple count, after any deletion, truncation and checkpoint', () => {
   fc.assert(
     fc.property(fc.array(fc.boolean(), { maxLength: 40 }), fc.nat(40), fc.nat(40), (isHidden, a, b) => {
       const written = new HiddenBatches();
@@ -29,7 +29,7 @@ test('offsets translate both ways as counting does, after any deletion, truncati
   );
 });
 
-test('a hidden-batch stamp that contradicts the log is a broken invariant', () => {
+test('a batch whose hidden-batch count contradicts the log fails an invariant check', () => {
   const map = new HiddenBatches([3, 10]);
   for (const stamp of [3, 5]) {
     const batch = stamped(20, stamp);

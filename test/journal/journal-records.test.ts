@@ -17,7 +17,7 @@ const offset = fc.maxSafeNat();
 const segment = fc.record({ base: offset, tag: offset });
 const corrupt = expect.objectContaining({ code: 'CORRUPT_JOURNAL' });
 
-test('every record is read back as it was written', () => {
+test('every journal record is read back as it was written', () => {
   fc.assert(
     fc.property(
       fc.record({
@@ -56,7 +56,7 @@ test('every record is read back as it was written', () => {
   expect([decodeRelaxed(encodeRelaxed(true)), decodeRelaxed(encodeRelaxed(false))]).toEqual([true, false]);
 });
 
-test('a payload of another size is refused, never guessed at', () => {
+test('a journal record payload of the wrong size is refused', () => {
   const truncation = encodeTruncation({
     to: 1,
     endSegment: undefined,

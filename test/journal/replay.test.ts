@@ -28,7 +28,7 @@ function record(type: number, generation: number, payload: Buffer, stored: Parti
   };
 }
 
-/** Stored batches: 10 bytes per offset. */
+/** Builds a journal record of stored batches, with 10 bytes per offset. */
 function stored(segmentBaseOffset: number, from: number, to: number, generation = 0, hwFloor = 0): JournalRecord {
   const position = (from - segmentBaseOffset) * 10;
   return record(RecordType.Batches, generation, Buffer.alloc((to - from) * 10), {
@@ -39,7 +39,7 @@ function stored(segmentBaseOffset: number, from: number, to: number, generation 
   });
 }
 
-/** A direct flush up to offset `to`. */
+/** Builds a durable mark: the journal record of a direct flush up to offset `to`. */
 function durableMark(segmentBaseOffset: number, to: number, generation = 0, epoch = 0): JournalRecord {
   return record(RecordType.DurableMark, generation, Buffer.alloc(0), {
     segmentBaseOffset,
@@ -128,7 +128,7 @@ test('only the remainder of a partly checkpointed record is replayed', () => {
   expect(result.pieces.map((piece) => piece.skip)).toEqual([80, 0]);
 });
 
-test('only what survives every later truncation is kept', () => {
+test('replay keeps only the records that survive every later truncation', () => {
   const result = fold(checkpointed, [
     stored(10, 20, 30, 2),
     stored(30, 30, 40, 2),
@@ -137,7 +137,7 @@ test('only what survives every later truncation is kept', () => {
     truncation(25, 4, undefined, 4, [25]),
     stored(25, 25, 26, 4),
   ]);
-  // The record of [20, 30) held several batches, of which the first half stays.
+  // The journal record for offsets [20, 30) held several batches, of which the first half is kept.
   expect(pieces(result)).toEqual(['10@100+50=[20,25)', '25@0+10=[25,26)']);
   expect(result.segments).toEqual([
     { base: 0, tag: 0, length: 100 },
@@ -157,7 +157,7 @@ test('a truncation below the durable mark lowers it', () => {
   ]);
 });
 
-test('a compacted segment takes the place of those it was made from, and nothing journalled for them is written', () => {
+test('a compacted segment replaces its source segments, and their journalled bytes are not replayed', () => {
   const result = fold(checkpointed, [
     stored(10, 20, 30, 2),
     stored(30, 30, 40, 2),
@@ -230,7 +230,7 @@ test('durable marks continue across a segment roll', () => {
   expect(pieces(result)).toEqual(['40@0+10=[40,41)']);
 });
 
-test('durable marks that the checkpoint covers, or of an older generation, are passed over', () => {
+test('durable marks that the checkpoint covers, or of an older generation, are skipped', () => {
   const result = fold(withEpoch, [durableMark(0, 10, 2), durableMark(10, 15, 1), durableMark(10, 20, 2)]);
   expect(result.appliedCount).toBe(0);
   expect(result.durable).toEqual({ segmentBase: 10, position: 100, offset: 20 });

@@ -15,7 +15,7 @@ function seriesOf(source: string, file: string | null = source): string {
   return `${NAME}${labels} ${Date.parse(validTo) / 1000}`;
 }
 
-test('each certificate that is served or trusted has one series, which follows its renewal', async () => {
+test('each served or trusted certificate has one metric series, which is updated when it is renewed', async () => {
   const [ours, theirs] = [new Authority(), new Authority()];
   const tls = ours.node(1);
   const { certFile, keyFile } = theirs.issue({ commonName: 'kafka', days: 3 });

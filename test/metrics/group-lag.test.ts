@@ -7,7 +7,7 @@ import { batchOf, startCluster, until } from '../cluster/harness.js';
 
 const LABELS = '{group="audit",protocol="varve",topic="spread"}';
 
-test('one node reports the lag of all partitions, and none while one of them is offline', async () => {
+test('one node reports the lag of a group over all partitions, and no lag while one of them is offline', async () => {
   const cluster = await startCluster(3, { topics: [] });
   const admin = new Admin({ brokers: cluster.peers.map(({ port }) => `127.0.0.1:${port}`) });
   onTestFinished(() => admin.close());
@@ -45,7 +45,7 @@ test('one node reports the lag of all partitions, and none while one of them is 
   expect(await metrics.text()).not.toMatch(/^varve_group_lag/m);
 });
 
-test('a scrape ends at its deadline, however many partitions the groups have together', async () => {
+test('a scrape ends at its deadline, however many partitions the groups have in total', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
   onTestFinished(() => void vi.useRealTimers());
   const committed = { protocol: 'kafka', topic: 'wide', partitions: 10_000, partition: 0, offset: 0 };

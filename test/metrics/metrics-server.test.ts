@@ -19,7 +19,7 @@ async function serve(node: Node): Promise<(path: string) => Promise<{ status: nu
   };
 }
 
-/** Value of a series, written as Prometheus does: name{label="…"}. */
+/** Returns the value of a series, given in Prometheus notation: name{label="…"}. */
 function valueIn(text: string, series: string): number | undefined {
   const line = text.split('\n').find((each) => each.startsWith(`${series} `));
   return line === undefined ? undefined : Number(line.slice(series.length + 1));
@@ -38,7 +38,7 @@ describe('the metrics of a node', () => {
     const { log, highWatermark } = cluster.node(1).replica('events', 0);
     const expected: Record<string, number> = {
       'varve_node_info{node="1",cluster="test",version="0.2.0"}': 1,
-      // The cluster's own logs count, too.
+      // The count includes the cluster's internal logs.
       varve_partitions: cluster.node(1).replicas.length,
       varve_partitions_offline: 0,
       varve_partitions_under_replicated: 0,
@@ -67,7 +67,7 @@ describe('the metrics of a node', () => {
     expect(valueIn(text, 'nodejs_eventloop_lag_p99_seconds')).toBeDefined();
   });
 
-  test('have a histogram of the syncs, whose buckets add up', async () => {
+  test('include an fsync histogram whose buckets add up', async () => {
     const cluster = await startCluster(1);
     const client = await cluster.client(await cluster.leader());
     for (let i = 0; i < 20; i++) await client.produce(batchOf('x'));

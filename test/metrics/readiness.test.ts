@@ -1,4 +1,4 @@
-/** What `/readyz` says, on simulated time. */
+/** The responses of `/readyz`, on simulated time. */
 import { expect, test } from 'vitest';
 import type { Node } from '../../src/main.js';
 import { notReadyBecause } from '../../src/metrics/readiness.js';
@@ -23,7 +23,7 @@ async function reasonsDuring(cluster: SimulatedCluster, nodes: Node[], ms: numbe
   return [...reasons];
 }
 
-test('a silent node is not ready, and the other two stay ready throughout', () =>
+test('an unresponsive node is not ready, and the other two stay ready throughout', () =>
   SimulatedCluster.run(1, async (cluster) => {
     const nodes = await whenReady(cluster);
     for (const node of nodes) node.advertise('kafka', ADDRESS);
@@ -58,7 +58,7 @@ test('readiness reports queue topics that an earlier release has deleted', () =>
     expect(reasonsOf(node!)).toEqual([expect.stringContaining('the queues are gone: __queue_shards was deleted')]);
   }));
 
-test('a listener that only some nodes have is reported until all have it', () =>
+test('readiness reports a listener that only some nodes have, until all have it', () =>
   SimulatedCluster.run(4, async (cluster) => {
     const [first, second, third] = (await whenReady(cluster)) as [Node, Node, Node];
     const lacks = (name: string) => expect.stringContaining(`the ${name} listener is not enabled on node 3`);
@@ -72,7 +72,7 @@ test('a listener that only some nodes have is reported until all have it', () =>
     await whenReady(cluster);
   }));
 
-test('a machine that has failed makes its node unready, until its topic is deleted', () => {
+test('a failed state machine makes its node unready, until its topic is deleted', () => {
   const fragile = ({ node }) => ({
     apply() {
       if (node.options.nodeId === 2) throw new Error('out of order');
@@ -93,7 +93,7 @@ test('a machine that has failed makes its node unready, until its topic is delet
   return SimulatedCluster.run(5, scenario, { machines: { ...queueMachines(), fragile } });
 });
 
-test('the topic of a listener that no node has any more is only a warning', () =>
+test('the internal topic of a listener that no node runs any more causes only a warning', () =>
   SimulatedCluster.run(6, async (cluster) => {
     const [node] = await whenReady(cluster);
     await node!.cluster.createTopic('__consumer_offsets', { machine: 'kafka-groups' });

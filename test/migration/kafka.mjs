@@ -9,7 +9,7 @@ import { eventually, need } from '../deploy/tools.mjs';
 
 const PARTITIONS = [0, 1, 2];
 const RECORDS = 300;
-/** Kafka's log starts here, so that no offset stays the same. */
+/** Kafka's log starts at this offset, so that every offset changes in the migration. */
 const LOG_START = 40;
 const BEHIND = 250;
 
@@ -50,7 +50,7 @@ async function fill(address) {
     await producer.send({ topic, messages: Array.from({ length: RECORDS }, record) });
   }
   const at = (offset) => PARTITIONS.map((partition) => ({ partition, offset: `${offset}` }));
-  // Without this, kafkajs does not know the leaders.
+  // Fetch the offsets first, or kafkajs does not know the partition leaders.
   await admin.fetchTopicOffsets(topic);
   await admin.deleteTopicRecords({ topic, partitions: at(LOG_START) });
   await admin.setOffsets({ groupId: 'billing', topic, partitions: at(RECORDS) });

@@ -195,7 +195,7 @@ export const clusterMutants = [
     changes: [["    if (at === 'end') {\n      await replica.readIndex();\n", "    if (at === 'end') {\n"]],
     killer: { files: ['test/cluster/partition/partition.test.ts'] },
   },
-  // Bugs that need whole nodes to show, with their disks, restarts and operators.
+  // Bugs that show only with whole nodes, including their disks, restarts and operators.
   {
     name: 'forgetful-flag-ignored',
     says: 'a replica that forgot what it acknowledged goes on as if nothing had happened',

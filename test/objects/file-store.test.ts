@@ -30,7 +30,7 @@ describe('a store in a folder', () => {
     expect(await keysOf(store)).toEqual([]);
   });
 
-  test('a system error is retriable, and names its cause', async () => {
+  test('a file system error is retriable, and names its cause', async () => {
     const root = join(temporaryDirectory(), 'file');
     writeFileSync(root, '');
     const failure = { code: 'OBJECT_STORE_UNAVAILABLE', retriable: true, message: expect.stringContaining('ENOTDIR') };

@@ -1,4 +1,4 @@
-/** The requests of S3 that Varve makes, on loopback, with S3's limits. It checks the hashes of bodies, but no signatures. */
+/** A loopback mock of the S3 requests that Varve makes, with S3's limits. It checks body hashes, not signatures. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -21,12 +21,12 @@ export class MockS3 {
   readonly objects = new Map<string, Buffer>();
   readonly uploads = new Map<string, Buffer[]>();
   readonly undeletable = new Set<string>();
-  /** Returns true if it has dealt with the request. `serve` is the usual answer. */
+  /** A hook that returns true if it has handled the request. `serve` sends the normal response. */
   intercept: (request: IncomingMessage, response: ServerResponse, serve: () => void) => unknown = () => false;
   url = '';
   #uploadCount = 0;
 
-  /** Also keeps the client from reading this user's profiles, and from asking for an instance role. */
+  /** Starts the mock, and keeps the client from reading this user's profiles or asking for an instance role. */
   static async start(): Promise<MockS3> {
     for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) vi.stubEnv(name, undefined);
     vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true');

@@ -42,7 +42,7 @@ describe('a store on S3', () => {
     expect(mock.objects.size).toBe(0);
   });
 
-  test('deletes more keys than fit a request, and reports a key that stays', async () => {
+  test('deletes more keys than fit one request, and reports a key that could not be deleted', async () => {
     const { mock, store } = await start();
     const keys = Array.from({ length: 1002 }, (_, i) => `k${i}`);
     for (const key of keys) mock.objects.set(`some/prefix/${key}`, Buffer.alloc(0));
@@ -68,7 +68,7 @@ describe('a store on S3', () => {
     await expect(keysOf(store)).rejects.toMatchObject(failure('not a listing'));
   });
 
-  test('a signal ends a request that hangs', async () => {
+  test('an abort signal ends a request that hangs', async () => {
     const { mock, store } = await start();
     const abort = new AbortController();
     mock.intercept = () => abort.abort(new Error('closing')) ?? true;
@@ -83,7 +83,7 @@ describe('a store on S3', () => {
     expect(inspect([error, store], { depth: null, showHidden: true })).not.toMatch(new RegExp(`${SECRET}|${TOKEN}`));
   });
 
-  test('says where credentials come from if it finds none', async () => {
+  test('lists the sources of credentials if it finds none', async () => {
     const { store } = await start();
     vi.stubEnv('AWS_ACCESS_KEY_ID', undefined);
     await expect(store.get('a')).rejects.toMatchObject(failure('set AWS_ACCESS_KEY_ID'));
@@ -91,7 +91,7 @@ describe('a store on S3', () => {
 });
 
 describe("a store's URL", () => {
-  test('is read as people type it', () => {
+  test('object store URLs are parsed in the forms that people type', () => {
     expect(parseS3Url('S3://bucket//a b/c@d/?region=auto&endpoint=http%3A%2F%2F127.0.0.1:9000/')).toEqual({
       location: 's3://bucket/a b/c@d?endpoint=http://127.0.0.1:9000',
       bucket: 'bucket',

@@ -1,4 +1,4 @@
-/** What every object store does. Each kind of store runs these tests. */
+/** The contract tests that every kind of object store must pass. */
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { bodyOf, type ObjectStore } from '../../src/objects/object-store.js';

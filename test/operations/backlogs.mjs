@@ -52,7 +52,7 @@ async function startNodes(cleanup) {
     const args = [`--max-old-space-size=${options.heap}`, compiled('src/cli/main.js'), ...flags.join(' ').split(' ')];
     return startServer({ name: `varve-${i + 1}`, command: process.execPath, args, folder: cleanup.folder() }, cleanup);
   });
-  /** Rejects if a node has died. */
+  /** Fetches each node's readiness. Rejects if a node has died. */
   const health = () => times(3, async (i) => (await fetch(`http://${metrics[i]}/readyz`)).json());
   return {
     servers,
@@ -129,7 +129,7 @@ async function fill(nodes, { queues, isDelayed, isMqtt, isHeld }) {
 async function drain(nodes, { queues, isDelayed, isMqtt }, confirmed) {
   const channels = await times(3, nodes.channel);
   const sessions = [];
-  /** The last delivery of each channel in this turn. One acknowledgement for all saves the client most of its work. */
+  /** Each channel's last delivery in this turn. One multiple acknowledgement saves the client most of its work. */
   const unacknowledged = new Map();
   const acknowledge = () => {
     for (const [channel, message] of unacknowledged) channel.ack(message, true);

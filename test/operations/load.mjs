@@ -1,4 +1,4 @@
-// Kafka and AMQP clients that write without a pause for failures, and remember what was acknowledged and their longest wait.
+// Kafka and AMQP clients that keep writing through failures, and record what was acknowledged and their longest wait.
 import { setTimeout as sleep } from 'node:timers/promises';
 import amqp from 'amqplib';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
@@ -7,7 +7,7 @@ const PARTITIONS = 30;
 const QUEUES = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
 const PADDING = ' '.repeat(1000);
 const PAUSE_MS = 20;
-/** Reading ends when nothing has come for this long. */
+/** Reading ends when no message has arrived for this long. */
 const SILENCE_MS = 30_000;
 
 export class Load {
@@ -34,7 +34,7 @@ export class Load {
     await this.progress();
   }
 
-  /** Resolves when each kind of writer has had more acknowledged. */
+  /** Resolves when each kind of writer has had `count` more messages acknowledged. */
   async progress(count = 30) {
     const goals = Array.from(this.ledgers.values(), ({ acknowledged }) => [acknowledged, acknowledged.size + count]);
     while (goals.some(([acknowledged, goal]) => acknowledged.size < goal)) await sleep(100);
@@ -82,7 +82,7 @@ export class Load {
     return results();
   }
 
-  /** A message whose write has failed is not repeated, but its wait goes on until the next one is acknowledged. */
+  /** A failed write is not retried, but its wait is measured until the next message is acknowledged. */
   #write(kind, connect) {
     if (!this.ledgers.has(kind)) this.ledgers.set(kind, { acknowledged: new Set(), longestMs: 0, count: 0 });
     const ledger = this.ledgers.get(kind);
@@ -123,7 +123,7 @@ export class Load {
     const { connection, channel } = await this.#channel(address);
     const send = (value, number) =>
       new Promise((resolve, reject) => {
-        // Every third one expires, and moves to another shard as a dead letter.
+        // Every third message expires, and moves to another shard as a dead letter.
         const options = { persistent: true, ...(number % 3 === 0 && { expiration: 0 }) };
         const queue = QUEUES[number % QUEUES.length];
         channel.sendToQueue(queue, Buffer.from(value), options, (error) => (error ? reject(error) : resolve()));

@@ -99,7 +99,7 @@ const PROTOCOLS = {
   },
 };
 
-/** Of the light producer, which sends one message at a time. */
+/** Measures the p99 latency of the light producer, which sends one message at a time. */
 async function p99Ms(send, durationMs) {
   const latencies = [];
   for (const end = performance.now() + durationMs; performance.now() < end; await sleep(LIGHT_INTERVAL_MS)) {
@@ -126,7 +126,7 @@ for (const [name, { flood, count, send }] of Object.entries(PROTOCOLS)) {
   greedy.kill('SIGKILL');
   // The node still reads what the socket holds, at the quota's rate.
   for (let last = -1; last !== (await count()); await sleep(500)) last = await count();
-  // If this differs much from the first, the machine was not idle.
+  // Measure the baseline again. If it differs much from the first, the machine was not idle.
   const again = await p99Ms(send, 1000 * seconds);
   const [first, middle, last] = [alone, beside, again].map((ms) => `${ms.toFixed(1)} ms`);
   console.log(`${name}: the greedy producer got ${(100 * share).toFixed(1)} % of 1 MiB/s`);

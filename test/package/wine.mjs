@@ -66,7 +66,7 @@ async function installWine() {
 }
 
 await installWine();
-// Windows would not load the addons.
+// Pack without the addons, which Windows would not load.
 const pack = () => run(scratch, process.execPath, [join(root, 'scripts/tarball.mjs'), '--no-addons']);
 const tarball = resolve(process.argv[2] ?? (await pack()).stdout.trim());
 const project = join(scratch, 'project');

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 
 export const root = join(import.meta.dirname, '../..');
 
-/** The arguments of `node` that run the tests in project/. None has a configuration. */
+/** The `node` arguments for each test runner in project/. No runner has a configuration file. */
 export const RUNNERS = {
   jest: ['node_modules/jest/bin/jest.js', 'jest.test.js'],
   vitest: ['node_modules/vitest/vitest.mjs', 'run', 'vitest.test.mjs'],
@@ -14,7 +14,7 @@ export const RUNNERS = {
 };
 
 export const environment = {
-  // A user's shell has none of what `npm run` and vitest tell their children about this checkout.
+  // Drop the variables that `npm run` and vitest set for this checkout, which a user's shell would not have.
   ...Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^(VITEST|npm_(?!config_(registry|cache|userconfig)))/.test(name)),
   ),

@@ -3,7 +3,7 @@ import { lagFrom } from '../../src/record/consumer-lag.js';
 import { stampBatch } from '../../src/record/record-batch.js';
 import { batchOf } from '../cluster/harness.js';
 
-test('reading stops at the first records, and the rest of the log counts by offsets', async () => {
+test('computing lag stops reading at the first records, and counts the rest of the log by offsets', async () => {
   const body = batchOf('a', 'b', 'c');
   stampBatch(body, 0, 10, 1);
   const reads: number[] = [];

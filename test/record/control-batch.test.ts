@@ -8,7 +8,7 @@ import { buildBatch } from './records.js';
 const ANY = 1 << 20;
 const batch = () => encodeControlBatch(ControlKind.LeaderChange, Buffer.from('opaque'), 41, 7, 1_700_000_000_000);
 
-test('a control batch gives back its type and value, stamped with offset and epoch', () => {
+test('a control batch decodes to its type and value, and carries its offset and epoch', () => {
   expect(decodeControlBatch(batch())).toEqual({
     offset: 41,
     timestamp: 1_700_000_000_000,
@@ -24,7 +24,7 @@ test('a control batch gives back its type and value, stamped with offset and epo
   });
 });
 
-test('a control batch passes as stored and is refused from a producer', () => {
+test('a control batch is valid in a stored log, but is refused from a producer', () => {
   const bytes = batch();
   expect(validateStoredBatch(bytes, 0, bytes.length, ANY)).toBe(bytes.length);
   expect(() => validateProducedBatch(bytes, 0, bytes.length, ANY)).toThrow(
@@ -32,7 +32,7 @@ test('a control batch passes as stored and is refused from a producer', () => {
   );
 });
 
-test('decoding anything else as a control batch is CORRUPT_BATCH', async () => {
+test('decoding any other batch as a control batch fails with CORRUPT_BATCH', async () => {
   const key = Buffer.from([0, 0, 3, 0xe8]);
   const refused = expect.objectContaining({ code: 'CORRUPT_BATCH' });
   const ordinary = await buildBatch([{ timestamp: 1, key, value: 'v' }]);

@@ -40,7 +40,7 @@ const damage = fc.record({
 });
 
 describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
-  test('never passes validation when what the CRC covers has changed', async () => {
+  test('never passes validation if a byte covered by the CRC has changed', async () => {
     await fc.assert(
       fc.asyncProperty(recordInputs, damage, async (inputs, { at, flip }) => {
         const batch = await buildBatch(inputs, compression);
@@ -71,7 +71,7 @@ describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
     );
   });
 
-  test('is refused at every length it can be cut to', async () => {
+  test('is refused at every length that it can be truncated to', async () => {
     const batch = await buildBatch(
       Array.from({ length: 20 }, (_, i) => ({ timestamp: i, key: `k${i}`, value: 'some text, some text, some text' })),
       compression,
@@ -152,14 +152,14 @@ describe('validation', () => {
     }
   });
 
-  test('says so when its announced end lies beyond the bytes', async () => {
+  test('reports a range that ends beyond the buffer', async () => {
     const batch = await buildBatch([{ value: Buffer.from('x') }], 'none');
     expect(() => validateStoredBatch(batch, 0, batch.length + 7, ANY)).toThrow(
       `the range ends at ${batch.length + 7}, but the buffer ends at ${batch.length}`,
     );
   });
 
-  test('refuses an empty batch from a producer, accepts one that compaction left', async () => {
+  test('refuses an empty batch from a producer, but accepts one left by compaction', async () => {
     const batch = (await sample()).subarray(0, 61);
     batch.writeInt32BE(49, 8);
     batch.writeInt32BE(0, 57);
@@ -170,13 +170,13 @@ describe('validation', () => {
     expect(decodeBatch(batch)).toEqual([]);
   });
 
-  test('refuses a batch over the limit before it looks for all of its bytes', async () => {
+  test('refuses an oversized batch by its header, before checking that all its bytes are there', async () => {
     const batch = await sample();
     batch.writeInt32BE(5000, 8);
     expect(produced(batch, batch.length, 4096)).toThrow(error('BATCH_TOO_LARGE', /5012 bytes, the limit is 4096/));
   });
 
-  test('refuses offsets and epochs that no leader stamps', async () => {
+  test('refuses stored offsets and epochs that no leader would assign', async () => {
     const stored = (edit: (batch: Buffer) => void) => async () => {
       const batch = await sample();
       batch.writeInt32BE(1, 12);
@@ -193,7 +193,7 @@ describe('validation', () => {
     await expect(stored((batch) => batch.writeInt32BE(0, 23))()).rejects.toThrow(error('CORRUPT_BATCH', /2 records/));
   });
 
-  test('works anywhere in a buffer and stays within the limit', async () => {
+  test('works at any position in a buffer, and reads nothing beyond the given end', async () => {
     const batch = await sample();
     const buf = Buffer.concat([Buffer.alloc(7), batch, batch]);
     const next = 7 + validateProducedBatch(buf, 7, buf.length, ANY);

@@ -1,9 +1,9 @@
-/** Random records for property tests, and the naive view of them that decoded ones are compared with. */
+/** Random records for property tests, and the plain form with which decoded records are compared. */
 import fc from 'fast-check';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import type { Compression, Record, RecordInput } from '../../src/record/types.js';
 
-/** Large enough for many varint sizes, small enough for thousands of runs. */
+/** Byte arrays that are large enough to cover many varint sizes, and small enough for thousands of runs. */
 const bytes = fc.oneof(
   fc.constant(null),
   fc.constant(Buffer.alloc(0)),

@@ -12,7 +12,7 @@ import { buildBatch, expected, fill, plain, recordInputs } from './records.js';
 const ANY = 1 << 30;
 
 describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
-  test('gives back every record as it went in', async () => {
+  test('decodes to the records that were written', async () => {
     await fc.assert(
       fc.asyncProperty(recordInputs, async (inputs) => {
         const batch = await buildBatch(inputs, compression);
@@ -25,7 +25,7 @@ describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
     );
   });
 
-  test('is compressed when that pays, and left alone when it does not', async () => {
+  test('is compressed only if that makes it smaller', async () => {
     const repetitive = [{ timestamp: 1, value: 'varve '.repeat(500) }];
     const packed = await buildBatch(repetitive, compression);
     expect(readBatchHeader(packed, 0).codec).toBe(COMPRESSIONS.indexOf(compression));
@@ -73,7 +73,7 @@ describe('a batch', () => {
     expect(readBatchHeader(batch, 0)).toMatchObject({ baseTimestamp: 500, maxTimestamp: 900 });
   });
 
-  test('tells null from empty', async () => {
+  test('distinguishes null from empty', async () => {
     const [record] = decodeBatch(await buildBatch([{ timestamp: 0, key: '', value: null }]));
     expect(record!.key).toHaveLength(0);
     expect(record!.value).toBeNull();
@@ -94,7 +94,7 @@ describe('a batch', () => {
     expect(copy!.value!.toString()).toBe('abc');
   });
 
-  test('is walked no further once the visitor returns false', async () => {
+  test('is decoded no further once the visitor returns false', async () => {
     const batch = await buildBatch([{ timestamp: 0 }, { timestamp: 0 }, { timestamp: 0 }]);
     let visits = 0;
     forEachRecord(batch, 0, batch.length, () => ++visits < 2);
@@ -103,7 +103,7 @@ describe('a batch', () => {
 });
 
 describe('the builder', () => {
-  test('announces exactly the size that an uncompressed batch has', () => {
+  test('predicts the exact size of an uncompressed batch', () => {
     fc.assert(
       fc.property(recordInputs, (inputs) => {
         const builder = fill(new BatchBuilder(), inputs);
@@ -115,7 +115,7 @@ describe('the builder', () => {
     );
   });
 
-  test('is empty after a batch, and later batches do not touch those handed out', () => {
+  test('is empty after finishing a batch, and later batches do not overwrite earlier ones', () => {
     const builder = new BatchBuilder();
     const batches: Buffer[] = [];
     for (let i = 0; i < 20; i++) {
@@ -163,7 +163,7 @@ describe('the builder', () => {
     }
   });
 
-  test('refuses what cannot be encoded and keeps the batch so far', () => {
+  test('refuses a record that cannot be encoded, and keeps the earlier records', () => {
     const builder = new BatchBuilder();
     builder.append(1, 'k', 'v');
     const refused = expect.objectContaining({ code: 'INVALID_ARGUMENT' });

@@ -1,6 +1,6 @@
 /**
- * Batches as another program (kafka-python 2.0.2) wrote them, byte for byte: what is stored today must be readable for as
- * long as the format has this name.
+ * Batches exactly as kafka-python 2.0.2 wrote them. Stored data must stay readable for as long as the format is
+ * supported.
  */
 import { describe, expect, test } from 'vitest';
 import { crc32c } from '../../src/disk/addon.js';

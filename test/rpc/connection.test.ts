@@ -103,7 +103,7 @@ describe('a connection', () => {
     expect(connection.inFlight).toBe(0);
   });
 
-  test('is scheduled once for all frames of a turn, and writes them in order', async () => {
+  test('is scheduled once for all frames of an event-loop turn, and writes them in order', async () => {
     class CountingScheduler extends WriteScheduler {
       added = 0;
       override add(target: Flushable): void {
@@ -195,7 +195,7 @@ describe('a connection', () => {
     expect((await connection.request(FrameType.Status, [])).header).toEqual([1]);
   });
 
-  test('refuses requests beyond its limits instead of buffering without end', async () => {
+  test('refuses requests beyond its limits instead of buffering without bound', async () => {
     const listener = await listen({ onConnection: (connection) => (connection.onFrame = () => {}) });
     const limits: ConnectionOptions = { maxInFlight: 2, outgoingMaxBytes: 1 << 20, outgoingHighBytes: 1 << 19 };
     const connection = await open(listener, { connection: limits });
@@ -246,7 +246,7 @@ describe('a connection', () => {
 });
 
 describe('a handshake', () => {
-  test('tells both sides who the other is', async () => {
+  test('tells each side the identity of the other', async () => {
     let seen: Handshake | undefined;
     const listener = await listen({ onConnection: (_, handshake) => (seen = handshake) });
     const { connection, peer } = await dial({
@@ -311,7 +311,7 @@ describe('a handshake', () => {
     await expect(dialled).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
   });
 
-  test('an unknown protocol version is refused by name', async () => {
+  test('an unknown protocol version is refused with an error that names it', async () => {
     const { socket, frames, ended } = await raw(await listen());
     socket.write(handshakeFrame([99, 'client', 'demo', 0, '', '', 'client']));
     await ended;
@@ -418,7 +418,7 @@ test.each<[string, () => Promise<Partial<ListenerOptions>>, RegExp]>([
   });
 });
 
-test('the body of a reply may be reused once onSent says so', async () => {
+test('the body of a reply may be reused once onSent has been called', async () => {
   const reused = [];
   const listener = await listen({
     onConnection: (connection) => {

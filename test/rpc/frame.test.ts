@@ -18,7 +18,7 @@ function wire(frames: readonly { type: number; id: number; header: readonly unkn
   return Buffer.concat(frames.flatMap((f) => [encodeFrame(f.type, f.id, f.header, f.body.length), f.body]));
 }
 
-/** Cuts the bytes at the given places, each piece in memory of its own, as sockets deliver them. */
+/** Splits the bytes at the given positions into separately allocated pieces, as sockets deliver them. */
 function* pieces(bytes: Buffer, cuts: readonly number[]): Generator<Buffer> {
   let at = 0;
   for (const cut of [...cuts].map((c) => c % (bytes.length + 1)).sort((a, b) => a - b)) {
@@ -58,7 +58,7 @@ describe('frames', () => {
     );
   });
 
-  test('random bytes are frames or a typed error, never a crash or an allocation beyond the limit', () => {
+  test('random bytes decode to frames or a typed error, never a crash or an allocation beyond the limit', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), fc.array(fc.nat(), { maxLength: 5 }), (bytes, cuts) => {
         const decoder = new FrameDecoder(64, (f) => {
@@ -78,7 +78,7 @@ describe('frames', () => {
     );
   });
 
-  test('a flipped bit in a valid stream is noticed or changes one frame, and never breaks the decoder', () => {
+  test('a flipped bit in a valid stream is detected or changes one frame, and never breaks the decoder', () => {
     fc.assert(
       fc.property(fc.array(frame, { minLength: 1, maxLength: 4 }), fc.nat(), (frames, bit) => {
         const bytes = wire(frames);
@@ -100,7 +100,7 @@ describe('frames', () => {
     );
   });
 
-  test('a length over the limit is refused from its four bytes alone', () => {
+  test('an oversized frame is refused from its four length bytes alone', () => {
     const decoder = new FrameDecoder(100, () => expect.unreachable());
     expect(() => decoder.push(Buffer.from([0, 0, 0, 101]))).toThrow(
       expect.objectContaining({ code: 'FRAME_TOO_LARGE' }),

@@ -7,7 +7,7 @@ import { dial } from '../../src/rpc/dial.js';
 import { Listener } from '../../src/rpc/listener.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 
-test('the handshake is answered before the owner of the connection says anything', async () => {
+test('the handshake reply is sent before any frame from the owner of the connection', async () => {
   const identity = { clusterId: 'test', nodeId: 1, directoryId: 'd', incarnation: 'i' };
   const listener = await Listener.open({
     host: '127.0.0.1',

@@ -23,7 +23,7 @@ const MIB = 2 ** 20;
 const [MINIO_PORT, DELAYED_PORT, DELAY_MS] = [9000, 9001, 50];
 const STORE = `s3://varve/trial?endpoint=http://127.0.0.1:${DELAYED_PORT}`;
 const [topicMib = 20_480, diskMib = 2048] = process.argv.slice(2).map(Number);
-/** Tiered.java writes 512 records of 8 KiB in each. */
+/** Tiered.java writes 512 records of 8 KiB in each transaction. */
 const transactions = Math.ceil(topicMib / 4);
 
 if (process.env.JAVA_CLIENT_JARS === undefined) {
@@ -80,7 +80,7 @@ async function startMinio() {
   await untilReady('MinIO', [minio], () => client.listBuckets());
   if ((await client.listBuckets()).Buckets?.length) return minio;
   await client.createBucket({ Bucket: 'varve' });
-  // For curl.
+  // Allow anonymous reads, so that curl can download objects.
   const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::varve/*' }];
   await client.putBucketPolicy({ Bucket: 'varve', Policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
   return minio;
@@ -114,7 +114,7 @@ async function objects(prefix) {
 const sizeOf = (list) => list.reduce((sum, { size }) => sum + size, 0);
 const usedBy = async ({ data }) => mib(1024 * parseInt(await run('du', '-sk', data), 10));
 
-/** Whole objects, one after another, for at most 1 GiB. */
+/** Measures the rate of downloading whole objects one after another, for at most 1 GiB. */
 async function downloadRate(port) {
   const segments = (await objects('tiered/')).filter(({ key }) => key.endsWith('.segment'));
   const some = segments.slice(0, Math.ceil((1024 * MIB) / segments[0].size));

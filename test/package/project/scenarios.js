@@ -1,4 +1,4 @@
-// What each test runner runs. It passes in Varve's exports, loaded in its own way.
+// The scenarios that each test runner runs. The runner passes in Varve's exports, loaded in its own way.
 const assert = require('node:assert/strict');
 const amqplib = require('amqplib');
 const { Kafka, logLevel, Partitioners } = require('kafkajs');
