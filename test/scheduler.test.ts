@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { type Environment, systemEnvironment } from '../src/environment.js';
 import { Pacer, schedulerOf } from '../src/scheduler.js';
 
-/** Only jobs move the clock, and only the test turns the event loop. */
+/** Sets up a scheduler whose clock only jobs advance, and whose event loop only the test runs. */
 function setUp() {
   let clock = 0;
   const tasks: (() => void)[] = [];
@@ -29,7 +29,7 @@ function setUp() {
   return { environment, tasks, start, turnMs };
 }
 
-test.each([20, 100])('200 jobs finish, and no turn outlasts a heartbeat of %i ms', async (heartbeatMs) => {
+test.each([20, 100])('200 jobs finish, and no turn outlasts a %i ms heartbeat interval', async (heartbeatMs) => {
   const { environment, tasks, start, turnMs } = setUp();
   schedulerOf(environment).protectHeartbeats(heartbeatMs);
   const jobs = Array.from({ length: 200 }, () => start(20, 5));
@@ -46,7 +46,7 @@ test('slow jobs take turns, and a quick one does not wait for them', async () =>
   expect(start(100, 0.01).done).toBe(100);
 });
 
-test('a long sort is stable and yields', async () => {
+test('a long sort is stable, and yields to the event loop', async () => {
   const counters = { steps: 0, peakTurnSteps: 0 };
   const items = Array.from({ length: 30_001 }, (_, i) => i);
   const compare = (a: number, b: number): number => (a % 97) - (b % 97);

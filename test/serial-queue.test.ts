@@ -2,7 +2,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { SerialQueue } from '../src/serial-queue.js';
 
-test('shared operations overlap with each other, and never with one that runs alone', async () => {
+test('shared operations overlap with each other, but never with an exclusive one', async () => {
   const turns = new SerialQueue();
   const running = new Map<string, (error: Error) => void>();
   const operation = (name: string) => () => new Promise((_, reject) => running.set(name, reject));

@@ -13,7 +13,7 @@ if (!['PACKAGE', 'PEERS', 'UPGRADE'].some((name) => process.env[name])) delete p
 // Chai wraps every assertion in proxies that only improve the message for a misspelt matcher.
 chai.config.useProxy = false;
 
-// Vitest compares buffers through their iterators, at seconds per megabyte. Testers outlive the file that adds them.
+// Add a fast buffer comparison, since Vitest's takes seconds per megabyte. Testers outlive the file that adds them.
 if (!globalThis.hasBufferTester) expect.addEqualityTesters([areBuffersEqual]);
 globalThis.hasBufferTester = true;
 
@@ -27,7 +27,7 @@ beforeEach(({ onTestFinished }) => onTestFinished(removeTemporaryDirectories));
 
 afterAll(() => {
   vi.restoreAllMocks();
-  // Recorded calls would keep whole nodes in the shared heap.
+  // Clear the mocks, whose recorded calls would keep whole nodes in the shared heap.
   vi.clearAllMocks();
   vi.useRealTimers();
 });

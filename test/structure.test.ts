@@ -14,7 +14,7 @@ function* sourceFiles(folder: string): Generator<string> {
   }
 }
 
-test('no two frames have the same type', () => {
+test('no two frame types have the same number', () => {
   const types = Object.values(FrameType);
   expect(new Set(types).size).toBe(types.length);
 });
@@ -54,7 +54,7 @@ test('native code changes files through posix_file alone, so that a trace misses
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter(
     (file) => /\.(cc|h)$/.test(file) && calls.test(readFileSync(join(folder, file), 'utf8')),
   );
-  // The lock holds nothing that anybody relies on after a crash; the trace makes the calls in posix_file's place.
+  // Exceptions: the lock file matters to nobody after a crash, and the trace makes its calls on behalf of posix_file.
   expect(files.sort()).toEqual([
     'system/directory_lock.cc',
     'system/posix_file.cc',

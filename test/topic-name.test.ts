@@ -15,7 +15,7 @@ const STORE = { create: true, journalFileBytes: 2 ** 20, reserveBytes: 0, checkp
 
 const shortenedIn = (path: string) => readdirSync(path).filter((name) => name.startsWith(`${SHORT}~-`));
 
-test('a store recovers long names that no checkpoint lists, and shortens no others', async () => {
+test('a store recovers long topic names that no checkpoint lists, and shortens no other names', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, STORE);
   const partition = 2 ** 31 - 1;
@@ -24,10 +24,10 @@ test('a store recovers long names that no checkpoint lists, and shortens no othe
   await store.close();
   expect(shortenedIn(path)).toHaveLength(2);
 
-  // A crash between the creation of a directory and that of its name file.
+  // Simulate a crash between the creation of a directory and that of its name file.
   mkdirSync(join(image, `${SHORT}~-0.${'0'.repeat(32)}`));
   expect((await inspectDirectory(image)).partitions.map(({ name }) => name)).toContain(`${FIRST}-${partition}`);
-  // The checkpoint has the name too.
+  // Remove a name file: the checkpoint has the topic's name too.
   rmSync(join(path, shortenedIn(path)[0]!, 'topic-name'));
   for (const directory of [image, path]) {
     const again = await openStore(directory, STORE);

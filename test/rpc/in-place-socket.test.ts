@@ -30,7 +30,7 @@ function collect(socket: InPlaceSocket, onChunk?: () => void): Buffer[] {
   return chunks;
 }
 
-test('bytes are read into the memory that the owner names, and later ones into memory of their own', async () => {
+test('bytes are read into the buffer that the owner supplies, and otherwise into newly allocated memory', async () => {
   const { client, socket } = await connected();
   const sent = pattern(2 ** 20);
   const frame = Buffer.alloc(sent.length / 2);

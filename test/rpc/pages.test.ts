@@ -34,7 +34,7 @@ function metadataOf(names: string[], partitions: number, mayKnow?) {
   });
 }
 
-test('the metadata of 100,000 partitions arrives whole, without the topics that the client may not know', async () => {
+test('the metadata of 100,000 partitions arrives complete, without the topics that the client may not see', async () => {
   const ask = metadataOf([...'kjihgfedcba'], 10_000, (name) => name !== 'c');
   const { topics } = parseMetadata(await wholeMetadata(null, ask));
   expect(topics.map(({ name, partitions }) => [name, partitions.length])).toEqual(
@@ -49,7 +49,7 @@ test('a request without a cursor gets more than a page at once, as released clie
   expect(header[2].map(([name]) => name)).toEqual([...'edcba']);
 });
 
-test('a client may ask for more topics than a request or a reply can name', async () => {
+test('a client may ask for more topics than fit one request or reply', async () => {
   const names = range(5000).map((i) => `${LONG}${i}`);
   expect(parseMetadata(await wholeMetadata(names, metadataOf(names, 1))).topics).toHaveLength(5000);
   const topics = new Map(names.map((name) => [name, { name, partitions: [] }]));
@@ -89,7 +89,7 @@ test("a native group's offsets may exceed a frame", async () => {
   expect((await admin.committedPositions('g')).map(({ partition }) => partition)).toEqual(range(5000));
 });
 
-test('a row that is removed between two pages makes no other one repeat or vanish', async () => {
+test('a row that is removed between two pages makes no other row repeat or vanish', async () => {
   const names = [...'dcba'];
   const rows = await allPages(async (from) => {
     const page = pageOf(
@@ -104,6 +104,6 @@ test('a row that is removed between two pages makes no other one repeat or vanis
   expect(rows.map((row) => row[0])).toEqual([...'abcd']);
 });
 
-test.each([[['a', 0]], ['a']])('a node that keeps naming %j as the next cursor is an error', async (next) => {
+test.each([[['a', 0]], ['a']])('paging fails if a node keeps returning %j as the next cursor', async (next) => {
   await expect(allPages(async () => [[], next])).rejects.toMatchObject({ code: 'PROTOCOL_ERROR' });
 });

@@ -8,7 +8,7 @@ test.each([
   ['DNS:a, DNS:b.c, URI:spiffe://demo/x', ['DNS:a', 'DNS:b.c', 'URI:spiffe://demo/x']],
   ['DNS:a, IP Address:127.0.0.1, email:x@y', ['DNS:a', 'email:x@y']],
   [undefined, []],
-  // A name that was made to look like two: Node.js puts it in quotes.
+  // A name crafted to look like two names, which Node.js puts in quotes.
   ['DNS:"x, DNS:node-1.test", DNS:mine', ['DNS:mine']],
   ['DNS:"x\\", DNS:node-1.test, \\"", DNS:mine', ['DNS:mine']],
   ['DNS:"x", DNS:node-1.test"', []],

@@ -6,7 +6,7 @@ import { FrameType } from '../../src/rpc/protocol.js';
 
 class Clock {
   now = 0;
-  /** Times at which a timer went off. */
+  /** The times at which a timer fired. */
   readonly woken: number[] = [];
   #timers: { readonly at: number; readonly task: () => void }[] = [];
 
@@ -47,7 +47,7 @@ function requestsOn(clock: Clock) {
   return { pending, ended, add };
 }
 
-test('the clock wakes a connection for deadlines only, however many requests are answered', () => {
+test('the timer of pending requests fires only for deadlines, however many requests are answered', () => {
   const clock = new Clock();
   const { pending, ended, add } = requestsOn(clock);
   for (let now = 0; now < 10_000; now += 10) {
@@ -58,7 +58,7 @@ test('the clock wakes a connection for deadlines only, however many requests are
   expect(ended).toEqual([]);
 });
 
-test('each request ends at its own deadline', () => {
+test('each request times out at its own deadline', () => {
   const clock = new Clock();
   const { ended, add } = requestsOn(clock);
   const [late, early, never] = [add(5000), add(1000), add(0)];
@@ -70,7 +70,7 @@ test('each request ends at its own deadline', () => {
   expect(never).toBe(3);
 });
 
-test('requests that follow each other do not put off the deadline of the first', () => {
+test('a stream of new requests does not postpone the deadline of the first', () => {
   const clock = new Clock();
   const { ended, add } = requestsOn(clock);
   for (let now = 0; now <= 500; now += 5) {

@@ -19,7 +19,7 @@ test('one turn is scheduled, regardless of the number of writes and flushes', ()
   expect(turns).toHaveLength(2);
 });
 
-test('an owner that flushes at the end of its own turn is asked for a turn, and no other is scheduled', () => {
+test('a scheduler with an owner asks that owner for a turn, and schedules none itself', () => {
   let asked = 0;
   const scheduler = new WriteScheduler(() => asked++);
   scheduler.add(target(() => scheduler.add(target())));

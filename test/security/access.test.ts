@@ -22,12 +22,12 @@ rules:
 `;
 const NOT_AUTHORIZED = expect.objectContaining({ code: 'NOT_AUTHORIZED' });
 
-/** An impossible creation request. Only authorized clients get as far as that error. */
+/** A topic creation that cannot succeed. Only authorized clients get its error instead of a denial. */
 function creationOf(name: string): object {
   return { type: 'create-topic', name, topicId: 'a'.repeat(32), partitions: 1, replicas: 99, settings: {} };
 }
 
-/** What a client is told for each kind of request about a topic. */
+/** Returns the response that a client gets to each kind of request about a topic. */
 async function answers(connection: Connection, topic: string): Promise<Record<string, string>> {
   const bytes = batchOf('x');
   const requests: Record<string, [type: number, header: unknown[], body?: Buffer[]]> = {

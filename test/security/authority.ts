@@ -1,4 +1,4 @@
-/** Certificates as docs/guides/security.md makes them, by the `openssl` command. */
+/** Creates certificates with the `openssl` command, as docs/guides/security.md does. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { TlsOptions } from '../../src/rpc/tls-credentials.js';

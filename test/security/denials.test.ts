@@ -1,4 +1,4 @@
-/** What the ACLs refuse is logged and counted, on every port. */
+/** ACL denials are logged and counted, on every port. */
 import amqp from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';

@@ -76,7 +76,7 @@ test('denying a fine-grained right removes only that right in Kafka, and all of 
   expect(rights()).toEqual({ admin: false, knows: false, exactly: [] });
 });
 
-test('when everybody is denied the cluster, only the administrators that the ACL file names keep their access', async () => {
+test('when a rule denies everything to everybody, only the administrators in the ACL file keep access to the cluster', async () => {
   await deny({ on: 'all', name: '' });
   const [root, bob] = [node.security.accessOf('root'), node.security.accessOf('bob')];
   expect([root.allows('admin'), root.allows('admin', orders), bob.allows('admin')]).toEqual([true, false, false]);
@@ -129,7 +129,7 @@ test('a denied queue is not reached through the default exchange, a wildcard or 
   expect(await isRefused('/queue/it.>')).toBe(false);
 });
 
-test.each(['monitoring', 'administrator'])('the tag %s does not show what a rule hides', async (tag) => {
+test.each(['monitoring', 'administrator'])('the tag %s does not reveal a queue that a deny rule hides', async (tag) => {
   await node.access.change([{ type: 'set-user', name: tag, password: 'secret', tags: [tag] }]);
   onTestFinished(() => node.access.change([{ type: 'remove-user', name: tag }]));
   const http = await listenHttp(node, { requireLogin: true });

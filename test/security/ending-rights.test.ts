@@ -1,4 +1,4 @@
-/** Where rights and credentials end: messages that are written later, virtual topics, open connections, and enforcement itself. */
+/** Revoked rights and expired credentials: deferred writes, virtual topics, open connections, and enforcement. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import amqp from 'amqplib';
@@ -58,7 +58,7 @@ async function stompOf(login: string, port = ports.stomp) {
   return client;
 }
 
-/** Lets a message expire in the queue, and expects how many have reached its target, and how many were set aside. */
+/** Lets a message expire, and checks how many dead letters have reached the target and how many were set aside. */
 async function expectLetters(from: string, to: string, counts: [number, number]): Promise<void> {
   const engine = await openQueues(node);
   const ready = async (name: string) =>
@@ -164,7 +164,7 @@ test("with virtualTopicAcls, every listener asks for the right on a queue's virt
   await expect((await channelOf('me')).assertQueue('Consumer.me.VirtualTopic.new')).rejects.toThrow('ACCESS_REFUSED');
 });
 
-test('ACLs and the broker agree on the topic of a queue', () => {
+test('ACLs and the broker agree on which topic belongs to a queue', () => {
   const names = ['Consumer.>', 'Consumer.a.>', 'Consumer.a.*.b', 'Consumer.a.VirtualTopic.b.>', 'Consumer.a.b', 'a'];
   expect(names.map(virtualTopicResource)).toEqual(names.map(virtualTopicOf));
   expect(virtualTopicResource('Consumer.a.VirtualTopic.>.mine')).toBe('VirtualTopic.>');
@@ -182,7 +182,7 @@ test("a change of password offers to close the user's connections, and no others
   expect((await run('disconnect', 'odl')).stderr).toContain('no user "odl"');
 });
 
-test('enforceAcls overrides the first rule, and doctor finds nodes whose users or ACLs differ', async () => {
+test('enforceAcls overrides automatic enforcement, and doctor reports nodes whose users or ACLs differ', async () => {
   const mixed = await startCluster(3, (id) => {
     const usersFile = join(temporaryDirectory(), 'users.yaml');
     writeFileSync(usersFile, `users: { admin: { password: ${id === 3 ? 'old' : 'new'} } } # ${id}`, { mode: 0o600 });

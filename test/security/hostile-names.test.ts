@@ -1,6 +1,6 @@
 /**
- * Names that a client or a peer makes up must cost it its own request or connection, nothing else: a reply that quotes
- * them can be too large for a frame, and a partition called "constructor" is found on every JavaScript array.
+ * A hostile name from a client or a peer must fail only its own request or connection. A reply that quotes the name can
+ * be too large for a frame, and a partition called "constructor" exists on every JavaScript array.
  */
 import { afterEach, expect, test } from 'vitest';
 import { staticTopicId } from '../../src/cluster/control/topic-id.js';
@@ -14,7 +14,7 @@ afterEach(() => cluster.close());
 /** This name fits in a request header, but not in a reply header that adds text to it. */
 const LONG_NAME = 'x'.repeat(MAX_HEADER_BYTES - 60);
 
-test('a request for a topic with an endless name is answered, and the node goes on', async () => {
+test('a request for a topic with a huge name gets UNKNOWN_TOPIC, and the node keeps running', async () => {
   cluster = await TestCluster.start(1);
   await cluster.leader();
   const client = await cluster.client(1);
@@ -30,7 +30,7 @@ test('a request for a topic with an endless name is answered, and the node goes 
   expect(await client.produce(batchOf('a'))).toBeGreaterThan(0);
 });
 
-test('a produce request whose answer fits no frame loses its connection, not the node', async () => {
+test('a produce request whose response is too large for a frame closes its connection, and the node keeps running', async () => {
   cluster = await TestCluster.start(1);
   await cluster.leader();
   const client = await cluster.client(1);

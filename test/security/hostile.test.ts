@@ -74,7 +74,7 @@ describe('a node', () => {
     expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
   });
 
-  test('lets a client in while thousands hold connections and say nothing', async () => {
+  test('admits a client while thousands of others hold idle connections', async () => {
     const authority = new Authority();
     const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), maxConnections: 10 }));
     const { port } = cluster.peers[0]!;
@@ -140,7 +140,7 @@ describe('a client that is connected', () => {
     await expect(client.fetch(0, { topic })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
   });
 
-  test('has a limited number of requests worked on at a time', async () => {
+  test('has only a limited number of requests processed at a time', async () => {
     const { host, port } = cluster.peers[0]!;
     const handshake = CLIENT;
     const { connection } = await dial({ host, port, handshake, connection: { maxInFlight: 10_000 } });

@@ -16,12 +16,12 @@ export async function newKey(kid: string | undefined, alg = 'ES256'): Promise<Si
 
 export class Issuer {
   url = '';
-  /** The first one signs. */
+  /** The published keys. The first one signs tokens. */
   keys: SigningKey[] = [];
   isDown = false;
-  /** Requests for the keys. */
+  /** The number of requests for the keys. */
   fetches = 0;
-  /** Every token that it has made. */
+  /** Every token that the issuer has created. */
   readonly tokens: string[] = [];
   readonly #server = createServer(({ url }, response) => {
     if (url === '/keys') this.fetches++;
@@ -38,7 +38,7 @@ export class Issuer {
     return issuer;
   }
 
-  /** By default for alice and the audience "varve", for an hour. */
+  /** Issues a token, by default for alice and the audience "varve", valid for an hour. */
   async token(claims: Record<string, unknown> = {}, { jwk, privateKey } = this.keys[0]!): Promise<string> {
     const payload = { iss: this.url, aud: 'varve', sub: 'alice', exp: Date.now() / 1000 + 3600, ...claims };
     const header = { alg: jwk.alg!, ...(jwk.kid !== undefined && { kid: jwk.kid }) };

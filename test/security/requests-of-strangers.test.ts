@@ -7,7 +7,7 @@ import { batchOf, startCluster, type TestCluster, until } from '../cluster/harne
 
 const ID = 'a'.repeat(32);
 
-/** @returns the code of the answer; '' when there was no error */
+/** @returns the response's error code; '' if there was no error */
 async function ask(cluster: TestCluster, type: FrameType, header: unknown[]): Promise<string> {
   const { connection } = await cluster.client(1);
   return connection.request(type, header).then(

@@ -132,7 +132,7 @@ test("a credential from Kafka's tools logs in over AMQP, and deleting it removes
   expect(await alter({ deletions: [credential] })).toBe(Errors.RESOURCE_NOT_FOUND);
 });
 
-test('nothing is stored while a node is below feature level 5', async () => {
+test('no access change is stored while a node is below feature level 5', async () => {
   const mixed = await startCluster(2, (id) => (id === 2 ? { featureLevel: 4 } : {}));
   const change = mixed.node(1).access.change([{ type: 'set-vhost', vhost: { name: 'early' } }]);
   await expect(change).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
@@ -186,7 +186,7 @@ async function serve(listening: Promise<{ port: number; close(): Promise<void> }
 
 const PATIENT = { authenticationTimeoutMs: 120_000 };
 
-test('a stored user and rule hold over OpenWire and STOMP', async () => {
+test('a stored user and rule are enforced over OpenWire and STOMP', async () => {
   const openWire = await serve(listenOpenWire(cluster.node(2), PATIENT));
   const stomp = await serve(listenStomp(cluster.node(2), PATIENT));
   const { revoke, remove } = await producer('jms', 'queue');
@@ -209,7 +209,7 @@ test('a stored user and rule hold over OpenWire and STOMP', async () => {
   await Promise.all([java.closed, new Promise((resolve) => script.socket.once('close', resolve)), remove()]);
 });
 
-test('a stored user and rule hold over RocketMQ', async () => {
+test('a stored user and rule are enforced over RocketMQ', async () => {
   const listener = await listenRocketmq(cluster.node(2), PATIENT);
   onTestFinished(() => listener.close());
   await listener.ready;

@@ -1,4 +1,4 @@
-/** Mutual TLS between nodes and clients: who is let in, who is not, and what they are told. */
+/** Mutual TLS between nodes and clients: which peers are admitted or refused, and with which errors. */
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';

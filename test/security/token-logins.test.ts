@@ -92,7 +92,7 @@ const succeeds = (attempt: Promise<unknown>, refusal: RegExp) =>
     (error: Error) => (refusal.test(error.message) ? false : Promise.reject(error)),
   );
 
-/** Each resolves with whether the token was accepted, and leaves its connection open. */
+/** Logins by protocol. Each resolves with whether the token was accepted, and leaves its connection open. */
 const LOGINS: Record<string, (token: string) => Promise<boolean>> = {
   'kafka OAUTHBEARER': async (token) => (await bearer(await connectKafka(), token)).errorCode === Errors.NONE,
   async 'kafka PLAIN'(token) {
@@ -163,7 +163,7 @@ test.each(Object.entries(LOGINS))(
   },
 );
 
-test('a connection ends when its token does', async () => {
+test('a connection is closed when its token expires', async () => {
   const since = cluster.events.length;
   const token = await shortLived({ ...ops, sub: 'brief' });
   const dropped = () => {
@@ -172,7 +172,7 @@ test('a connection ends when its token does', async () => {
       .filter(({ details }) => details['message'] === 'the token has expired');
     return [...new Set(expiries.map(({ details }) => details['listener']))];
   };
-  // The end may come before the client has heard of its login.
+  // The token may expire before the client has received its login response.
   await Promise.allSettled(CONNECTIONS.map(([, logIn]) => logIn(token)));
   await until('every listener has closed a connection', () => dropped().length === 6, dropped);
 });
@@ -235,7 +235,7 @@ test('Kafka re-authentication takes the lifetime and groups of the new token, an
   );
 });
 
-test('a busy Kafka connection is not served beyond its token', async () => {
+test('a busy Kafka connection is not served after its token has expired', async () => {
   const client = await connectKafka();
   await bearer(client, await shortLived());
   await until('it is closed', async () => !(await succeeds(client.send(Metadata, 12, { topics: [] }), /closed/)));

@@ -48,7 +48,7 @@ test('the user and the groups come from the configured claims', async () => {
   expect((await scopes.verify({ scope: 'read write' })).groups).toEqual(['read', 'write']);
 });
 
-test('a token is refused with the reason', async () => {
+test('an invalid token is refused with the reason', async () => {
   const { verify } = await start({ algorithms: ['ES256'] });
   const now = Date.now() / 1000;
   for (const [claims, reason] of [
@@ -90,7 +90,7 @@ test('a token without a key id is checked against every key', async () => {
   expect((await verify({}, issuer.keys[1])).user).toBe('alice');
 });
 
-test('a flood of unknown key ids costs one fetch in two seconds, and does not keep out a new key', async () => {
+test('a flood of unknown key ids causes one key fetch every two seconds, and does not block a new key', async () => {
   const { issuer, tokens, clock, verify } = await start();
   await verify();
   const forger = await newKey('');
@@ -105,7 +105,7 @@ test('a flood of unknown key ids costs one fetch in two seconds, and does not ke
   expect(clock.ms).toBe(2000 * (issuer.fetches - 1));
 });
 
-test('while the issuer is down, known keys work, and an unknown one is not called invalid', async () => {
+test('while the issuer is down, known keys work, and a token with an unknown key is not reported as invalid', async () => {
   const { issuer, verify, events } = await start();
   await verify();
   issuer.isDown = true;
@@ -128,7 +128,7 @@ test.each([
   expect(() => checkTokenOptions(options as TokenOptions, false)).toThrow(message);
 });
 
-test('the file and the flag give the same settings', () => {
+test('the configuration file and the flag give the same token settings', () => {
   const node = 'id: 1\nclusterId: c\ndata: d\nlisten: 127.0.0.1:1\n';
   const file = parseConfig(
     `${node}tokens:\n  issuer: https://a.example/b\n  audience: [x, 007]\n  userClaim: email`,

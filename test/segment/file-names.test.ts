@@ -19,7 +19,7 @@ test("segment file names are Kafka's; only a reused name carries a generation", 
   expect(logFileName({ base: 1234, tag: 7 })).toBe('00000000000000001234.7.log');
 });
 
-test('every name that is written is read back', () => {
+test('every segment file name parses back to the values that it was built from', () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), fc.nat(), (base, tag) => {
       expect(parseLogFileName(logFileName({ base, tag }))).toEqual({ base, tag });
@@ -37,7 +37,7 @@ test.each([
   '00000000000000000001.log.tmp',
 ])('%s is not a segment name', (name) => expect(parseLogFileName(name)).toBeUndefined());
 
-test('partition directories are read back, dashes and dots in topics included', () => {
+test('partition directory names parse back, including topics with dashes and dots', () => {
   for (const topic of ['a', 'a-1', 'a.b-2.c', '...', '-']) {
     const name = partitionDirectory(topic, 12, topicId);
     expect(parsePartitionDirectory(name)).toEqual({ topic, partition: 12, topicId });

@@ -5,7 +5,7 @@ import { SegmentIndexes } from '../../src/segment/segment-indexes.js';
 
 const POOL_BYTES = 100_000;
 
-test('older indexes are thinned, and the oldest keep only their tails', async () => {
+test('the index cache thins out older indexes, and keeps only the tails of the oldest', async () => {
   const cache = new IndexCache(POOL_BYTES);
   const all = Array.from({ length: 100 }, () => new SegmentIndexes(0, 4096));
   for (const indexes of all) {

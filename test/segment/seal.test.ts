@@ -21,7 +21,7 @@ function sealOf(all: readonly Buffer[], identity = IDENTITY) {
   return builder.seal();
 }
 
-test('a seal is read back as it was written, and says what the segment held', () => {
+test('a segment seal is read back as it was written, and describes the contents of the segment', () => {
   const all = batches();
   const seal = sealOf(all);
   expect(seal).toMatchObject({ length: Buffer.concat(all).length, end: 103, batches: 3, maxTimestamp: 1002 });

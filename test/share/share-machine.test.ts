@@ -28,7 +28,7 @@ test('acquired records and their timer survive a snapshot, and continue under th
   expect([restored.wakeAt(), restored.bytes]).toEqual([undefined, 0]);
 });
 
-test('a full share state machine takes no new partition, and goes on serving those that it has', () => {
+test('a full share state machine refuses new partitions, and keeps serving existing ones', () => {
   const machine = new ShareMachine();
   const group = 'g'.repeat(1 << 20);
   const open = (partition: number) =>

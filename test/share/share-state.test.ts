@@ -106,7 +106,7 @@ function run(seed: number): void {
   expect([state.runCount, log.every((entry) => entry.isFinished && state.isFinished(entry.offset))]).toEqual([0, true]);
 }
 
-test('every record is finished, held by one consumer at a time, counted, and given out in the order of its key', () => {
+test('every record is finished, held by one consumer at a time, has its deliveries counted, and is delivered in key order', () => {
   for (let seed = 1; seed <= SEEDS; seed++) run(seed);
 });
 
@@ -120,7 +120,7 @@ test("a record's last allowed delivery is not batched with other records", () =>
   expect([0, 1, 2, 3, 4].map(deliver)).toEqual([[[0, 1, 1]], [[0, 1, 2]], [[0, 0, 3]], [[1, 1, 3]], []]);
 });
 
-test('a full state refuses a settlement that would split a range of records, and takes one that does not', () => {
+test('a full share state refuses a settlement that would split a range of records, and accepts one that does not', () => {
   const state = new ShareState({ end: 0, epoch: 0, runs: [] });
   const claim = { holder: 'a', durationMs: 1, maxRecords: 10, maxDeliveries: 0, onePerKey: false };
   state.acquire({ from: 0, to: 10, records: [[0, 9, 0]] }, claim, 0);

@@ -49,7 +49,7 @@ function toolsOf(cluster: SimulatedCluster) {
   return { shares, on, send, receive };
 }
 
-test('nodes share the records, settle for each other, and wake for new, released and expired ones', () =>
+test('any node can acquire and settle records, and waiting consumers wake for new, released and expired ones', () =>
   scenario(async ({ shares, on, send, receive }) => {
     await send('a', 'b', 'c', 'd', 'e', 'f');
     expect((await Promise.all([receive(1), receive(2)])).flat().sort()).toEqual([
@@ -88,7 +88,7 @@ test('nodes share the records, settle for each other, and wake for new, released
     expect(await shares(3).groups()).toEqual([]);
   }));
 
-test('filtered and deleted records are skipped, and a held record holds up only its own key', () =>
+test('filtered and deleted records are skipped, and a held record blocks only records with its own key', () =>
   scenario(async ({ on, send, receive }) => {
     await send('gone', 'x1', 'skip', 'x2', 'y1');
     await on(2).open('start');
@@ -104,7 +104,7 @@ test('filtered and deleted records are skipped, and a held record holds up only 
     expect(await receive(3, options)).toEqual(['x2:1']);
   }));
 
-test('holds, counts and acknowledgements survive the loss of the leader', () =>
+test('record locks, delivery counts and acknowledgements survive the loss of the leader', () =>
   scenario(async ({ on, send, receive }, cluster) => {
     await send('a', 'b', 'c');
     await receive(1, { durationMs: 8000 });

@@ -92,7 +92,7 @@ describe('inspecting topics and queues', () => {
     expect(await records).toMatchObject([{ value: 'a' }, { value: 'b' }]);
   });
 
-  test('a queue is drained once its messages are acknowledged, and a timeout says what is left', async () => {
+  test('waiting for a queue to drain ends once its messages are acknowledged, and a timeout reports what is left', async () => {
     await send('jobs', 'a', 'b');
     const held = (await channel.get('jobs')) as ConsumeMessage;
     await expect(broker.waitUntilDrained('jobs', { timeoutMs: 0 })).rejects.toMatchObject({
@@ -136,7 +136,7 @@ describe('inspecting topics and queues', () => {
 });
 
 describe('between tests', () => {
-  test('reset leaves what was declared, empty, and the clients connected', async () => {
+  test('reset keeps the declared resources but empties them, and leaves clients connected', async () => {
     await produce('orders', 'old');
     await produce('extra', 'old');
     await channel.assertExchange('extra', 'fanout');
@@ -154,7 +154,7 @@ describe('between tests', () => {
     expect(await broker.readTopic('orders')).toMatchObject([{ offset: 0, value: 'new' }]);
   });
 
-  test('purge keeps what clients have created', async () => {
+  test('purge keeps the resources that clients have created', async () => {
     await channel.assertQueue('extra');
     await Promise.all([send('extra', 'old'), produce('purged', 'old')]);
     await broker.purge();
@@ -164,7 +164,7 @@ describe('between tests', () => {
 });
 
 describe('advanceTime', () => {
-  test('takes a message through a chain of TTLs, each in its time', async () => {
+  test('moves a message through a chain of queues with TTLs, each at its own expiry', async () => {
     await send('first', 'a');
     await broker.advanceTime('90m');
     expect([await bodies('first'), await bodies('second')]).toEqual([[], ['a']]);
@@ -172,7 +172,7 @@ describe('advanceTime', () => {
     expect(await broker.readQueue('jobs')).toMatchObject([{ body: 'a', deadLetterReason: 'expired' }]);
   });
 
-  test('applies retention to what was there, and not to what is produced afterwards', async () => {
+  test('applies retention to existing records, and not to those produced afterwards', async () => {
     await produce('recent', 'old');
     await broker.advanceTime('30m');
     expect(await values('recent')).toEqual(['old']);
@@ -209,7 +209,7 @@ describe('advanceTime', () => {
 });
 
 describe('starting', () => {
-  test('a fixed port is used, and named when it is taken', async () => {
+  test('a fixed port is used, and the error names it if it is taken', async () => {
     const server = createServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
     const { port } = server.address() as { port: number };
@@ -217,7 +217,7 @@ describe('starting', () => {
     server.close();
   });
 
-  test('declared users must log in, and the URL names the first', async () => {
+  test('declared users must log in, and the URL has the first user', async () => {
     const secured = await startBroker({ amqp: true, users: { app: 's/cret' } });
     await (await connect(secured.amqp.url)).close();
     await expect(connect(`amqp://${secured.amqp.brokers[0]}`)).rejects.toThrow('ACCESS-REFUSED');

@@ -86,7 +86,7 @@ test("dropConnections ends the connections of one node's clients", async () => {
   await (await connectTo(1)).close();
 });
 
-test('without a majority, calls say so instead of waiting', async () => {
+test('without a majority, calls fail with an error instead of waiting', async () => {
   await Promise.all([broker.freeze(1), broker.freeze(3)]);
   await expect(broker.readTopic('orders')).rejects.toThrow(/node 1 and node 3.*heal\(\)/);
 });

@@ -28,7 +28,7 @@ test.each([
   expect((await run(code)).stdout).toContain(`pass ${tests}`);
 });
 
-test('a broker starts under timers faked before its import, and a process that never closes it ends and leaves nothing', async () => {
+test('a broker starts under timers faked before its import, and a process that never closes it exits and leaves no files', async () => {
   const { stdout } = await run(`
     (await import('node:test')).mock.timers.enable();
     const broker = await (await import('varve/testing')).startBroker({ kafka: true, topics: ['a'] });

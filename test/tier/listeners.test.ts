@@ -1,4 +1,4 @@
-/** Every listener that reads topics gets the records that only a slow object store has. Each has its own topic, so the cache is cold. */
+/** Every listener reads records that only a slow object store has. Each has its own topic, so the cache is cold. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { IncrementalAlterConfigs } from '../../src/brokers/kafka/protocol/apis/admin.js';
 import { FindCoordinator } from '../../src/brokers/kafka/protocol/apis/groups.js';
@@ -35,7 +35,7 @@ beforeAll(async () => {
     await partition.append(batchOf(VALUES[2]));
   };
   await Promise.all(['share', 'stream', 'stalled', 'classic', 'grpc', 'http'].map(offload));
-  // Longer than a share fetch waits for one partition.
+  // This latency is longer than a share fetch waits for one partition.
   store.latencyMs = 60;
 });
 

@@ -5,7 +5,7 @@ import { ControlKind, encodeControlBatch } from '../../src/record/control-batch.
 
 const LOCAL_START = 1_000_000;
 
-/** A producer with five batches of one record, the last at an offset. */
+/** Builds a producer entry with five one-record batches, the last at `lastOffset`. */
 function producerOf(producerId: number, lastOffset: number): ProducerEntry {
   const batches = [0, 1, 2, 3, 4].map((sequence) => {
     const offset = sequence === 4 ? lastOffset : 10 * producerId + sequence;
@@ -16,7 +16,7 @@ function producerOf(producerId: number, lastOffset: number): ProducerEntry {
   return { producerId, epoch: 0, timestamp: 0, seenAt: 0, batches, ...noTransaction };
 }
 
-test('producers with local batches do not displace those that a new replica would not know at all', () => {
+test('in the seeds for a new replica, producers with local batches do not displace those with only remote batches', () => {
   const producers = Array.from({ length: 6000 }, (_, id) => producerOf(id, id < 3000 ? 10 * id + 4 : LOCAL_START + id));
   const headers = seedHeaders(producers, LOCAL_START);
   const batch = encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, headers);

@@ -95,7 +95,7 @@ describe('reading a tiered partition', () => {
       waits++;
       await session.wait({ maxWaitMs: 1000 });
     }
-    // Without read-ahead, each of the 24 objects takes two.
+    // Without read-ahead, each of the 24 objects would take two waits.
     expect(waits).toBeLessThan(12);
     expect(store.downloadedBytes).toBeLessThanOrEqual(store.uploadedBytes);
   });
@@ -121,7 +121,7 @@ describe('reading a tiered partition', () => {
     expect(objectCache.bytes).toBe(0);
   });
 
-  it('answers for the tail and other partitions while the store hangs, and then names the cause', async () => {
+  it('serves the log tail and other partitions while the object store hangs, and then fails the remote read with the cause', async () => {
     const tiered = await TieredCluster.start(1);
     await tiered.fill(1);
     tiered.store.faultOf = () => 'hang';
@@ -164,7 +164,7 @@ describe('reading a tiered partition', () => {
     } = tiered;
     const { partition } = await tiered.leader();
     const object = store.objects.get(key)!;
-    // The index, and a base offset, which its batch's CRC does not cover.
+    // Corrupt the index, and then a base offset, which its batch's CRC does not cover.
     for (const position of [object.bytes.length - 3, 7]) {
       store.corrupt(key, position);
       await expect(partition.read(0)).rejects.toMatchObject({

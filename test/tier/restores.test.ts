@@ -7,7 +7,7 @@ import { batchOf, eventually, startCluster, until } from '../cluster/harness.js'
 import { temporaryDirectory } from '../temporary-directory.js';
 import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
 
-it('a cluster that continues from a survivor reads the old objects, and neither adds to them nor deletes them', async () => {
+it('a cluster recovered from one surviving node reads the old objects, and neither adds to them nor deletes them', async () => {
   const tiered = await TieredCluster.start(1);
   await tiered.fill(2);
   const { cluster, keys: original } = tiered;

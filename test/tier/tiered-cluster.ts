@@ -29,7 +29,7 @@ export class TieredCluster {
     readonly store: TwinObjectStore,
   ) {}
 
-  /** By default a segment rolls with every append, and leaves the disks once it is uploaded. */
+  /** Starts the cluster. By default every append rolls a segment, which is deleted locally once it is uploaded. */
   static async start(size: number, topic: CreateTopicOptions = {}, options: Partial<NodeOptions> = {}) {
     SimulatedHost.start();
     const store = new TwinObjectStore(SimulatedHost.current!.runtime.environment);
@@ -116,7 +116,7 @@ export class TieredCluster {
   }
 }
 
-/** What a consumer gets from an offset to the end. */
+/** Returns the records that a consumer gets from an offset to the end. */
 export async function readAll(
   partition: Partition,
   isolation: Isolation = 'read_uncommitted',

@@ -26,7 +26,7 @@ describe('uploads', () => {
     await eventually(() => expect(node.status().tier).toMatchObject({ lagBytes: 0, lagMs: 0, error: '' }));
   });
 
-  it('keeps on disk what is not uploaded, and what the local retention asks for', async () => {
+  it('keeps on disk the segments that are not uploaded, and those within the local retention', async () => {
     const tiered = await TieredCluster.start(1, { segmentBytes: MIB, localRetentionBytes: MIB });
     const { replica } = await tiered.leader();
     let puts = 0;
@@ -41,7 +41,7 @@ describe('uploads', () => {
     await tiered.expectWhole();
   });
 
-  it('leaves no orphan after lost replies and the late upload of a deposed leader', async () => {
+  it('leaves no orphaned object after lost replies and the late upload of a deposed leader', async () => {
     const tiered = await TieredCluster.start(3);
     const { store } = tiered;
     await tiered.transferTo(1);
@@ -75,7 +75,7 @@ describe('uploads', () => {
     await tiered.expectWhole();
   });
 
-  it('continues inside a segment when the next leader has rolled elsewhere', async () => {
+  it('continues in the middle of a segment if the next leader has rolled its segments at other offsets', async () => {
     const tiered = await TieredCluster.start(3, { segmentMs: 3000, localRetentionBytes: -1 });
     await tiered.transferTo(1);
     await tiered.append();
@@ -135,7 +135,7 @@ describe('uploads', () => {
     expect(await readAll((await restartWith({})).partition)).toMatchObject([{ value: 'old' }]);
   });
 
-  it('stops if a node has another store than the one with the objects', async () => {
+  it('stops if a node is configured with an object store other than the one that has the objects', async () => {
     const tiered = await TieredCluster.start(1);
     await tiered.fill(1);
     tiered.store.objects.clear();
@@ -149,7 +149,7 @@ describe('uploads', () => {
 });
 
 describe('replicas of a tiered partition', () => {
-  it('keep the record of uploads over a restart', async () => {
+  it('remember what was uploaded across a restart', async () => {
     const tiered = await TieredCluster.start(3);
     await tiered.fill(2);
     await tiered.cluster.stopAll();
@@ -157,7 +157,7 @@ describe('replicas of a tiered partition', () => {
     await tiered.expectWhole();
   });
 
-  it('copy only the local part, and still know the producers of the rest', async () => {
+  it('copy only the local part, and still know the producers of the remote part', async () => {
     const tiered = await TieredCluster.start(3);
     const { cluster } = tiered;
     const producer = (producerId: number, baseSequence: number, producerEpoch = 0) => ({
@@ -170,7 +170,7 @@ describe('replicas of a tiered partition', () => {
     await tiered.append({ producer: producer(3, 0, 5) });
     await tiered.append({ producer: { ...producer(4, 0), transactional: true } });
     await tiered.roll();
-    // The next two batches stay local, but the local start moves only after them.
+    // The next two batches stay local, but the local log start moves only after they are appended.
     await cluster.node(1).cluster.alterTopic(TOPIC, { segmentMs: 3_600_000 });
     await tiered.append({ producer: producer(2, 2) });
     const { partition: before, replica } = await tiered.leader();
@@ -205,7 +205,7 @@ describe('replicas of a tiered partition', () => {
 });
 
 describe('deleting tiered records', () => {
-  it('moves the start into an object with deleteBefore, and removes the objects below it', async () => {
+  it('moves the log start into an object with deleteBefore, and removes the objects below it', async () => {
     const tiered = await TieredCluster.start(3);
     await tiered.fill(3);
     const { partition } = await tiered.leader();
@@ -247,7 +247,7 @@ describe('deleting tiered records', () => {
     expect(partition.start).toBe(0);
   });
 
-  it('removes the objects of a deleted topic, late uploads too, but not those of its successor', async () => {
+  it('removes the objects of a deleted topic, including late uploads, but not those of a new topic with its name', async () => {
     const tiered = await TieredCluster.start(1);
     const { store } = tiered;
     await tiered.fill(1);
@@ -270,7 +270,7 @@ describe('deleting tiered records', () => {
 });
 
 describe('the settings of a tiered topic', () => {
-  it('exclude compaction and state machines, also after tiering has ended', async () => {
+  it('cannot be combined with compaction or state machines, even after tiering is turned off', async () => {
     const tiered = await TieredCluster.start(1);
     await tiered.fill(1);
     const { cluster } = tiered.cluster.node(1);
