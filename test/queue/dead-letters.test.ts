@@ -114,7 +114,7 @@ test('dead letters that a router cannot process are set aside; a single routing 
   await reported('moved to queue "odd/refused": cannot route throws');
 });
 
-test('a resent message is stored once after many other producers, and is stored if its first attempt was refused', async () => {
+test('a queue deduplicates the resends of 3,000 producers, and accepts the resend of a message that it had refused', async () => {
   const send = (queue: Queue, producer: string, sequence: number, body = '') =>
     engine.publish([queue], { body: Buffer.from(body), producer, sequence });
   const busy = await declare('busy');

@@ -268,7 +268,7 @@ describe('send', () => {
 });
 
 describe('a record without a value', () => {
-  it('is stored as null, and refused where the value may have been misspelled', async () => {
+  it('is stored as null, but refused if it has an unknown field such as "vlaue"', async () => {
     const cluster = await start();
     const p = producer(cluster);
     await expect(p.send({ topic: 't', vlaue: 'a' } as never)).rejects.toMatchObject({

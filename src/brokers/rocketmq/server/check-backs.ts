@@ -37,7 +37,7 @@ export class CheckBacks {
     });
   }
 
-  /** Registers a producer. Heartbeats repeat the registration, which also replaces a lost consumer of half messages. */
+  /** Adds a producer to its group. Each heartbeat calls this, so a cancelled consumer of the group's half queue is restarted. */
   register(client: CheckedProducer, name: string): void {
     if (client.transport.closed) return;
     const group = this.#groups.get(name) ?? { clients: new Set(), consumer: undefined };
