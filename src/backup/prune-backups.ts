@@ -6,7 +6,8 @@
  *              deletes the record
  *   pruning    deletes manifests, lists the chunks, and then reads the `running` records and manifests until it finds no new one
  *
- * So a chunk that is needed is named by some record at every moment, and each record is written before its predecessor goes.
+ * So some record names a needed chunk at every moment, since each record is written before its predecessor is deleted. No record is
+ * ever rewritten.
  */
 import { check, integer } from '../arguments.js';
 import { VarveError } from '../errors.js';

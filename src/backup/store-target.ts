@@ -33,13 +33,7 @@ export async function storeTarget(
   signal: AbortSignal | undefined,
 ): Promise<BackupTarget> {
   const startedMs = Date.now();
-  const id = `${new Date(startedMs).toISOString().replaceAll(/[-:.]/g, '')}-${randomBytes(2).toString('hex')}`;
-  const running = recordKey(RUNNING, id);
-  let base: StoredBackup | undefined;
-  do {
-    base = await newestOf(store, clusterId);
-    await writeRecord(store, running, { held: base === undefined ? [] : chunkKeysOf(base) });
-  } while (base !== undefined && !(await listRecords(store, MANIFESTS)).has(base.id));
+  const { id, base } = await beginBackup(store, clusterId);
   const sizes = new Map<string, number>();
   for await (const { key, size } of store.list(CHUNKS)) sizes.set(key, size);
 
@@ -54,8 +48,6 @@ export async function storeTarget(
     },
   };
   const sinks = new Map<string, ChunkSink>();
-  // If the deletion fails, the `running` record expires by itself.
-  const release = (): Promise<void> => store.delete([running]).catch(() => {});
   return {
     sinkOf(log) {
       const sink = new ChunkSink(shared, base?.chunks[fileOf(log)] ?? [], compacted.has(log.topicId));
@@ -69,11 +61,33 @@ export async function storeTarget(
         throw new VarveError('TIMEOUT', 'the backup took more than 6 days, so pruning may have deleted its chunks');
       // After a failure the manifest may still appear, so the `running` record stays.
       await patiently(() => writeRecord(store, recordKey(MANIFESTS, id), versioned({ ...manifest, chunks })));
-      await release();
+      await release(store, id);
       return manifest;
     },
-    abandon: release,
+    abandon: () => release(store, id),
   };
+}
+
+/**
+ * Writes the `running` record, which protects the chunks of the backup to build on. If that backup was pruned first, the next attempt
+ * takes a new id: pruning reads each record only once, so a record must never change.
+ */
+async function beginBackup(
+  store: ObjectStore,
+  clusterId: string,
+): Promise<{ readonly id: string; readonly base: StoredBackup | undefined }> {
+  for (;;) {
+    const id = `${new Date(Date.now()).toISOString().replaceAll(/[-:.]/g, '')}-${randomBytes(2).toString('hex')}`;
+    const base = await newestOf(store, clusterId);
+    await writeRecord(store, recordKey(RUNNING, id), { held: base === undefined ? [] : chunkKeysOf(base) });
+    if (base === undefined || (await listRecords(store, MANIFESTS)).has(base.id)) return { id, base };
+    await release(store, id);
+  }
+}
+
+/** Deletes a backup's `running` record. If that fails, the record expires by itself. */
+function release(store: ObjectStore, id: string): Promise<void> {
+  return store.delete([recordKey(RUNNING, id)]).catch(() => {});
 }
 
 async function newestOf(store: ObjectStore, clusterId: string): Promise<StoredBackup | undefined> {

@@ -76,16 +76,21 @@ export class FileStore implements ObjectStore {
     const look = <T>(call: () => Promise<T>): Promise<T | undefined> =>
       this.#call(`list ${prefix}*`, signal, () => unlessMissing(call()));
     const folders = [''];
+    const seen = new Set<string>();
     for (const folder of folders) {
+      let hasLostEntries = false;
       for (const entry of (await look(() => readdir(join(this.#root, folder), { withFileTypes: true }))) ?? []) {
         const key = folder + entry.name;
-        if (entry.name.startsWith('.') || key === 'lost+found') continue;
+        if (entry.name.startsWith('.') || key === 'lost+found' || seen.has(key)) continue;
         if (!key.startsWith(prefix) && !prefix.startsWith(`${key}/`)) continue;
         const stats = await look(() => stat(join(this.#root, key)));
-        if (stats?.isDirectory()) folders.push(`${key}/`);
-        else if (stats !== undefined && key.startsWith(prefix))
-          yield { key, size: stats.size, modifiedMs: stats.mtimeMs };
+        seen.add(key);
+        if (stats === undefined) hasLostEntries = true;
+        else if (stats.isDirectory()) folders.push(`${key}/`);
+        else if (key.startsWith(prefix)) yield { key, size: stats.size, modifiedMs: stats.mtimeMs };
       }
+      // A deleted object may have a successor, and the pruning of backups must see one of the two. So read the folder again.
+      if (hasLostEntries) folders.push(folder);
     }
   }
 

@@ -3,17 +3,18 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import type { LogSink } from '../../src/backup/backup-target.js';
+import type { BackupTarget, LogSink } from '../../src/backup/backup-target.js';
 import { pruneBackups } from '../../src/backup/prune-backups.js';
 import { storeTarget } from '../../src/backup/store-target.js';
-import { chunkKeysOf, findBackup, listBackups } from '../../src/backup/stored-backups.js';
+import { chunkKeysOf, findBackup, listBackups, MANIFESTS, RUNNING } from '../../src/backup/stored-backups.js';
 import { systemEnvironment } from '../../src/environment.js';
 import { BatchBuilder, createBackup, type ObjectStore, restoreBackup, verifyBackup } from '../../src/main.js';
 import { FileStore } from '../../src/objects/file-store.js';
+import { bodyOf } from '../../src/objects/object-store.js';
 import { Prng } from '../../harness/prng.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { varve } from '../cli/varve.js';
-import { startCluster, type TestCluster } from '../cluster/harness.js';
+import { startCluster, type TestCluster, until } from '../cluster/harness.js';
 import { keysOf } from '../objects/store-contract.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce } from './clients.js';
@@ -153,7 +154,10 @@ describe('without a cluster', () => {
 
   /** Backs up one log. @returns the result, with the offset from which the log was read */
   async function backUp(store: ObjectStore, batches: Buffer[], compacted: string[] = []) {
-    const target = await storeTarget(store, 'c', new Set(compacted), undefined);
+    return copyTo(await storeTarget(store, 'c', new Set(compacted), undefined), batches);
+  }
+
+  async function copyTo(target: BackupTarget, batches: Buffer[]) {
     const sink: LogSink = target.sinkOf(LOG);
     const from = sink.begin(0, batches.length);
     expect(await sink.append(Buffer.concat(batches.slice(from)), true)).toBe(true);
@@ -204,6 +208,70 @@ describe('without a cluster', () => {
     utimesSync(join(root, `backups/running/${id}.json`), 0, 0);
     await pruneBackups(store, 1);
     expect(await keysOf(store)).toEqual([]);
+  });
+
+  test("a folder's listing shows a manifest or its successor, even if pruning deletes the first meanwhile", async () => {
+    const { store } = newStore();
+    const put = (id: string) => store.put(`${MANIFESTS}${id}`, bodyOf(Buffer.alloc(1)));
+    for (const id of ['a', 'b']) await put(id);
+    const listed: string[] = [];
+    for await (const { key } of store.list(MANIFESTS)) {
+      if (listed.push(key) > 1) continue;
+      await put('c');
+      await store.delete([`${MANIFESTS}a`, `${MANIFESTS}b`].filter((other) => other !== key));
+    }
+    expect(listed.slice(1)).toEqual([`${MANIFESTS}c`]);
+  });
+
+  test('a backup that changes its base, since the first was pruned, keeps its chunks beside two prunings', async () => {
+    advancingClock();
+    const store = new TwinObjectStore(systemEnvironment);
+    /** A view of the store in which each listing of the manifests waits until the test lets it continue. */
+    const stepped = () => {
+      const waiting: (() => void)[] = [];
+      const view: ObjectStore = {
+        location: store.location,
+        put: (...args) => store.put(...args),
+        get: (...args) => store.get(...args),
+        delete: (...args) => store.delete(...args),
+        async *list(prefix) {
+          if (prefix === MANIFESTS && isStepping) await new Promise<void>((resume) => waiting.push(resume));
+          yield* store.list(prefix);
+        },
+      };
+      let isStepping = true;
+      const whenWaiting = () => until('a listing waits', () => waiting.length > 0);
+      const step = () =>
+        whenWaiting()
+          .then(() => waiting.pop()!())
+          .then(whenWaiting);
+      const finish = (): void => {
+        isStepping = false;
+        waiting.pop()!();
+      };
+      return { view, step, finish };
+    };
+    const [creator, pruner] = [stepped(), stepped()];
+    const batches = [batchAt(0, 2)];
+    await backUp(store, [batchAt(0, 1)]);
+    const starting = storeTarget(creator.view, 'c', new Set(), undefined);
+    await creator.step();
+    await backUp(store, batches);
+    await pruneBackups(store, 1);
+    // This pruning reads the record that names the first base, and waits before it reads the manifests.
+    const pruning = pruneBackups(pruner.view, 1);
+    await pruner.step();
+    creator.finish();
+    const target = await starting;
+    await backUp(store, [batchAt(0, 3)]);
+    await pruneBackups(store, 1);
+    pruner.finish();
+    await pruning;
+
+    const { id, uploadedBytes } = await copyTo(target, batches);
+    expect(uploadedBytes).toBe(0);
+    expect(await keysOf(store)).toEqual(expect.arrayContaining(chunkKeysOf(await findBackup(store, id))));
+    expect(await keysOf(store, RUNNING)).toEqual([]);
   });
 
   test('no order of concurrent backups and prunings leaves a manifest without its chunks', async () => {
