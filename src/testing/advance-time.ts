@@ -3,6 +3,7 @@
  * another queue starts its next wait on time. Heartbeats, sessions and request timeouts use the monotonic clock, and notice nothing.
  */
 import { GROUP_TOPIC } from '../brokers/kafka/coordinator/coordinator-topic.js';
+import { TierLeader } from '../cluster/tier/tier-leader.js';
 import { parseDuration } from '../input/values.js';
 import type { AnyStateMachine } from '../main.js';
 import type { ShardMachine } from '../queue/shard/shard-machine.js';
@@ -81,7 +82,9 @@ async function applyRetention(cluster: TestCluster): Promise<void> {
     // A checkpoint closes the segments that have expired, and starts compaction.
     await store.checkpoint();
     for (const replica of node.replicas) {
-      const point = replica.mayRead ? replica.log.retentionPoint() : 0;
+      if (replica.mayRead && replica.remote !== undefined)
+        await new TierLeader(replica, node.objectCache).enforceRetention();
+      const point = replica.mayRead ? replica.retentionPoint() : 0;
       if (point > replica.log.start) await replica.deleteBefore(point);
     }
   }

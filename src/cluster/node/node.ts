@@ -23,6 +23,7 @@ import { FORWARDED_MAX } from '../../rpc/protocol.js';
 import type { ByteStream, StreamServer, Transport } from '../../rpc/transport.js';
 import type { DiskRoom } from '../../store/headroom.js';
 import type { Store } from '../../store/store.js';
+import type { ObjectCache } from '../../tier/object-cache.js';
 import { ACTIVITY_CHANNEL, type ActivitySource } from '../activity.js';
 import { ClusterClock } from '../clock/cluster-clock.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -365,6 +366,11 @@ export class Node {
   /** All local replicas, including those of the internal logs. @internal */
   get replicas(): readonly Replica[] {
     return this.#replication.partitions.replicas;
+  }
+
+  /** The cache of what this node has read from the object store. @internal */
+  get objectCache(): ObjectCache {
+    return this.#tiering!.cache;
   }
 
   /**

@@ -395,6 +395,11 @@ export class Replica {
     this.#leading.endTransaction(request, marker);
   }
 
+  /** The offset below which retention may delete the local log. */
+  retentionPoint(): number {
+    return this.#deletion.retentionPoint();
+  }
+
   deleteBefore(offset: number): Promise<void> {
     return this.#leading.deleteBefore(offset);
   }

@@ -99,7 +99,7 @@ export class TierLeader {
     }
     // A damaged page must not stop uploads, or the disk would fill.
     const failures: unknown[] = [];
-    await this.#enforceRetention().catch((error: unknown) => failures.push(error));
+    await this.enforceRetention().catch((error: unknown) => failures.push(error));
     await this.#collect(owner).catch((error: unknown) => failures.push(error));
     let hasUploaded = false;
     if (isTiered(settings) && this.#isSameStore) {
@@ -146,8 +146,9 @@ export class TierLeader {
       return object;
     };
     try {
-      const times = { place: endPlaceOf(remote.objects), writtenAt: Math.max(...segments.map(writtenAt)) };
-      const objects = [...remote.objects, await put({ ...summary, ...times }, body)];
+      const times = segments.map((segment) => writtenAt(segment, store.environment.testClock?.advancedMs));
+      const fields = { ...summary, place: endPlaceOf(remote.objects), writtenAt: Math.max(...times) };
+      const objects = [...remote.objects, await put(fields, body)];
       for (let full = fullPageOf(objects); full !== undefined; full = fullPageOf(objects)) {
         const page = encodePage(full);
         const index = { indexAt: 0, indexBytes: page.length, indexCrc: crc32c(page, 0, page.length) };
@@ -187,8 +188,8 @@ export class TierLeader {
     if (point > log.start) await this.#propose((latest) => latest!, point);
   }
 
-  /** Deletes whole objects, by the rules for segments. Once no record is remote only, the log's own retention takes over. */
-  async #enforceRetention(): Promise<void> {
+  /** Moves the start past expired objects. Once the disks hold every remaining record, the log's own retention applies instead. */
+  async enforceRetention(): Promise<void> {
     const { log } = this.#replica;
     const remote = this.#remote;
     const { retentionMs, retentionBytes } = log.options;

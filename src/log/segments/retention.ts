@@ -67,12 +67,15 @@ function deletes({ cleanup }: LogOptions): boolean {
 function isExpired(segment: TimedSegment, options: LogOptions, now: number, aheadMs: number): boolean {
   const { retentionMs } = options;
   if (retentionMs < 0 || !deletes(options)) return false;
-  return now - Math.min(writtenAt(segment) + aheadMs, segment.lastAppend) > retentionMs;
+  return now - writtenAt(segment, aheadMs) > retentionMs;
 }
 
 /** The time from which a segment's age counts. */
-export function writtenAt({ maxTimestamp, lastAppend }: Pick<TimedSegment, 'maxTimestamp' | 'lastAppend'>): number {
-  return maxTimestamp < 0 ? lastAppend : Math.min(maxTimestamp, lastAppend);
+export function writtenAt(
+  { maxTimestamp, lastAppend }: Pick<TimedSegment, 'maxTimestamp' | 'lastAppend'>,
+  aheadMs = 0,
+): number {
+  return maxTimestamp < 0 ? lastAppend : Math.min(maxTimestamp + aheadMs, lastAppend);
 }
 
 /** FNV-1a, 32 bits. */
