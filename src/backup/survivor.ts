@@ -141,13 +141,17 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
 }
 
 /**
- * Making this node the only voter commits the log's tail, which may hold a tiered log's latest record of uploads. New replicas will apply
- * that record too.
+ * Applies the last version of a tiered log's remote log from the uncommitted tail. Making this node the only voter commits that tail, so
+ * new replicas will apply the version too.
  */
 async function adoptRemote(log: Log): Promise<void> {
-  if (log.remote === undefined || log.health !== 'sound') return;
-  const last = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1);
-  if (last !== undefined) await log.saveRemote(last.remote);
+  try {
+    const remote = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1)?.remote;
+    if (remote !== undefined) await log.saveRemote(remote);
+  } catch (error) {
+    // With a corrupted tail, the committed version stays.
+    if (!(error instanceof VarveError && error.code === 'CORRUPT_LOG')) throw error;
+  }
 }
 
 function partitionsOf(node: OfflineNode, state: ControllerState): Partition[] {

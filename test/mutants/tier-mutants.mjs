@@ -57,6 +57,13 @@ export const tierMutants = [
     killer: uploads("successor's objects"),
   },
   {
+    name: 'tier-collects-without-a-replica',
+    says: "objects are deleted while a replica's log still names them",
+    file: LEADER,
+    changes: [["haveAllReached(logEnd, 'durable')", "haveAllReached(logEnd, 'durable') || logEnd > 0"]],
+    killer: { files: ['test/tier/unclean-recovery.test.ts'], test: 'a survivor' },
+  },
+  {
     name: 'tier-forgets-producers',
     says: 'a new replica knows only the producers of the local part',
     file: 'src/cluster/replica/replica-deletion.ts',

@@ -236,6 +236,11 @@ export class Replica {
     return this.#raft.peers().some(({ voter, state, forgetful }) => voter && (state !== 'replicate' || forgetful));
   }
 
+  /** On the leader: whether every other replica has reported that its log reaches `end`, and holds a batch of this term. */
+  haveAllReached(end: number, cursor: 'written' | 'durable'): boolean {
+    return this.#raft.peers().every((peer) => peer[cursor] >= Math.max(end, this.#leaderChangeEnd));
+  }
+
   /** True until a replica that may have lost data has caught up with a leader. */
   get isAbstaining(): boolean {
     return this.#raft.isAbstaining;

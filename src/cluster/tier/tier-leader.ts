@@ -38,6 +38,12 @@ const COLLECTION_PAUSE = { minMs: 5000, perObjectMs: 20 };
  */
 export const SWEEP_PAUSE = { minMs: 10_000, maxMs: 24 * 3600 * 1000 };
 
+/** Objects that the remote log does not name, as of the version whose batch ends at `logEnd`. */
+interface Garbage {
+  readonly keys: readonly string[];
+  readonly logEnd: number;
+}
+
 export class TierLeader {
   readonly term: number;
   readonly #replica: Replica;
@@ -46,7 +52,8 @@ export class TierLeader {
   #startPlace = 0;
   #retention = { dueAt: 0, start: -1 };
   #collection = { allowedAt: 0, dueAt: 0, pauseMs: SWEEP_PAUSE.minMs, start: -1 };
-  /** A listing has shown that this node's store is the one that holds the partition's objects. */
+  #garbage: Garbage | undefined;
+  /** Whether a listing has shown that this node's store is the one that holds the partition's objects. */
   #isSameStore = false;
   /** The rolled segments up to this offset hold only Raft's batches, and wait for records. */
   #emptyTo = -1;
@@ -210,14 +217,35 @@ export class TierLeader {
     this.#retention = { dueAt: this.#now + RETENTION_CHECK_MS, start: Math.max(start, remote.start) };
   }
 
+  /**
+   * Deletes garbage once every replica has durably stored the remote log that made it garbage. An unclean recovery may continue from any
+   * replica, and an older or uncommitted version there could still name those objects.
+   */
   async #collect(owner: string): Promise<void> {
+    this.#garbage ??= await this.#findGarbage(owner);
+    if (this.#garbage === undefined) return;
+    const { keys, logEnd } = this.#garbage;
+    if (!this.isLeading) throw this.#replica.notLeader();
+    if (keys.length === 0 || this.#replica.haveAllReached(logEnd, 'durable')) {
+      await this.#cache.store.delete(keys);
+      this.#garbage = undefined;
+    } else if (this.#replica.haveAllReached(this.#replica.log.end, 'written')) {
+      // Under a relaxed flush mode, followers report their durable offsets only when they acknowledge another batch.
+      await this.#propose((latest) => latest!);
+    }
+  }
+
+  /** Lists the partition's objects, if that is due. */
+  async #findGarbage(owner: string): Promise<Garbage | undefined> {
     const { log } = this.#replica;
     const { store } = this.#cache;
     const remote = this.#remote;
+    // A corrupted part of the log may hold a later version of the remote log.
+    const isLatest = log.health === 'sound';
     const last = this.#collection;
     const hasReason = last.start !== remote.start;
-    if (this.#now < (hasReason ? last.allowedAt : last.dueAt)) return;
-    // No crash may bring back an older start, whose objects are about to go.
+    if (this.#now < (hasReason ? last.allowedAt : last.dueAt)) return undefined;
+    // The start must be durable here before the objects below it are deleted.
     await this.#replica.idle();
     const prefix = partitionPrefix(log, owner);
     const keys = await store.list(prefix);
@@ -228,10 +256,11 @@ export class TierLeader {
       const why = 'its recorded objects are missing. Give every node the same --object-store, or delete those records';
       throw unavailable(store.location, `continue ${prefix}`, why);
     }
-    await store.delete(await garbageAmong(keys, new RemoteReader(this.#cache, log, remote), this.term));
+    const garbage = isLatest ? await garbageAmong(keys, new RemoteReader(this.#cache, log, remote), this.term) : [];
     const allowedAt = this.#now + Math.max(COLLECTION_PAUSE.minMs, keys.length * COLLECTION_PAUSE.perObjectMs);
     const pauseMs = hasReason ? SWEEP_PAUSE.minMs : Math.min(2 * last.pauseMs, SWEEP_PAUSE.maxMs);
     this.#collection = { allowedAt, dueAt: allowedAt + pauseMs, pauseMs, start: remote.start };
+    return { keys: garbage, logEnd: remote.at + 1 };
   }
 }
 

@@ -1,0 +1,98 @@
+/** Any replica may become the only one, so no object is deleted while some replica's log still names it. */
+import { expect, it, vi } from 'vitest';
+import { continueFromSurvivor } from '../../src/main.js';
+import { eventually, sleep, until } from '../cluster/harness.js';
+import { TieredCluster, TOPIC } from './tiered-cluster.js';
+
+/** Stops the cluster, and continues with one of its nodes. */
+async function continueFrom({ cluster }: TieredCluster, id: number): Promise<void> {
+  await cluster.stopAll();
+  await continueFromSurvivor({ dataDirectory: cluster.directoryOf(id), acceptDataLoss: true });
+  await cluster.startNode(id, { peers: cluster.peers.filter((peer) => peer.id === id) });
+}
+
+it('a survivor that has missed a deletion can read all that it has not deleted itself', async () => {
+  const tiered = await TieredCluster.start(3);
+  await tiered.transferTo(1);
+  await tiered.fill(3);
+  await tiered.cluster.stopNode(3);
+  await (await tiered.leader()).partition.deleteBefore(4);
+  await sleep(20_000);
+  await continueFrom(tiered, 3);
+  await tiered.expectWhole();
+});
+
+it('a survivor keeps the records of an upload that it has recorded, and that the other replicas have not', async () => {
+  const tiered = await TieredCluster.start(3);
+  const { cluster, store } = tiered;
+  await tiered.transferTo(1);
+  await tiered.fill(1);
+  store.faultOf = (operation) => (operation === 'put' ? 'hang' : undefined);
+  await tiered.append().then(() => tiered.roll());
+  await until('an upload hangs', () => store.hangingCalls > 0);
+  store.faultOf = () => undefined;
+  const { log } = cluster.node(1).replica(TOPIC, 0);
+  const { end } = log;
+  await cluster.leaveAlone(1, async () => {
+    store.release();
+    await until('only node 1 has recorded the upload', () => log.durable > end);
+  });
+  await cluster.stopNode(1);
+  for (const id of [2, 3]) await cluster.startNode(id);
+  await tiered.offload();
+  await sleep(20_000);
+  await continueFrom(tiered, 1);
+  await tiered.offload();
+  await tiered.expectWhole();
+});
+
+it('a survivor that has copied the remote log, but has not seen it commit, reads the remote records', async () => {
+  const tiered = await TieredCluster.start(1);
+  const { cluster } = tiered;
+  await tiered.fill(2);
+  const { log: original } = (await tiered.leader()).replica;
+  const { start, topicId, lastEpoch } = original;
+  const hiddenBelow = original.hidden.below(start);
+  const batches = Buffer.concat(original.viewsFrom(start, 2 ** 20).views);
+  await cluster.stopAll();
+  const { dataDirectory, store: options } = cluster.optionsOf(1);
+  const store = await cluster.runtime!.storage.openStore(dataDirectory, options);
+  const log = await store.openLog(TOPIC, 0, { topicId, replicated: true });
+  await log.giveUp();
+  log.reset(start, -1, undefined, hiddenBelow);
+  log.appendReplicated(batches, 0, batches.length, lastEpoch);
+  await store.close();
+  await continueFrom(tiered, 1);
+  await tiered.expectWhole();
+});
+
+it.each(['sync', 'none'] as const)(
+  'with flush %s, uploads continue while a replica is down, and objects are deleted once it is back',
+  async (flush) => {
+    const tiered = await TieredCluster.start(3, { flush });
+    await tiered.transferTo(1);
+    await tiered.fill(1);
+    await tiered.cluster.stopNode(3);
+    await (await tiered.leader()).partition.deleteBefore(2);
+    await tiered.transferTo(2);
+    await tiered.fill(1);
+    await sleep(20_000);
+    expect(tiered.keys).toHaveLength(2);
+    await tiered.cluster.startNode(3);
+    await eventually(() => expect(tiered.keys).toHaveLength(1));
+    await (await tiered.leader()).partition.deleteBefore(4);
+    await eventually(() => expect(tiered.keys).toEqual([]));
+  },
+);
+
+it('a leader with a corrupted log deletes no object, since the corrupted part may record it', async () => {
+  const tiered = await TieredCluster.start(1);
+  await tiered.fill(1);
+  const { replica, partition } = await tiered.leader();
+  const health = vi.spyOn(replica.log, 'health', 'get').mockReturnValue('suspect');
+  await partition.deleteBefore(2);
+  await sleep(10_000);
+  expect(tiered.keys).toHaveLength(1);
+  health.mockRestore();
+  await eventually(() => expect(tiered.keys).toEqual([]));
+});
