@@ -89,8 +89,10 @@ export interface LogProducers {
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
   /** Describes one producer, or all. `transactionStart` is a client-visible (dense) offset. */
   describe(producerId?: number): ProducerDescription[];
-  /** Producer state, as headers for the batch that moves a tiered log's local start (producer-seeds.ts). @internal */
+  /** One header for each of the batches that move a tiered log's local start: producers/producer-seeds.ts. @internal */
   seedHeaders(localStart: number): Header[];
+  /** The fewest bytes that a move of the local start must delete, to be worth those batches. @internal */
+  readonly minBytesToOffload: number;
 }
 
 /** The result of a zero-copy read. */

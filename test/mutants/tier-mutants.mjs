@@ -67,7 +67,7 @@ export const tierMutants = [
     name: 'tier-forgets-producers',
     says: 'a new replica knows only the producers of the local part',
     file: 'src/cluster/replica/replica-deletion.ts',
-    changes: [['headers.push(...log.producerState.seedHeaders(offset));', 'headers.push();']],
+    changes: [['log.producerState.seedHeaders(offset)', 'log.producerState.seedHeaders(offset).slice(0, 0)']],
     killer: uploads('copy only the local part'),
   },
   {

@@ -16,10 +16,11 @@ function producerOf(producerId: number, lastOffset: number): ProducerEntry {
   return { producerId, epoch: 0, timestamp: 0, seenAt: 0, batches, ...noTransaction };
 }
 
-test('in the seeds for a new replica, producers with local batches do not displace those with only remote batches', () => {
+test('every producer with an uploaded batch is seeded, in batches below half a MiB', () => {
   const producers = Array.from({ length: 6000 }, (_, id) => producerOf(id, id < 3000 ? 10 * id + 4 : LOCAL_START + id));
-  const headers = seedHeaders(producers, LOCAL_START);
-  const batch = encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, headers);
-  expect(seedsAt(batch, 0)).toEqual([...producers.slice(1000, 3000), ...producers.slice(5500)]);
-  expect(batch.length).toBeLessThan(2 ** 19);
+  const batches = seedHeaders(producers, LOCAL_START).map((header) =>
+    encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, [header]),
+  );
+  expect(batches.flatMap((batch) => seedsAt(batch, 0))).toEqual(producers);
+  for (const { length } of batches) expect(length).toBeLessThan(2 ** 19);
 });

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import type { Partition } from '../../src/main.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { batchOf, eventually, simulateCluster, sleep, until, withNewNode } from '../cluster/harness.js';
 import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
@@ -201,6 +202,68 @@ describe('replicas of a tiered partition', () => {
     await cluster.stopNode(4);
     await cluster.startNode(4);
     await expectKnown();
+  });
+});
+
+describe('a new replica of a tiered partition', () => {
+  const producer = (producerId: number, baseSequence = 0) => ({ producerId, producerEpoch: 0, baseSequence });
+
+  /** Moves the partition from node 1 to a new node. */
+  async function moveToNewNode({ cluster }: TieredCluster): Promise<Partition> {
+    await withNewNode(cluster, 2);
+    await until('node 2 is up', () => cluster.node(1).cluster.view.nodes.some(({ id, isUp }) => id === 2 && isUp));
+    await sleep(2000);
+    await cluster.node(1).cluster.moveReplicas(TOPIC, 0, [2]);
+    await until('node 2 leads', () => cluster.node(2).replica(TOPIC, 0).mayRead);
+    return cluster.node(2).partition(TOPIC, 0);
+  }
+
+  it('recognizes the retries of more producers than one batch can describe, and the idle log stops growing', async () => {
+    const tiered = await TieredCluster.start(1, { segmentBytes: MIB, targetReplicas: 1 });
+    const { partition, replica } = await tiered.leader();
+    const batches = Array.from({ length: 20_000 }, (_, id) => {
+      const builder = new BatchBuilder();
+      builder.append(0, null, null);
+      return Buffer.from(builder.finish(producer(id)));
+    });
+    await partition.append(Buffer.concat(batches));
+    const uploadedEnd = replica.log.end;
+    while (replica.log.start < uploadedEnd) await tiered.append({ bytes: 0.9 * MIB }).then(() => sleep(500));
+    await tiered.roll();
+    await sleep(5000);
+    const { end } = replica.log;
+    await sleep(5000);
+    expect(replica.log.end).toBe(end);
+    const moved = await moveToNewNode(tiered);
+    for (const id of [0, 2499, 2500, 10_000, 19_999]) expect((await moved.append(batches[id])).baseOffset).toBe(id);
+    expect(moved.producers()).toHaveLength(batches.length);
+  });
+
+  it('recognizes the retry of a batch that was uncommitted when the local start moved before', async () => {
+    const settings = { localRetentionBytes: -1, segmentMs: 3_600_000, targetReplicas: 1 };
+    const tiered = await TieredCluster.start(1, settings);
+    const { partition, replica } = await tiered.leader();
+    const { log } = replica;
+    const roll = (): number => {
+      log.reconfigure({ ...log.options, segmentMs: 1 });
+      log.reconfigure({ ...log.options, segmentMs: settings.segmentMs });
+      return log.end;
+    };
+    const whenUploaded = (end: number) => until('it is uploaded', () => replica.remote?.objects.at(-1)?.end === end);
+    await tiered.append({ producer: producer(1) });
+    const firstEnd = roll();
+    await whenUploaded(firstEnd);
+    await sleep(2);
+    const builder = new BatchBuilder();
+    builder.append(0, null, null);
+    const batch = Buffer.from(builder.finish(producer(1, 2)));
+    const appending = partition.append(batch);
+    const secondEnd = roll();
+    await replica.changeRemote((latest) => latest!, firstEnd);
+    const { baseOffset } = await appending;
+    await whenUploaded(secondEnd);
+    await replica.changeRemote((latest) => latest!, secondEnd);
+    expect((await (await moveToNewNode(tiered)).append(batch)).baseOffset).toBe(baseOffset);
   });
 });
 

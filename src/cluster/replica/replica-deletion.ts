@@ -9,6 +9,7 @@
 import { invariant, VarveError } from '../../errors.js';
 import { ControlKind, type Log } from '../../log/log.js';
 import { isControlAt } from '../../record/record-batch.js';
+import type { Header } from '../../record/types.js';
 import { decodeRemoteLog, encodeRemoteLog, endOf, type RemoteLog, startAt, withStart } from '../../tier/remote-log.js';
 import {
   ControlTracker,
@@ -132,18 +133,21 @@ export class ReplicaDeletion {
    */
   append(offset: number, term: number, hide: boolean, remote = this.#remoteFrom(offset)): Promise<void> {
     const log = this.#log;
-    const start = log.end;
+    invariant(remote === undefined || offset <= endOf(remote), `${this.#name}: only uploaded records leave the disks`);
+    const appendBatch = (logStart: number, given: readonly Header[]): void => {
+      const start = log.end;
+      const text = remote && encodeRemoteLog({ ...remote, at: start });
+      const headers = text === undefined ? given : [...given, { key: REMOTE_HEADER, value: Buffer.from(text) }];
+      log.appendControl(ControlKind.LogStart, encodeLogStart(logStart), term, hide, headers);
+      this.#controls.add({ start, end: log.end, logStart, remote: text });
+    };
     const movesStart = offset > log.start;
-    const headers = movesStart ? gapHeaders(log, offset) : [];
-    const text = remote && encodeRemoteLog({ ...remote, at: start });
-    if (remote !== undefined) {
-      invariant(offset <= endOf(remote), `${this.#name}: only uploaded records leave the disks`);
-      headers.push({ key: REMOTE_HEADER, value: Buffer.from(text!) });
-      if (movesStart && remote.start < offset) headers.push(...log.producerState.seedHeaders(offset));
-    }
-    const { lastOffset } = this.#log.appendControl(ControlKind.LogStart, encodeLogStart(offset), term, hide, headers);
-    const end = lastOffset + 1;
-    this.#controls.add({ start, end, logStart: offset, remote: text });
+    const seeds =
+      movesStart && remote !== undefined && remote.start < offset ? log.producerState.seedHeaders(offset) : [];
+    // Only the last batch moves the start, so that all seeds are committed by then.
+    for (const seed of seeds.slice(0, -1)) appendBatch(log.start, [seed]);
+    appendBatch(offset, movesStart ? [...gapHeaders(log, offset), ...seeds.slice(-1)] : []);
+    const { end } = log;
     return new Promise((resolve, reject) => {
       const done = (error?: VarveError): void => (error === undefined ? resolve() : reject(error));
       this.#waiting.push({ offset, end, remote, done });

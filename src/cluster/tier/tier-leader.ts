@@ -192,7 +192,9 @@ export class TierLeader {
     const options = { ...log.options, retentionMs: localRetentionMs, retentionBytes: localRetentionBytes };
     const uploaded = { start: log.start, highWatermark: endOf(this.#remote) };
     const point = retentionPoint(log.timedSegments, options, uploaded, now(), undefined, testClock?.advancedMs);
-    if (point > log.start) await this.#propose((latest) => latest!, point);
+    const bytes = log.timedSegments.reduce((sum, { end, length }) => sum + (end <= point ? length : 0), 0);
+    if (point > log.start && bytes >= log.producerState.minBytesToOffload)
+      await this.#propose((latest) => latest!, point);
   }
 
   /** Moves the start past expired objects. Once the disks hold every remaining record, the log's own retention applies instead. */

@@ -35,7 +35,7 @@ import type { AppendedRange, LogProducers, ProducerDescription } from '../log.js
 import { AbortedTransactions, type TxnFilesWork } from './aborted-transactions.js';
 import { type FaultVisitor, replayBatches } from './batch-replay.js';
 import type { ProducerMemory } from './producer-memory.js';
-import { seedHeaders, seedsAt } from './producer-seeds.js';
+import { minBytesToOffload, seedHeaders, seedsAt } from './producer-seeds.js';
 import { decodeSnapshot, encodeSnapshot, parseSnapshotFileName, snapshotFileName } from './producer-snapshot.js';
 import { ProducerState } from './producer-state.js';
 
@@ -296,7 +296,11 @@ export class PartitionProducers implements LogProducers {
   }
 
   seedHeaders(localStart: number): Header[] {
-    return seedHeaders(this.#state.committedEntries(), localStart);
+    return seedHeaders(this.#state.entriesBelow(Number.POSITIVE_INFINITY), localStart);
+  }
+
+  get minBytesToOffload(): number {
+    return minBytesToOffload(this.#state.size);
   }
 
   truncate(offset: number): void {

@@ -1,10 +1,12 @@
 /**
  * Carries producer state (*seeds*) past the start of a tiered log's local part. A new replica copies only the local
- * part, but must still recognize a retry of an uploaded batch, or an epoch that was fenced there. So the batch that
- * moves the local start has a header with a snapshot of those producers. That batch lies above the new start, so every
- * replica stores and replays it.
+ * part, but must still recognize a retry of an uploaded batch, or an epoch that was fenced there. So the batches that
+ * move the local start have a header with a snapshot of those producers. They lie above the new start, so every
+ * replica stores and replays them.
  *
- * Seeds are committed history, so no truncation has to undo them.
+ * A seed is a producer's state at the log end. With the state at the high watermark, a new replica whose log starts
+ * between the two would miss batches. A replica takes from a seed only what precedes its own log. That is committed
+ * history, so no truncation has to undo it.
  */
 import { raftHeaderAt } from '../../record/control-batch.js';
 import type { Header } from '../../record/types.js';
@@ -12,28 +14,30 @@ import type { ProducerEntry } from './producer-history.js';
 import { decodeSnapshot, encodeSnapshot } from './producer-snapshot.js';
 
 const KEY = 'varve.producers';
-/** The most producers recorded in one batch, which keeps it below half a MiB. */
-const MAX_SEEDS = 2500;
-/**
- * Producers without a local batch get priority, up to this many, since a new replica would otherwise store their
- * retries twice. For a producer with a local batch, the replica knows the sequence number, and refuses a retry that it
- * does not recognize.
- */
-const MAX_REMOTE_ONLY = 2000;
+/** A seed takes at most this many bytes. */
+const SEED_BYTES = 200;
+/** The most producers in one batch, which keeps it below half a MiB. */
+const SEEDS_PER_BATCH = 2500;
 /** A placeholder identity for the snapshot, since the batch's CRC already ties it to its log. */
 const ANY_LOG = { topicId: '0'.repeat(32), partition: 0, offset: Number.MAX_SAFE_INTEGER };
 
-/** @param committed the state at the high watermark */
-export function seedHeaders(committed: readonly ProducerEntry[], localStart: number): Header[] {
-  const lastWrite = ({ batches }: ProducerEntry): number => batches.at(-1)?.baseOffset ?? localStart;
-  const latestFirst = committed
-    .filter(({ batches }) => (batches[0]?.baseOffset ?? -1) < localStart)
-    .sort((a, b) => lastWrite(b) - lastWrite(a));
-  const remoteOnly = latestFirst.filter(({ batches }) => (batches.at(-1)?.baseOffset ?? -1) < localStart);
-  const entries = [...new Set([...remoteOnly.slice(0, MAX_REMOTE_ONLY), ...latestFirst])]
-    .slice(0, MAX_SEEDS)
-    .sort((a, b) => a.producerId - b.producerId);
-  return entries.length === 0 ? [] : [{ key: KEY, value: encodeSnapshot({ ...ANY_LOG, entries, txnFiles: [] }) }];
+/** One header for each batch that is needed. @param latest the producers' state at the log end */
+export function seedHeaders(latest: readonly ProducerEntry[], localStart: number): Header[] {
+  const seeds = latest.filter(({ batches }) => (batches[0]?.baseOffset ?? -1) < localStart);
+  const headers: Header[] = [];
+  for (let at = 0; at < seeds.length; at += SEEDS_PER_BATCH) {
+    const entries = seeds.slice(at, at + SEEDS_PER_BATCH);
+    headers.push({ key: KEY, value: encodeSnapshot({ ...ANY_LOG, entries, txnFiles: [] }) });
+  }
+  return headers;
+}
+
+/**
+ * The fewest bytes that a move of the local start must delete. Seeds that need several batches can fill segments themselves, so an idle
+ * log would otherwise upload and rewrite them for ever.
+ */
+export function minBytesToOffload(producers: number): number {
+  return producers > SEEDS_PER_BATCH ? 2 * SEED_BYTES * producers : 0;
 }
 
 export function seedsAt(bytes: Buffer, position: number): readonly ProducerEntry[] {

@@ -294,7 +294,12 @@ export class ProducerState {
 
   /** The state at the high watermark, by producer id. */
   committedEntries(): ProducerEntry[] {
-    const entries = [...this.#histories.values()].flatMap((history) => history.entry(this.#highWatermark) ?? []);
+    return this.entriesBelow(this.#highWatermark);
+  }
+
+  /** The state after the batches below an offset, which is at or above the high watermark; by producer id. */
+  entriesBelow(offset: number): ProducerEntry[] {
+    const entries = [...this.#histories.values()].flatMap((history) => history.entry(offset) ?? []);
     const seen = entries.map((entry) => (entry.seenAt === NOT_YET ? { ...entry, seenAt: this.#now } : entry));
     return seen.sort((a, b) => a.producerId - b.producerId);
   }
