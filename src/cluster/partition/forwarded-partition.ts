@@ -170,6 +170,8 @@ export class ForwardedPartition implements Partition {
       this.topicId,
       isolation,
     ];
+    // The leader answers a fetch that has the field `continues` without waiting for the object store.
+    if (minBytes === 0) request.push(false);
     const reply = this.request(FrameType.Fetch, request, maxWaitMs + DEFAULT_TIMEOUT_MS);
     const { header, body } = await abortable(reply, options.signal);
     const [highWatermark, logStart, nextOffset, lastStableOffset, aborted] = header as Required<FetchReplyHeader>;

@@ -268,7 +268,7 @@ export class LocalPartition implements Partition, FetchSource {
     }
     for (;;) {
       const read = await abortable(Promise.resolve(this.readNow(request)), options.signal);
-      if (read.loading === undefined) return read;
+      if (read.loading === undefined || wait.minBytes === 0) return read;
       await abortable(read.loading, options.signal);
     }
   }

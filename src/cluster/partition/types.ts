@@ -66,7 +66,7 @@ export interface ReadLimits {
 
 /** Options of a long poll. */
 export interface WaitOptions {
-  /** Wait until this many bytes can be read. Default 1. */
+  /** Wait until this many bytes can be read. With 0, a read is empty while the object store is still sending its records. Default 1. */
   readonly minBytes?: number;
   /** The longest wait for `minBytes`. Default 0. */
   readonly maxWaitMs?: number;

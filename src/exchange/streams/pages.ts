@@ -12,6 +12,7 @@ import {
   type PartitionRead,
   readBatchHeader,
   type Record as TopicRecord,
+  type WaitOptions,
 } from '../../main.js';
 import type { Message } from '../../queue/main.js';
 import { toBareMessage } from '../routing/envelope.js';
@@ -70,12 +71,9 @@ export class Pages {
   read(offset: number): Promise<Page> {
     let page = this.#reads.get(offset);
     if (page === undefined) {
-      const isBehind = offset < this.#end;
-      const lane = offset < (this.partition.tier?.local.offset ?? 0) ? 'remote' : 'local';
-      page = isBehind ? this.#lastTurn[lane].then(() => this.#read(offset, 0)) : this.#read(offset, POLL_MS);
+      page = offset < this.#end ? this.#catchUp(offset) : this.#read(offset, { maxWaitMs: POLL_MS });
       const forget = (): void => void this.#reads.delete(offset);
-      const done = page.then(forget, forget);
-      if (isBehind) this.#lastTurn[lane] = done;
+      page.then(forget, forget);
       this.#reads.set(offset, page);
     }
     return page;
@@ -106,8 +104,27 @@ export class Pages {
     return end;
   }
 
-  async #read(offset: number, maxWaitMs: number): Promise<Page> {
-    const read = await this.partition.read(offset, { maxBytes: READ_BYTES, isolation: ISOLATION, maxWaitMs });
+  /**
+   * Reads records that already exist. A node without a replica does not know where the local log starts, so a read in the local lane
+   * never waits for the object store: it comes back empty, and is repeated in the remote lane.
+   */
+  async #catchUp(offset: number): Promise<Page> {
+    if (offset >= (this.partition.tier?.local.offset ?? 0)) {
+      const page = await this.#readInTurn('local', offset, { minBytes: 0 });
+      if (page.nextOffset > offset || offset >= this.#end) return page;
+    }
+    return this.#readInTurn('remote', offset, {});
+  }
+
+  #readInTurn(lane: 'local' | 'remote', offset: number, wait: WaitOptions): Promise<Page> {
+    const page = this.#lastTurn[lane].then(() => this.#read(offset, wait));
+    const ignore = (): void => {};
+    this.#lastTurn[lane] = page.then(ignore, ignore);
+    return page;
+  }
+
+  async #read(offset: number, wait: WaitOptions): Promise<Page> {
+    const read = await this.partition.read(offset, { maxBytes: READ_BYTES, isolation: ISOLATION, ...wait });
     this.#end = read.lastStableOffset;
     await this.#pacer.pace(1);
     return this.#decode(read);
