@@ -1,4 +1,4 @@
-/** Where a backup is written, and the target that is a local folder. store-target.ts has the other one. */
+/** The interface through which a backup is written, and its implementation for a local folder. See store-target.ts for object stores. */
 import { createHash } from 'node:crypto';
 import { type FileHandle, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,7 +15,10 @@ export interface BackupTarget {
   abandon?(): Promise<void>;
 }
 
-/** Takes the batches of one log. A result of false means that the part from an earlier backup does not fit: call `remove`. */
+/**
+ * Stores the batches of one log. A result of false means that the log no longer matches the chunks inherited from an
+ * earlier backup: call `remove`.
+ */
 export interface LogSink {
   /** The size and checksum of the log's copy. Valid after `sync`. */
   readonly summary: Pick<BackupLog, 'bytes' | 'sha256'>;
@@ -25,7 +28,7 @@ export interface LogSink {
   append(batches: Buffer, isOriginal: boolean): Promise<boolean>;
   /** Makes what was appended durable. */
   sync(): Promise<boolean>;
-  /** Ends a run of appends, also one that failed. */
+  /** Closes the file or awaits the uploads after a run of appends, even if that run failed. */
   pause(): Promise<void>;
   /** Discards everything. The next call is `begin`. */
   remove(): Promise<void>;

@@ -1,7 +1,7 @@
 /**
  * Cuts one log into chunks, and uploads those that the earlier backup lacks. A chunk is reused in one of two ways:
  *
- * - It was read again, and has the same hash. The earlier chunks' ends are kept as boundaries, so that this can happen.
+ * - It was read again, and has the same hash. The log is cut where the earlier chunks end, so that their hashes can match.
  * - It is inherited unread, because the earlier backup's last MiB was read again and is the same. Batches carry their offsets, epochs
  *   and times, so a log that was truncated or created anew differs there. Compaction changes a log anywhere, and may remove the
  *   tombstone of an inherited record, so a compacted log inherits nothing.
@@ -14,7 +14,7 @@ import type { Chunk } from './stored-backups.js';
 
 const CHUNK_BYTES = 8 * 2 ** 20;
 const SMALL_BYTES = 2 ** 20;
-/** Frequent backups of a quiet log leave small chunks. This many are uploaded again as one. */
+/** Frequent backups of a quiet log leave small chunks. Once a log ends in this many, they are uploaded again as one. */
 const SMALL_CHUNKS_MAX = 16;
 const PARALLEL_UPLOADS = 2;
 

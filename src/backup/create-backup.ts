@@ -2,7 +2,7 @@
  * Copies the committed log of every partition from its leader, up to a consistent cut (cluster/session/backup-cut.ts), while the
  * cluster serves.
  *
- * The logs go on meanwhile, and may stop being what they were at the cut: a topic is deleted, a state machine trims its log, or
+ * The logs change meanwhile, and may lose what they held at the cut: a topic is deleted, a state machine trims its log, or
  * compaction drops a record for a later one. Then a new cut is taken and the files are extended to it. Each such pass copies only
  * what was written during the one before.
  */
@@ -112,7 +112,8 @@ async function copyCut(cluster: ClusterClient, target: BackupTarget, options: Ba
 }
 
 /**
- * For a cluster with nodes that cannot take a cut. The partitions are of different moments, and their order limits the harm:
+ * Copies a cluster whose nodes are too old to take a cut. The partitions end at different moments, so they are copied in the order
+ * that does the least harm:
  *
  *   1. Internal topics, so that no committed offset points beyond the end of its partition.
  *   2. The other topics. All their end offsets are taken before the first is copied.

@@ -61,7 +61,7 @@ export class LogCopy {
 
   /**
    * Copies what is missing up to the end of `bounds`.
-   * @returns false if the leader no longer has the log as it was then. What was copied still serves for later bounds.
+   * @returns false if the leader no longer has the log as it was at `bounds`. The copy can still be extended to later bounds.
    */
   async extend(bounds: Bounds, signal: AbortSignal | undefined): Promise<boolean> {
     for (let restarts = 0; ; restarts++) {
@@ -141,7 +141,7 @@ export class LogCopy {
   }
 }
 
-/** Compaction may have merged the batches around `offset` into one empty batch since the previous read. */
+/** Makes the batches begin at `offset`. Since the previous read, compaction may have merged those around it into one empty batch. */
 function joinedAt(offset: number, batches: Buffer): Buffer {
   const base = baseOffsetAt(batches, 0);
   if (base === offset) return batches;

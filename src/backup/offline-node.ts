@@ -59,12 +59,12 @@ export class OfflineNode {
     this.#directory = directory;
   }
 
-  /** No node starts on the directory from now until `finish`. */
+  /** Marks the directory as unfinished, so that no node starts on it before `finish`. */
   async begin(): Promise<void> {
     await this.#store.sideFiles.replace(UNFINISHED_FILE, Buffer.from('{}\n'));
   }
 
-  /** Closes the store. */
+  /** Makes this node the only initial voter, closes the store, and removes the mark that `begin` wrote. */
   async finish(): Promise<void> {
     await this.#store.sideFiles.replace(FOUNDING_FILE, encodeFounding([this.self]));
     await this.#store.close();

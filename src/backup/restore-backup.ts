@@ -71,7 +71,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<BackupMani
     return manifest;
   } catch (error) {
     await store.close().catch(() => {});
-    // Files that cannot be removed stay marked as unfinished.
+    // If the removal fails, the directory stays marked as unfinished.
     await removeAllBut(dataDirectory, foreign).catch(() => {});
     throw error;
   }
@@ -90,7 +90,7 @@ async function restoreInto(store: Store, backup: OpenBackup, options: RestoreOpt
   await node.begin();
   const saved = new Map(manifest.logs.map((log) => [fileOf(log), log]));
 
-  /** A partition that was created during the backup is empty. */
+  /** Restores one partition. It stays empty if it was created while the backup ran. */
   const fill = async (log: Log, oldTopicId: string, settings: TopicSettings): Promise<void> => {
     const source = saved.get(fileOf({ topicId: oldTopicId, partition: log.partition }));
     if (source !== undefined) await copyInto(log, backup, source);

@@ -22,7 +22,7 @@ import {
   writeRecord,
 } from './stored-backups.js';
 
-/** Allows for the difference between the clocks of the store and of whoever prunes. */
+/** The allowance for a difference between the store's clock and that of the machine that prunes. */
 const CLOCK_MARGIN_MS = 24 * 3600 * 1000;
 
 /** @param compacted the ids of the compacted topics */

@@ -18,7 +18,7 @@ export const MANIFESTS = 'backups/manifests/';
 export const RUNNING = 'backups/running/';
 /** An unfinished backup is protected from pruning for this long. */
 export const RUNNING_MS_MAX: number = 7 * 24 * 3600 * 1000;
-/** A backup or restore that is under way outlasts an outage of this length. */
+/** A backup or restore retries for this long while the store is unavailable. */
 const OUTAGE_MS_MAX = 60_000;
 
 export interface Chunk {
@@ -57,6 +57,7 @@ export function chunkKeysOf({ chunks }: StoredBackup): string[] {
   return Object.values(chunks).flat().map(keyOf);
 }
 
+/** Retries a call while the store is unavailable. */
 export function patiently<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   const when = ({ code }: VarveError): boolean => code === 'OBJECT_STORE_UNAVAILABLE';
   return retry(
@@ -118,7 +119,7 @@ export async function listBackups(store: ObjectStore): Promise<BackupEntry[]> {
   return [...entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** @param id the backup's id. Default: the newest backup, unless that could belong to the wrong cluster @throws VarveError INVALID_BACKUP */
+/** @param id the backup's id. Default: the newest, if all backups are of one cluster @throws VarveError INVALID_BACKUP */
 export async function findBackup(store: ObjectStore, id: string | undefined): Promise<StoredBackup> {
   const choose = 'see "varve backup list", and choose one with --backup';
   if (id === undefined) {

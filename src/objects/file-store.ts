@@ -118,7 +118,7 @@ export class FileStore implements ObjectStore {
     return join(this.#root, key);
   }
 
-  /** The signal ends the wait even if a network file system hangs. */
+  /** Runs file operations. The signal ends the wait even if a network file system hangs. */
   async #call<T>(action: string, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     signal?.throwIfAborted();
     try {

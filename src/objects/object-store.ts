@@ -48,7 +48,7 @@ export async function readBody(body: ObjectBody, position: number, length: numbe
   return bytes;
 }
 
-/** Keeps a key from leaving its folder, and from naming a temporary file. */
+/** Rejects a key that would point outside a file store's folder, or at one of its temporary files. */
 export function checkKey(key: string): void {
   const isValid = key.split('/').every((name) => /^[^.\\][^\\]*$/.test(name));
   invariant(isValid, `invalid object key ${JSON.stringify(key)}`);

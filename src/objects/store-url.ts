@@ -35,7 +35,7 @@ function parseFileUrl(url: string): string {
   );
 }
 
-/** The prefix is taken as typed, as by AWS's command line. */
+/** Parses an s3:// URL. As in AWS's command line, the prefix is not percent-decoded. */
 export function parseS3Url(url: string): S3Address {
   const [, path = '', query = ''] = /^s3:\/\/([^?]*)\??(.*)$/is.exec(url)!;
   if (/^[^/]*(:.*)?@/s.test(path)) throw invalid(NO_CREDENTIALS);

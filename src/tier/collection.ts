@@ -3,8 +3,8 @@
  * recorded. `spec/tier.pml` models the rule.
  *
  * Only the leader that uploaded an object ever records it, and only within its term. So a leader that has committed in its term, and
- * has no upload or proposal of its own under way, knows the fate of every object up to that term. The verdict is final, so it does
- * no harm if the leader has been deposed by the time its deletion arrives.
+ * has no upload or proposal of its own under way, knows which objects of that term and earlier ones will ever be recorded. So its
+ * deletion does no harm even if it arrives after the leader was deposed.
  */
 import { whenCached } from './object-cache.js';
 import { type ObjectName, parseKey } from './remote-log.js';
@@ -29,7 +29,7 @@ export async function garbageAmong(keys: readonly string[], reader: RemoteReader
     const next = live[i + 1];
     const overlaps = base < reached || (next?.level === level && next.base < end);
     reached = Math.max(reached, end);
-    // Recorded objects cover the range of a page without gaps, so an orphan there overlaps one. This saves reading every page.
+    // Recorded objects cover a page's range without gaps, so an object there that overlaps no other is recorded. Its page is not read.
     if (!overlaps && roots.some((root) => root.level > level && root.base <= base && root.end >= end)) continue;
     const recorded = await whenCached(() => reader.find((object) => object.end >= end, level));
     if (recorded?.nonce !== nonce) garbage.push(key);

@@ -32,7 +32,7 @@ export interface ObjectRange<T> {
   decode(bytes: Buffer): T;
 }
 
-/** A value, or a promise that resolves when it is worth asking again. The promise never rejects. */
+/** A value, or a promise that resolves when the caller should look it up again. The promise never rejects. */
 export type Cached<T> = T | Promise<void>;
 
 export async function whenCached<T>(look: () => Cached<T>): Promise<T> {
@@ -117,7 +117,7 @@ export class ObjectCache {
     return true;
   }
 
-  /** A reader has reached the end of the range, so it is the first to go. */
+  /** Marks a range that a reader has finished as the first to be evicted. */
   release(range: ObjectRange<unknown>): void {
     const slot = this.#slots.get(idOf(range));
     if (slot?.state !== 'loaded') return;

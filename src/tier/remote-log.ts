@@ -15,7 +15,7 @@ import type { Log } from '../log/log.js';
 export const FANOUT = 16;
 const VERSION = 1;
 
-/** What an object's key says of it. */
+/** The fields of an object that its key encodes. */
 export interface ObjectName {
   /** The object's level: 0 for a segment, and otherwise an index page, which lists objects of the level below. */
   readonly level: number;
@@ -33,8 +33,9 @@ export interface RemoteObject extends ObjectName {
   readonly owner: string;
   readonly denseBase: number;
   readonly denseEnd: number;
-  /** The total bytes of the batches before this object, from an arbitrary origin. The next field is the size of its own batches. */
+  /** The total bytes of the batches before this object, from an arbitrary origin. */
   readonly place: number;
+  /** The bytes of this object's own batches. */
   readonly bytes: number;
   /** The range and CRC of a segment's index, or of a whole page. */
   readonly indexAt: number;
@@ -47,7 +48,7 @@ export interface RemoteObject extends ObjectName {
   readonly lastEpoch: number;
 }
 
-/** The first offset that readers see: raw, dense, and the leader epoch there. */
+/** The first offset that readers see, as a raw and as a dense offset, and its leader epoch. */
 export interface RemoteStart {
   readonly start: number;
   readonly denseStart: number;
@@ -57,7 +58,7 @@ export interface RemoteStart {
 export interface RemoteLog extends RemoteStart {
   /** The offset of the batch that carries this version. */
   readonly at: number;
-  /** The term in which the first version was written. Older objects belong to a history that was lost. */
+  /** The term in which the first version was written. Objects of earlier terms belong to a remote log that an unclean recovery lost. */
   readonly since: number;
   readonly objects: readonly RemoteObject[];
 }
@@ -95,13 +96,13 @@ export function withStart(remote: RemoteLog, { start, denseStart, startEpoch }: 
   return { ...moved, objects: moved.objects.filter(({ end }) => end > moved.start) };
 }
 
-/** The last objects, if they are to be replaced by a page. */
+/** The last FANOUT objects if they have the same level, so that a page must replace them. */
 export function fullPageOf(objects: readonly RemoteObject[]): readonly RemoteObject[] | undefined {
   const last = objects.slice(-FANOUT);
   return last.length === FANOUT && last[0]!.level === last.at(-1)!.level ? last : undefined;
 }
 
-/** The fields of a page that follow from its objects. */
+/** The fields of a page that are derived from the objects it lists. */
 export function summaryOf(
   objects: readonly RemoteObject[],
 ): Omit<RemoteObject, 'term' | 'nonce' | 'owner' | 'indexAt' | 'indexBytes' | 'indexCrc'> {

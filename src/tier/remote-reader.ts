@@ -85,7 +85,7 @@ export class RemoteReader {
   }
 
   /**
-   * A reader has got as far as the raw offset `next` in this block. The first read of a block loads the one after it, and the
+   * Notes that a reader has reached the raw offset `next` in this block. The first read of a block loads the one after it, and the
    * whole window if the block was itself read ahead.
    * @param limit the raw offset from which the log is local
    */

@@ -30,7 +30,7 @@ import {
 import type { RemoteObject } from './remote-log.js';
 
 export const BLOCK_BYTES: number = 4 * 1024 * 1024;
-/** What is read from the log in one turn of the event loop. */
+/** The most bytes that are read from the log in one turn of the event loop. */
 const PIECE_BYTES = 512 * 1024;
 const VERSION = 1;
 
@@ -86,7 +86,8 @@ export function decodeBlock(bytes: Buffer, { batchBytes }: BlockEntry): BlockDat
 }
 
 /**
- * Reads the range once for its index. The body reads it again, so that no more than a few blocks are in memory.
+ * Prepares the upload of the raw offsets [base, end). The range is read once here for the index, and again by the returned body, so
+ * that only a few blocks are in memory at a time.
  * @param end a batch boundary at or below the last stable offset, so that every transaction in the range is decided
  * @throws VarveError CORRUPT_LOG; OFFSET_OUT_OF_RANGE if the range is deleted meanwhile; CLOSED
  */
@@ -193,7 +194,7 @@ async function readBlock(
     }
   }
   const aborted = await log.producerState.abortedBetween(base, end);
-  // A deletion would also have dropped aborted transactions.
+  // If the range was deleted meanwhile, the list of its aborted transactions may be incomplete.
   if (base < log.start) throw deleted(log, base);
   if (log.producerState.hasGaps)
     throw new VarveError('CORRUPT_LOG', `${log.topic}-${log.partition}: corrupted batches must be repaired first`);

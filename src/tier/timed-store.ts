@@ -84,7 +84,7 @@ export class TimedStore {
     };
     closing.addEventListener('abort', onClose);
     try {
-      // A store of the user's may ignore the signal, or throw errors of its own.
+      // A custom store may ignore the signal, or throw errors of its own.
       return await abortable(call(this.#store, ended.signal, onProgress), ended.signal);
     } catch (error) {
       throw error instanceof VarveError ? error : unavailable(location, action, String(error));

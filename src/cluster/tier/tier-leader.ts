@@ -2,7 +2,8 @@
  * What the leader of a tiered partition does in one term: it uploads rolled segments, deletes their local copies, applies retention to
  * the remote log, and collects objects. docs/internals/tier.md explains the protocol.
  *
- * The steps run one at a time, which collection relies on. The leadership may end at any `await`; a proposal is then refused.
+ * The steps run one at a time, or collection would take an upload in progress for an orphan. The leadership may end at any
+ * `await`; a proposal is then refused.
  */
 import { crashPoint } from '../../crash-points.js';
 import { crc32c } from '../../disk/addon.js';
@@ -55,9 +56,9 @@ export class TierLeader {
   #garbage: Garbage | undefined;
   /** Whether a listing has shown that this node's store is the one that holds the partition's objects. */
   #isSameStore = false;
-  /** The rolled segments up to this offset hold only Raft's batches, and wait for records. */
+  /** The rolled segments below this offset hold only Raft's control batches, so they are uploaded with the next records. */
   #emptyTo = -1;
-  /** When each segment of the backlog was first seen there. Keyed by the segment itself, which the log drops. */
+  /** When each segment entered the backlog. The map is weak, so an entry goes when the log deletes its segment. */
   readonly #rolledAt = new WeakMap<TimedSegment, number>();
 
   constructor(replica: Replica, cache: ObjectCache) {
@@ -93,9 +94,9 @@ export class TierLeader {
   }
 
   /**
-   * Does what is due, with at most one upload.
-   * @returns whether it has uploaded, so that more may be due at once
-   * @throws VarveError the first failure, unless an upload has worked
+   * Applies retention, collects garbage, makes at most one upload, and deletes uploaded local segments.
+   * @returns whether an object was uploaded, in which case the next step is due at once
+   * @throws VarveError the first failure, unless an upload has succeeded
    */
   async step(settings: PartitionSettings, owner: string): Promise<boolean> {
     const { log, start } = this.#replica;
@@ -133,7 +134,7 @@ export class TierLeader {
     await this.#replica.changeRemote(change, localStart);
   }
 
-  /** Continues at the end of the remote log, which may lie inside a segment, since replicas roll at different offsets. */
+  /** Uploads from the end of the remote log, which may lie inside a segment, since replicas roll at different offsets. */
   async #upload(owner: string): Promise<boolean> {
     const { log } = this.#replica;
     const { store } = this.#cache;
@@ -166,12 +167,13 @@ export class TierLeader {
       await this.#propose((latest) => withStart({ ...latest!, objects }, latest!));
       return true;
     } catch (error) {
+      // A failed upload may have left an orphan, so the next collection is due early.
       this.#collection.start = -1;
       throw error;
     }
   }
 
-  /** The oldest stable segments of the backlog, up to `segmentBytes` together. */
+  /** The oldest segments of the backlog that lie below the last stable offset, up to `segmentBytes` in all. */
   #nextSegments(): { readonly segments: readonly TimedSegment[]; readonly isFull: boolean } {
     const { lastStableOffset, options } = this.#replica.log;
     const segments: TimedSegment[] = [];

@@ -39,7 +39,7 @@ export interface TieringParts {
 /** The work for one partition, or for one deleted topic. */
 class Job {
   readonly name: string;
-  /** @returns the delay until the job should run again, in milliseconds; 0 for at once */
+  /** @returns the delay until the job should run again, in milliseconds; 0 means at once */
   readonly run: () => Promise<number>;
   dueAt = 0;
   isQueued = false;
@@ -56,7 +56,7 @@ export class Tiering {
   readonly cache: ObjectCache;
   readonly #parts: TieringParts;
   readonly #store: TimedStore;
-  /** An entry outlives its leadership until its step has ended, so that one replica never runs two. */
+  /** The partitions that this node leads. An entry stays until its step has ended, so that no replica runs two steps at once. */
   readonly #led = new Map<Replica, { readonly leader: TierLeader; readonly job: Job }>();
   /** The jobs that remove the objects of deleted topics, by topic id. */
   #sweeps = new Map<string, Job>();
@@ -71,7 +71,7 @@ export class Tiering {
     this.cache = new ObjectCache(this.#store, () => Math.min(MAX_CACHE_BYTES, CACHE_SHARE * parts.memoryLimitBytes()));
   }
 
-  /** Called at the start, and whenever the controller's state has changed. */
+  /** Starts the timer if any topic is tiered. Called when the node starts, and whenever the controller's state has changed. */
   look(): void {
     if (this.#timer !== undefined || !this.#parts.plane.controller.state.hasTiers) return;
     if (this.#store.closing.aborted) return;
