@@ -84,6 +84,8 @@ export type { Metric, MetricSource, Sample } from './metric.js';
 export type {
   BrokerSecurity,
   ClientAccess,
+  FullBrokerSecurity,
+  FullClientAccess,
   ServerCertificates,
   ServerTlsOptions,
   TokenLogin,

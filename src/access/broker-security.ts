@@ -13,10 +13,6 @@ import type { NodeSecurity } from './node-security.js';
 export interface ClientAccess {
   /** The client's principal names, as in `AccessRequest`. */
   readonly names: readonly string[];
-  /** The distinguished name of the client's certificate, unless the client has logged in. @internal */
-  readonly subject?: string | undefined;
-  /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
-  readonly principal: string;
   /** The client logged in as a stored user who has since been removed. Nothing is allowed any more: close its connection. */
   readonly isRevoked: boolean;
   /** Whether the client may perform the operation on the resource, or without a resource on the cluster as a whole. */
@@ -29,6 +25,19 @@ export interface ClientAccess {
   mayOpen(vhost: string): boolean;
   /** Whether a stored rule gives the client this right, for protocols with finer rights than `allows` knows. */
   holds(right: AclRight, resource?: Resource): boolean;
+  /**
+   * Logs and counts a denial. Call it when a request is refused, and not when a listing is filtered.
+   * @param operation 'any' after `mayKnow`
+   */
+  denied(operation: Operation | 'any', resource?: Resource): void;
+}
+
+/** The `ClientAccess` that a node gives out. Programs may implement `ClientAccess`, so further members belong here. */
+export interface FullClientAccess extends ClientAccess {
+  /** The distinguished name of the client's certificate, unless the client has logged in. @internal */
+  readonly subject?: string | undefined;
+  /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
+  readonly principal: string;
   /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this exact right overrides that. */
   allowsExactly(right: Exclude<AclRight, 'admin' | 'all'>, resource?: Resource): boolean;
   /**
@@ -36,11 +45,6 @@ export interface ClientAccess {
    * @param operation 'any' for seeing the resource at all
    */
   isDenied(operation: Operation | 'any', resource?: Resource): boolean;
-  /**
-   * Logs and counts a denial. Call it when a request is refused, and not when a listing is filtered.
-   * @param operation 'any' after `mayKnow`
-   */
-  denied(operation: Operation | 'any', resource?: Resource): void;
 }
 
 /** Paths of a server's PEM files. */
@@ -67,7 +71,7 @@ export interface TokenLogin {
   /** When the token expires, by the monotonic clock. The rights do not end by themselves. */
   readonly endsAt: number;
   /** As `BrokerSecurity.accessOf`. */
-  accessAt(listener: string, host: string): ClientAccess;
+  accessAt(listener: string, host: string): FullClientAccess;
 }
 
 export interface TokenLogins {
@@ -81,8 +85,6 @@ export interface TokenLogins {
 export interface BrokerSecurity {
   /** The users of `usersFile` and those that the cluster stores, by name; undefined without a file or a stored user. */
   readonly users: ReadonlyMap<string, User> | undefined;
-  /** Undefined without a token issuer. @internal */
-  readonly tokens: TokenLogins | undefined;
   /**
    * The rights of a client that the broker has authenticated: by a user name, by a verified certificate, or as anonymous.
    * A node's certificate has no special rights here. Topics of state machines need `admin` on the cluster.
@@ -91,16 +93,24 @@ export interface BrokerSecurity {
    */
   accessOf(client?: string | X509Certificate, listener?: string, host?: string): ClientAccess;
   /**
-   * The present rights of a client that may have left, on any node. A removed user has none. Await `node.access.whenCurrent()` first.
-   * @param principal a `ClientAccess.principal`
-   */
-  accessOfPrincipal(principal: string, listener?: string): ClientAccess;
-  /**
    * Calls `onRead` with the files' contents now, and whenever a reload finds valid new ones.
    * @returns a function that ends the watch
    * @throws VarveError INVALID_CONFIG
    */
   watchCertificates(files: ServerTlsOptions, onRead: (certificates: ServerCertificates) => void): () => void;
+}
+
+/** The type of `Node.security`. Programs may implement `BrokerSecurity`, so further members belong here. */
+export interface FullBrokerSecurity extends BrokerSecurity {
+  /** Verifies tokens; undefined without a token issuer. @internal */
+  readonly tokens: TokenLogins | undefined;
+  /** As `BrokerSecurity.accessOf`. */
+  accessOf(client?: string | X509Certificate, listener?: string, host?: string): FullClientAccess;
+  /**
+   * The present rights of a client that may have left, on any node. A removed user has none. Await `node.access.whenCurrent()` first.
+   * @param principal a `FullClientAccess.principal`
+   */
+  accessOfPrincipal(principal: string, listener?: string): FullClientAccess;
 }
 
 /**
@@ -122,7 +132,7 @@ function clientAccess(
   isMachineTopic: (topic: string) => boolean,
   client: AclClient,
   { principal, listener, isRevoked }: { principal: string; listener: string; isRevoked: () => boolean },
-): ClientAccess {
+): FullClientAccess {
   const { brokerRules } = security;
   const session = new SessionAccess(brokerRules, client, () => false);
   /** A state machine's log holds the state of resources that have their own ACLs. */
@@ -185,9 +195,9 @@ function clientAccess(
   };
 }
 
-export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): BrokerSecurity {
+export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): FullBrokerSecurity {
   const isKnownUser = (names: readonly string[]): boolean => security.users?.has(userOf(names) ?? '') === true;
-  const accessOfPrincipal = (principal: string, listener = 'other'): ClientAccess => {
+  const accessOfPrincipal = (principal: string, listener = 'other'): FullClientAccess => {
     const [wasKnownUser, ...rest] = JSON.parse(principal) as StoredPrincipal;
     const names = rest.filter((each) => typeof each === 'string');
     const client = { ...rest.find((each) => typeof each === 'object'), names };

@@ -147,7 +147,7 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
 async function adoptRemote(log: Log): Promise<void> {
   try {
     const remote = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1)?.remote;
-    if (remote !== undefined) await log.saveRemote(remote);
+    if (remote !== undefined) await log.saveRemote!(remote);
   } catch (error) {
     // With a corrupted tail, the committed version stays.
     if (!(error instanceof VarveError && error.code === 'CORRUPT_LOG')) throw error;

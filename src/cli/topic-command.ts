@@ -142,7 +142,7 @@ function settingsBefore(topic: TopicDescription, changes: TopicChanges): TopicCh
 }
 
 async function defaults(changes: TopicChanges | undefined, flags: BrokerFlags): Promise<void> {
-  const { topicDefaults } = await ask(flags, async (admin) => {
+  const { topicDefaults = {} } = await ask(flags, async (admin) => {
     if (changes !== undefined) await admin.alterTopicDefaults(changes);
     return admin.describeCluster();
   });

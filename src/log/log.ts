@@ -332,12 +332,13 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * when there is nothing to delete. An embedded log applies it itself; in a replicated log, the leader does.
    */
   retentionPoint(): number;
+  // Every log of a store has the next three members. They are optional because programs pass their own `Log` to `runMachine`.
   /** The log's segments with their times, oldest first. @internal */
-  readonly timedSegments: readonly TimedSegment[];
+  readonly timedSegments?: readonly TimedSegment[];
   /** A tiered log's committed upload state, which the log stores as opaque text. A reset removes it. @internal */
-  readonly remote: string | undefined;
+  readonly remote?: string | undefined;
   /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
-  saveRemote(remote: string | undefined): Promise<void>;
+  saveRemote?(remote: string | undefined): Promise<void>;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
   /** Lets compaction remove transaction markers, if every replica can detect that it missed one. @internal */

@@ -4,7 +4,7 @@
  * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
  * such as an administrator's, has the cluster's rights.
  */
-import { type ClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
+import { type FullClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
 
 /** The feature level from which principals are stored. */
@@ -15,7 +15,7 @@ const LATER_DECLARERS = 8;
 const ADMINISTRATOR = '';
 
 export type Right = readonly [Operation, Resource];
-type Client = Pick<ClientAccess, 'allows' | 'principal'>;
+type Client = Pick<FullClientAccess, 'allows' | 'principal'>;
 
 /** The principal to store with a message that is routed later. */
 export function storablePrincipal(node: Node, principal: string | undefined): string | undefined {
@@ -59,7 +59,7 @@ export async function addDeclarer(
   const known = declarersOf(topology, queue);
   if (known.length === 0 || known.includes(client.principal) || !hasAll(client, rights)) return;
   // Compare user names: a principal includes the client's address, and one user's many hosts must not fill all entries.
-  const accessOf = (principal: string): ClientAccess => node.security.accessOfPrincipal(principal);
+  const accessOf = (principal: string): FullClientAccess => node.security.accessOfPrincipal(principal);
   const [name] = accessOf(client.principal).names;
   if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
   const value = declarerFor(node, client) ?? ADMINISTRATOR;

@@ -15,6 +15,8 @@ const INTERNAL = new Set([
   ...['RunningMachine', 'Cluster', 'ClusterAccess', 'MachineHandle', 'MachineSession'].map((name) => `new ${name}`),
   'new amqp:ExchangeAccess',
   'new broker:BrokerConnection',
+  // Only the simulator implements this, and no function of the package takes one.
+  'torture:TrialClient{}',
 ]);
 
 /**
@@ -49,6 +51,7 @@ function flatten(checker, exported, dist) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
   const isOurs = (symbol) => symbol.declarations.some(({ path }) => path.toLowerCase().startsWith(dist));
+  const nameOf = ({ name }) => name.replace(/^__(@\w+)@\d+$/, '$1');
   const isInternal = (symbol) => checker.getJsDocTagsOfSymbol(symbol).some(({ name }) => name === 'internal');
 
   function describe(path, type, parents = []) {
@@ -90,9 +93,22 @@ function flatten(checker, exported, dist) {
     }
   }
 
+  /** A program can implement any object type but a class, so a new required member, even an internal one, changes a "requires" fact. */
+  function requiredMembers(path, type) {
+    if (type.getSymbol()?.flags & SymbolFlags.Class || path.startsWith('http:') || INTERNAL.has(`${path}{}`)) return;
+    const required = checker
+      .getPropertiesOfType(type)
+      .filter((each) => !(each.flags & SymbolFlags.Optional) && (each.declarations.length === 0 || isOurs(each)));
+    // The alternatives of a union share a path, and are told apart by their `type`.
+    const tag = required.filter(({ name }) => name === 'type').map((each) => checker.getTypeOfSymbol(each))[0];
+    const label = tag?.isStringLiteralType() ? checker.typeToString(tag) : '';
+    facts.add(`${path}{${label}} requires {${required.map(nameOf).sort()}}`);
+  }
+
   function members(path, type, parents) {
+    requiredMembers(path, type);
     for (const member of checker.getPropertiesOfType(type)) {
-      const memberPath = `${path}.${member.name.replace(/^__(@\w+)@\d+$/, '$1')}`;
+      const memberPath = `${path}.${nameOf(member)}`;
       if (member.name === 'prototype' || member.name.includes('#') || INTERNAL.has(memberPath)) continue;
       if (isInternal(member) || (member.declarations.length > 0 && !isOurs(member))) continue;
       describe(memberPath, checker.getTypeOfSymbol(member), parents);

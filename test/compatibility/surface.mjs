@@ -55,14 +55,12 @@ export function describeTypes(root, scratch, pinned) {
 /** The pinned facts that no longer hold. Requiring less than the release did is compatible. */
 export function brokenFacts(pinned, current) {
   const requirement = (fact) => /^(.* requires) \{(.*)\}$/.exec(fact)?.slice(1) ?? [];
-  const [holding, required] = [new Set(current), new Map(current.map(requirement))];
+  const [holding, requirements] = [new Set(current), current.map(requirement)];
   return pinned.filter((fact) => {
+    if (holding.has(fact)) return false;
     const [path, before] = requirement(fact);
-    if (path === undefined || !required.has(path)) return !holding.has(fact);
-    return required
-      .get(path)
-      .split(',')
-      .some((name) => name !== '' && !before.split(',').includes(name));
+    const isMet = (names) => names.split(',').every((name) => name === '' || before.split(',').includes(name));
+    return path === undefined || !requirements.some(([each, names]) => each === path && isMet(names));
   });
 }
 

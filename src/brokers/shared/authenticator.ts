@@ -2,7 +2,7 @@
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import {
-  type BrokerSecurity,
+  type FullBrokerSecurity,
   type ScramCredential,
   type ScramMechanism,
   type TokenLogin,
@@ -34,7 +34,7 @@ export interface SaslExchange {
 const MAX_WAITING = 1024;
 
 export class Authenticator {
-  readonly #security: BrokerSecurity;
+  readonly #security: FullBrokerSecurity;
   readonly #ownUsers: ReadonlyMap<string, User> | undefined;
   readonly #secret = randomBytes(32);
   /** Cached SCRAM credentials of users with a plain-text password. */
@@ -48,7 +48,7 @@ export class Authenticator {
   #waiting = 0;
 
   /** @param passwords passwords by user name, in addition to the node's users */
-  constructor(security: BrokerSecurity, passwords: Readonly<Record<string, string>> | undefined) {
+  constructor(security: FullBrokerSecurity, passwords: Readonly<Record<string, string>> | undefined) {
     this.#security = security;
     this.#ownUsers = passwords && new Map(Object.entries(passwords).map(([name, password]) => [name, { password }]));
   }

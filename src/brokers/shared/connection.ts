@@ -7,8 +7,8 @@
 import type { X509Certificate } from 'node:crypto';
 import {
   type Address,
-  type BrokerSecurity,
-  type ClientAccess,
+  type FullBrokerSecurity,
+  type FullClientAccess,
   type ClientIdentity,
   type Environment,
   type InPlaceSocket,
@@ -89,7 +89,7 @@ export interface ConnectionHost extends Resources {
   /** The listener's name, as in `BrokerConnection.listener`. */
   readonly name: string;
   readonly options: ResolvedListenerOptions;
-  readonly security: BrokerSecurity;
+  readonly security: FullBrokerSecurity;
   readonly authenticator: Authenticator;
   readonly counters: WorkCounters & { refusals: number; throttledMs: number };
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
@@ -120,7 +120,7 @@ const SHOWN_NAME_LENGTH = 255;
 const EMPTY: Buffer = Buffer.alloc(0);
 const isLength = (frameBytes: number): boolean => frameBytes !== 0 && frameBytes !== UNTIL_NUL;
 const no = (): boolean => false;
-const NO_ACCESS: ClientAccess = {
+const NO_ACCESS: FullClientAccess = {
   names: [],
   // A user without a name never exists, so this principal has no rights.
   principal: '[true]',
@@ -246,7 +246,7 @@ export class BrokerConnection {
   }
 
   /** The client's access rights. They allow nothing before authentication, and a login replaces them. */
-  get access(): ClientAccess {
+  get access(): FullClientAccess {
     return this.#access;
   }
 

@@ -68,8 +68,8 @@ export interface ClusterDescription {
   /** The feature level in effect on all nodes. */
   readonly featureLevel: number;
   readonly nodes: readonly NodeDescription[];
-  /** The default settings of new topics. */
-  readonly topicDefaults: TopicDefaults;
+  /** The default settings of new topics. `describeCluster` always sets it. */
+  readonly topicDefaults?: TopicDefaults;
 }
 
 export async function createTopic(cluster: ClusterClient, name: string, options: CreateTopicOptions): Promise<void> {

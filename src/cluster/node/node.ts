@@ -5,7 +5,7 @@
  * node closes every connection, and `stopped` resolves with the error.
  */
 
-import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
+import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
 import { checkCallback, checkOptionNames } from '../../arguments.js';
 import { shortageText } from '../../disk/disk-errors.js';
@@ -83,7 +83,7 @@ export class Node {
   /** Resolves when the node has stopped, with the error if it stopped by itself. */
   readonly stopped: Promise<Error | undefined>;
   /** Users, ACLs and certificates, for brokers: docs/reference/broker-api.md. */
-  readonly security: BrokerSecurity;
+  readonly security: FullBrokerSecurity;
   /** The memory account and its alarm, for brokers: docs/reference/broker-api.md. */
   readonly memory: MemoryAccount;
 

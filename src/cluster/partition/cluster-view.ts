@@ -31,9 +31,9 @@ export interface TopicView {
   readonly isInternal: boolean;
   /** The topic's settings, with the defaults filled in. */
   readonly settings: Required<
-    Omit<TopicOptions, 'name' | 'partitions' | 'machine' | 'localRetentionMs' | 'localRetentionBytes'>
+    Omit<TopicOptions, 'name' | 'partitions' | 'machine' | 'compression' | 'localRetentionMs' | 'localRetentionBytes'>
   > &
-    Pick<TopicOptions, 'machine' | 'localRetentionMs' | 'localRetentionBytes'>;
+    Pick<TopicOptions, 'machine' | 'compression' | 'localRetentionMs' | 'localRetentionBytes'>;
   /** Properties that brokers store with the topic; they mean nothing to Varve. */
   readonly properties: Readonly<Record<string, string>>;
   readonly partitions: readonly PartitionState[];
@@ -81,8 +81,8 @@ export interface ClusterView {
   readonly nodes: readonly NodeView[];
   /** All topics except the cluster's internal logs. */
   readonly topics: readonly TopicView[];
-  /** The default settings of new topics. Every change creates a new object. */
-  readonly topicDefaults: TopicDefaults;
+  /** The default settings of new topics. Every change creates a new object. A node always sets it. */
+  readonly topicDefaults?: TopicDefaults;
   /** The reassignments in progress. */
   readonly reassignments: readonly Reassignment[];
   /** The topic of this name, if it exists. */

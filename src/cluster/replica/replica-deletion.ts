@@ -184,7 +184,7 @@ export class ReplicaDeletion {
       this.#committedStart = Math.max(this.#committedStart, offset);
       // Do not save an outdated remote log: older batches are applied again after a restart or a repair.
       const isNews = remote !== log.remote && start > (this.#storedRemote?.at ?? -1);
-      const saved = isNews ? log.saveRemote(remote) : undefined;
+      const saved = isNews ? log.saveRemote!(remote) : undefined;
       const done = log.deleteBefore(offset);
       this.#running = Promise.all([this.#running, saved, done]).then(this.#onDeleted, this.#onFailure);
     }

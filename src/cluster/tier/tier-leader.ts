@@ -80,7 +80,7 @@ export class TierLeader {
   get backlog(): readonly TimedSegment[] {
     const { log, remote } = this.#replica;
     const from = remote === undefined ? log.start : endOf(remote);
-    const segments = log.timedSegments.filter(({ isActive, end }) => !isActive && end > from);
+    const segments = log.timedSegments!.filter(({ isActive, end }) => !isActive && end > from);
     return segments.at(-1)?.end === this.#emptyTo ? [] : segments;
   }
 
@@ -193,8 +193,8 @@ export class TierLeader {
     const { now, testClock } = this.#cache.store.environment;
     const options = { ...log.options, retentionMs: localRetentionMs, retentionBytes: localRetentionBytes };
     const uploaded = { start: log.start, highWatermark: endOf(this.#remote) };
-    const point = retentionPoint(log.timedSegments, options, uploaded, now(), undefined, testClock?.advancedMs);
-    const bytes = log.timedSegments.reduce((sum, { end, length }) => sum + (end <= point ? length : 0), 0);
+    const point = retentionPoint(log.timedSegments!, options, uploaded, now(), undefined, testClock?.advancedMs);
+    const bytes = log.timedSegments!.reduce((sum, { end, length }) => sum + (end <= point ? length : 0), 0);
     if (point > log.start && bytes >= log.producerState.minBytesToOffload)
       await this.#propose((latest) => latest!, point);
   }
@@ -206,7 +206,7 @@ export class TierLeader {
     const { retentionMs, retentionBytes } = log.options;
     const isDue = (retentionMs >= 0 || retentionBytes >= 0) && this.#now >= this.#retention.dueAt;
     if (remote.start >= log.start || (!isDue && remote.start === this.#retention.start)) return;
-    const localOnly = log.timedSegments.filter(({ base }) => base >= endOf(remote));
+    const localOnly = log.timedSegments!.filter(({ base }) => base >= endOf(remote));
     const endPlace = localOnly.reduce((sum, { length }) => sum + length, endPlaceOf(remote.objects));
     const time = this.#cache.store.environment.now();
     const isKept = ({ place, bytes, writtenAt }: RemoteObject): boolean =>

@@ -38,7 +38,7 @@ type RecordedRetention = Retention & { properties: Record<string, string> };
 
 /** The settings and the properties of a stream's new topic. */
 export function firstRetention(router: Router, stream: Queue): RecordedRetention {
-  const { retentionMs, retentionBytes, segmentBytes } = router.node.cluster.view.topicDefaults;
+  const { retentionMs, retentionBytes, segmentBytes } = router.node.cluster.view.topicDefaults ?? {};
   const inherited = JSON.stringify({ retentionMs, retentionBytes, segmentBytes });
   const wanted = wantedRetention(router, stream);
   return inherited === '{}'

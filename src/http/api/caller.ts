@@ -3,18 +3,18 @@
  * not reveal whether it exists.
  */
 import type { Operation, Resource } from '../../access/access-rules.js';
-import type { ClientAccess } from '../../access/broker-security.js';
+import type { FullClientAccess } from '../../access/broker-security.js';
 import { VarveError } from '../../errors.js';
 import type { Rights } from './contract.js';
 
 export class Caller {
   /** The user, or the names of the certificate; null if anonymous. */
   readonly name: string | null;
-  readonly access: ClientAccess;
+  readonly access: FullClientAccess;
   /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
 
-  constructor(name: string | null, access: ClientAccess, tags: readonly string[] = []) {
+  constructor(name: string | null, access: FullClientAccess, tags: readonly string[] = []) {
     this.name = name;
     this.access = access;
     this.tags = tags;

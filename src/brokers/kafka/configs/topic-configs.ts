@@ -222,7 +222,7 @@ function textOf({ fromSetting = String }: Mapping, setting: SettingValue): strin
 }
 
 /** The cluster's defaults for new topics, by the names of the topic configs. */
-export function defaultConfigsOf({ topicDefaults }: ClusterView): ConfigValues {
+export function defaultConfigsOf({ topicDefaults = {} }: ClusterView): ConfigValues {
   const configs = new Map<string, string>();
   for (const [name, { mapping }] of TOPIC_CONFIGS) {
     const setting = mapping && (topicDefaults as TopicSettings)[mapping.setting];
