@@ -1,5 +1,5 @@
 /**
- * One client of a broker: cuts its bytes into frames, knows who it is, and bounds the memory that it holds.
+ * One client of a broker: splits its bytes into frames, and bounds the memory that it holds. client-login.ts keeps its login.
  *
  * A frame takes memory as its bytes arrive. The socket is not read while the connection's unanswered requests or unsent output exceed
  * their limit, while a frame waits for memory or for its quota, or after the connection has used its slice of the event loop.
@@ -7,18 +7,17 @@
 import type { X509Certificate } from 'node:crypto';
 import {
   type Address,
-  type FullBrokerSecurity,
   type FullClientAccess,
   type ClientIdentity,
   type Environment,
   type InPlaceSocket,
   Pacer,
-  type TokenLogin,
   VarveError,
   type WorkCounters,
 } from '../../main.js';
-import { type Authenticator, isAdmitted, type SaslExchange } from './authenticator.js';
+import type { SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
+import { ClientLogin, type LoginHost } from './client-login.js';
 import { ClientQuota, type QuotaKind } from './client-quota.js';
 import type { ResolvedListenerOptions } from './options.js';
 import { type FramedBody, Output } from './output.js';
@@ -83,14 +82,11 @@ export interface Protocol {
 }
 
 /** What the connections of a listener share. */
-export interface ConnectionHost extends Resources {
-  readonly environment: Environment;
+export interface ConnectionHost extends Resources, LoginHost {
   readonly protocol: Protocol;
   /** The listener's name, as in `BrokerConnection.listener`. */
   readonly name: string;
   readonly options: ResolvedListenerOptions;
-  readonly security: FullBrokerSecurity;
-  readonly authenticator: Authenticator;
   readonly counters: WorkCounters & { refusals: number; throttledMs: number };
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
   /** Called when the broker closes a connection because of an error. */
@@ -119,21 +115,6 @@ const RENEWAL_MS = 1000;
 const SHOWN_NAME_LENGTH = 255;
 const EMPTY: Buffer = Buffer.alloc(0);
 const isLength = (frameBytes: number): boolean => frameBytes !== 0 && frameBytes !== UNTIL_NUL;
-const no = (): boolean => false;
-const NO_ACCESS: FullClientAccess = {
-  names: [],
-  // A user without a name never exists, so this principal has no rights.
-  principal: '[true]',
-  isRevoked: false,
-  allows: no,
-  mayKnow: no,
-  allowsSome: no,
-  mayOpen: no,
-  holds: no,
-  allowsExactly: no,
-  isDenied: no,
-  denied() {},
-};
 
 /** One client of a listener: its identity, its rights, and its socket. */
 export class BrokerConnection {
@@ -155,17 +136,13 @@ export class BrokerConnection {
   readonly quota: ClientQuota;
   readonly #socket: InPlaceSocket;
   readonly #host: ConnectionHost;
+  readonly #login: ClientLogin;
   readonly #output: Output;
   readonly #handler: FrameHandler;
   readonly #acceptedAt: number;
   readonly #pacer: Pacer;
   readonly #account: Account;
   #retained: RequestBudget | undefined;
-  #access = NO_ACCESS;
-  #user: string | undefined;
-  #tokenLogin: TokenLogin | undefined;
-  /** The last token of `loginWithToken`, since some protocols repeat it in every request. */
-  #token: string | undefined;
   /** Received bytes that are not yet part of a frame. */
   #unread = EMPTY;
   #partial: PartialFrame | undefined;
@@ -200,8 +177,11 @@ export class BrokerConnection {
     this.#acceptedAt = acceptedAt;
     this.#pacer = new Pacer(host.environment, host.counters);
     this.#account = { pool: host.charged, pacer: this.#pacer, counters: host.counters, bytes: 0 };
-    if (certificate !== undefined || host.options.allowAnonymous)
-      this.#access = host.security.accessOf(certificate, host.protocol.name, this.remote.host);
+    this.#login = new ClientLogin(host, this.remote.host, certificate, {
+      onLoggedIn: () => host.preLogin.set(this, 0),
+      onRefused: (error) => host.onAuthenticationFailed(this, error),
+      onError: (error) => this.close(error),
+    });
     this.#output = new Output(socket, host.output, host.unsentBodies, host.environment, () => this.#onSent());
     this.quota = new ClientQuota(host.meters, this, host.counters, () => this.#throttle('produce'));
     this.#handler = host.protocol.accept(this);
@@ -220,17 +200,17 @@ export class BrokerConnection {
 
   /** True after a login, and from the start for a client with a certificate or on a listener that admits anonymous clients. */
   get isAuthenticated(): boolean {
-    return this.#access !== NO_ACCESS;
+    return this.#login.isAuthenticated;
   }
 
   /** The name that the client has logged in with. */
   get user(): string | undefined {
-    return this.#user;
+    return this.#login.user;
   }
 
   /** The time until the client's token expires, and the connection with it. Infinity without a token. @internal */
   get loginMsLeft(): number {
-    return (this.#tokenLogin?.endsAt ?? Number.POSITIVE_INFINITY) - this.environment.monotonic();
+    return this.#login.msLeft;
   }
 
   /** The client's identity, as shown to operators. */
@@ -239,7 +219,7 @@ export class BrokerConnection {
     return {
       listener: this.#host.protocol.name,
       address: `${this.remote.host}:${this.remote.port}`,
-      user: this.#user ?? (commonName === undefined ? null : `CN:${commonName}`),
+      user: this.user ?? (commonName === undefined ? null : `CN:${commonName}`),
       // Half of a surrogate pair could not be sent to another node.
       name: Buffer.from(this.name.slice(0, SHOWN_NAME_LENGTH)).toString(),
     };
@@ -247,7 +227,7 @@ export class BrokerConnection {
 
   /** The client's access rights. They allow nothing before authentication, and a login replaces them. */
   get access(): FullClientAccess {
-    return this.#access;
+    return this.#login.access;
   }
 
   /** The SASL mechanisms on offer; none if the listener has neither users nor a token issuer. */
@@ -312,23 +292,12 @@ export class BrokerConnection {
 
   /** Begins an exchange that logs the client in. */
   sasl(mechanism: string): SaslExchange {
-    const exchange = this.#host.authenticator.exchange(
-      mechanism,
-      (...login) => this.#logIn(...login),
-      this.remote.host,
-    );
-    return {
-      get isComplete() {
-        return exchange.isComplete;
-      },
-      step: (token) => this.#reportFailure(exchange.step(token)),
-    };
+    return this.#login.sasl(mechanism);
   }
 
   /** Logs in with a password, or with a token in its place, which then names the `user`. @throws VarveError AUTHENTICATION_FAILED */
   login(user: string, password: string): Promise<void> {
-    const checked = this.#host.authenticator.check(user, password, this.remote.host);
-    return this.#reportFailure(checked.then((token) => this.#logIn(token?.user ?? user, token)));
+    return this.#login.withPassword(user, password);
   }
 
   /** Whether the node has a token issuer, and the text has the form of a token. @internal */
@@ -343,26 +312,12 @@ export class BrokerConnection {
    * @internal
    */
   loginWithToken(token: string): Promise<void> | undefined {
-    if (token === this.#token && this.loginMsLeft > 0) return undefined;
-    const logIn = (login: TokenLogin): void => {
-      this.#logIn(login.user, login);
-      this.#token = token;
-    };
-    return this.#reportFailure(this.#host.authenticator.checkToken(token).then(logIn));
+    return this.#login.withToken(token);
   }
 
   /** Logs in with a proof that needs the user's secret itself. @throws VarveError AUTHENTICATION_FAILED */
   loginWithSecret(user: string, isSignedWith: (secret: string) => boolean): void {
-    const found = this.#host.authenticator.user(user);
-    const { password, signingSecret = password } = (isAdmitted(found, this.remote.host) && found) || {};
-    // The signature is checked for an unknown user too, so that the answer takes as long.
-    if (isSignedWith(signingSecret ?? '') && signingSecret !== undefined) {
-      if (user !== this.#user) this.#logIn(user);
-      return;
-    }
-    const error = new VarveError('AUTHENTICATION_FAILED', 'the access key or the signature is missing or wrong');
-    this.#host.onAuthenticationFailed(this, error);
-    throw error;
+    this.#login.withSecret(user, isSignedWith);
   }
 
   /**
@@ -482,9 +437,8 @@ export class BrokerConnection {
 
   /** For the listener: closes the connection if a deadline has passed, its user has been removed, or its token has expired. @internal */
   enforceDeadlines(now: number): void {
-    const { options, protocol, authenticator, output } = this.#host;
+    const { options, protocol, output } = this.#host;
     const timeOut = (what: string): void => this.close(new VarveError('TIMEOUT', what));
-    const refuse = (why: string): void => this.close(new VarveError('AUTHENTICATION_FAILED', why));
     const idleMs = protocol.idleMs || Number.POSITIVE_INFINITY;
     const patienceMs = (budget: Budget): number =>
       budget.isOverdrawn ? STALL_MS.overdrawn : budget.isExhausted ? STALL_MS.exhausted : idleMs;
@@ -493,16 +447,12 @@ export class BrokerConnection {
     const unsentMs = now - this.#output.progressAt;
     const isIdle = (ms: number): boolean =>
       this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs, now - this.quota.waitsUntil) > ms;
-    const hasPassword = this.#user !== undefined && this.#tokenLogin === undefined;
+    const loginEnd = this.#login.whyEnded(protocol.renewsLate === true && !isIdle(RENEWAL_MS));
 
     if (!this.isAuthenticated && now - this.#acceptedAt > options.authenticationTimeoutMs) {
       timeOut(`not authenticated within ${options.authenticationTimeoutMs} ms`);
-    } else if (this.#tokenLogin !== undefined && this.#access.isRevoked) {
-      refuse("a user with a password has been added under the token's name");
-    } else if (this.loginMsLeft <= 0 && (!protocol.renewsLate || isIdle(RENEWAL_MS))) {
-      refuse('the token has expired');
-    } else if (hasPassword && (this.#access.isRevoked || authenticator.user(this.#user!) === undefined)) {
-      refuse('the user has been removed');
+    } else if (loginEnd !== undefined) {
+      this.close(new VarveError('AUTHENTICATION_FAILED', loginEnd));
     } else if (
       this.#partial !== undefined &&
       (frameMs > options.frameTimeoutMs || silentMs > patienceMs(this.#input))
@@ -521,33 +471,6 @@ export class BrokerConnection {
 
   get #input(): Budget {
     return this.isAuthenticated ? this.#host.input : this.#host.preLoginInput;
-  }
-
-  /** @throws VarveError AUTHENTICATION_FAILED */
-  #logIn(user: string, token?: TokenLogin): void {
-    const { protocol, security } = this.#host;
-    if (this.#tokenLogin !== undefined && token?.user !== this.#user)
-      throw new VarveError(
-        'AUTHENTICATION_FAILED',
-        'a login by token can only be renewed with a token for the same user',
-      );
-    this.#host.preLogin.set(this, 0);
-    this.#user = user;
-    this.#tokenLogin = token;
-    this.#access =
-      token?.accessAt(protocol.name, this.remote.host) ?? security.accessOf(user, protocol.name, this.remote.host);
-  }
-
-  async #reportFailure<T>(authentication: Promise<T>): Promise<T> {
-    try {
-      return await authentication;
-    } catch (error) {
-      if (error instanceof VarveError && error.code === 'AUTHENTICATION_FAILED')
-        this.#host.onAuthenticationFailed(this, error);
-      // Clients give up when they are told that a login has failed, but retry after a lost connection.
-      else this.close(error);
-      throw error;
-    }
   }
 
   #onSent(): void {
