@@ -54,7 +54,7 @@ export function runningNode(command: Command, own: readonly BrokerRow[]): Comman
   command.option('--config <file>', 'YAML file with the same settings as the flags; flags take precedence');
   for (const setting of settings) {
     // No commander defaults, which would override the configuration file.
-    if (setting.flag.includes('<')) command.option(setting.flag, setting.help, reader(setting));
+    if (/[<[]/.test(setting.flag)) command.option(setting.flag, setting.help, reader(setting));
     else command.option(setting.flag, setting.help);
   }
   return command.action(() => {

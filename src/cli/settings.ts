@@ -95,12 +95,18 @@ export const KINDS: Readonly<Record<SettingKind, readonly [placeholder: string, 
   names: [' <list>', { parse: parseList, isName: true, isList: true }],
 };
 
+/** `requireLogin` is a switch that also takes the value "password". */
+const LOGIN_KIND: (typeof KINDS)[SettingKind] = [
+  ' [password]',
+  { parse: (text) => (/^\s*p/i.test(text) ? parseChoice(text, ['password']) : parseBoolean(text)) },
+];
+
 const LISTENERS = [...BROKERS, HTTP_LISTENER];
 
 export function brokerSettings({ name, clients, settings }: BrokerRow): Setting[] {
   const listen: ListenerSetting = ['listen', 'address', `serve ${clients} on this address (default: none)`];
   return [listen, ...LISTENER_SETTINGS, ...settings].map(([option, kind, help]) => {
-    const [placeholder, parser] = KINDS[kind];
+    const [placeholder, parser] = option === 'requireLogin' ? LOGIN_KIND : KINDS[kind];
     return { key: `${name}.${option}`, flag: flagOf(name, option) + placeholder, help, ...parser };
   });
 }

@@ -42,7 +42,7 @@ export async function listenHttp(node: Node, options: HttpOptions = {}): Promise
   const sockets = new Sockets(resolved.maxConnections);
   const app = createApp({
     data: new ClusterData(node, closing.signal, options.processes),
-    logins: new Logins(node, resolved.allowAnonymous, options.users),
+    logins: new Logins(node, resolved, options.users),
     hosts: resolved.tls ? undefined : [resolved.listen.host, advertisedHost, ...(options.allowedHosts ?? [])],
     maxTotalBytes: resolved.maxTotalBytes,
     onAuthenticated: (socket) => sockets.trust(socket),

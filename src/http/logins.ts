@@ -7,6 +7,7 @@ import { TLSSocket } from 'node:tls';
 import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { Authenticator, isAdmitted } from '../brokers/shared/authenticator.js';
+import type { ResolvedListenerOptions } from '../brokers/shared/options.js';
 import type { Node } from '../cluster/node/node.js';
 import type { TokenLogin } from '../access/broker-security.js';
 import type { User } from '../access/users.js';
@@ -48,10 +49,14 @@ export class Logins {
   readonly #attempts = new Map<string, { count: number; readonly endsAt: number }>();
   #tokenLoggedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(node: Node, allowAnonymous: boolean, users: Readonly<Record<string, string>> | undefined) {
+  constructor(
+    node: Node,
+    { allowAnonymous, allowTokens }: ResolvedListenerOptions,
+    users: Readonly<Record<string, string>> | undefined,
+  ) {
     this.#node = node;
     this.#allowAnonymous = allowAnonymous;
-    this.#authenticator = new Authenticator(node.security, users);
+    this.#authenticator = new Authenticator(node.security, users, allowTokens);
   }
 
   get hasUsers(): boolean {

@@ -18,7 +18,7 @@ import { RawClient } from '../brokers/kafka/support/client.js';
 import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
 import { GrpcClient } from '../brokers/rocketmq/grpc-client.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { TestCluster, until } from '../cluster/harness.js';
+import { freePorts, TestCluster, until } from '../cluster/harness.js';
 import { Issuer, newKey } from './issuer.js';
 
 const LISTENERS = {
@@ -31,6 +31,7 @@ const LISTENERS = {
   http: listenHttp,
 };
 const ports = {} as Record<keyof typeof LISTENERS, number>;
+const passwordPorts = { ...ports };
 const ops = { groups: ['ops'] };
 let issuer: Issuer;
 let cluster: TestCluster;
@@ -46,8 +47,13 @@ beforeAll(async () => {
     tokens: { issuer: issuer.url, audience: 'varve' },
   });
   node = cluster.node(1);
-  for (const [name, listen] of Object.entries(LISTENERS))
-    ports[name as keyof typeof ports] = (await listen(node, { authenticationTimeoutMs: 120_000 })).port;
+  for (const [name, listen] of Object.entries(LISTENERS)) {
+    const second = { listen: { host: '127.0.0.1', port: (await freePorts(1))[0]! }, requireLogin: 'password' } as const;
+    if (name === 'http') await listen(node, second);
+    const named = name === 'http' ? {} : { listeners: [{ name: 'passwords', ...second }] };
+    ports[name as keyof typeof ports] = (await listen(node, { authenticationTimeoutMs: 120_000, ...named })).port;
+    passwordPorts[name as keyof typeof ports] = second.listen.port;
+  }
   const rule = { who: 'Group:ops', may: 'all', on: 'all', name: '', isPrefix: false } as const;
   await node.access.change([
     { type: 'add-rule', rule },
@@ -132,6 +138,15 @@ const LOGINS: Record<string, (token: string) => Promise<boolean>> = {
 };
 const CONNECTIONS = Object.entries(LOGINS).filter(([name]) => !name.startsWith('http'));
 
+/** Points this test's clients of a protocol at its second listener, which refuses tokens. */
+function requirePassword(name: keyof typeof ports): void {
+  const usual = ports[name];
+  ports[name] = passwordPorts[name];
+  onTestFinished(() => {
+    ports[name] = usual;
+  });
+}
+
 /** With the wall clock stopped, a short-lived token is valid whenever it is checked, and its login ends soon after. */
 function shortLived(claims: object = ops): Promise<string> {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -162,6 +177,26 @@ test.each(Object.entries(LOGINS))(
     expect(await logIn(valid)).toBe(true);
   },
 );
+
+test.each(Object.entries(LOGINS).filter(([name]) => name !== 'kafka OAUTHBEARER'))(
+  '%s refuses a valid token on a listener that requires a password',
+  async (name, logIn) => {
+    requirePassword(name.split(' ')[0] as keyof typeof ports);
+    expect(await logIn(await issuer.token(ops))).toBe(false);
+  },
+);
+
+test('a Kafka listener that requires a password offers no OAUTHBEARER, and admits its users', async () => {
+  requirePassword('kafka');
+  expect(await (await connectKafka()).send(SaslHandshake, 1, { mechanism: 'OAUTHBEARER' })).toMatchObject({
+    errorCode: Errors.UNSUPPORTED_SASL_MECHANISM,
+    mechanisms: ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512'],
+  });
+  const client = await connectKafka();
+  await client.send(SaslHandshake, 1, { mechanism: 'PLAIN' });
+  const authBytes = Buffer.from('\0root\0eyJa.looks.like-a-token');
+  expect((await client.send(SaslAuthenticate, 2, { authBytes })).errorCode).toBe(Errors.NONE);
+});
 
 test('a connection is closed when its token expires', async () => {
   const since = cluster.events.length;

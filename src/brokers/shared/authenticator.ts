@@ -35,6 +35,7 @@ const MAX_WAITING = 1024;
 
 export class Authenticator {
   readonly #security: FullBrokerSecurity;
+  readonly #tokens: FullBrokerSecurity['tokens'];
   readonly #ownUsers: ReadonlyMap<string, User> | undefined;
   readonly #secret = randomBytes(32);
   /** Cached SCRAM credentials of users with a plain-text password. */
@@ -48,16 +49,21 @@ export class Authenticator {
   #waiting = 0;
 
   /** @param passwords passwords by user name, in addition to the node's users */
-  constructor(security: FullBrokerSecurity, passwords: Readonly<Record<string, string>> | undefined) {
+  constructor(
+    security: FullBrokerSecurity,
+    passwords: Readonly<Record<string, string>> | undefined,
+    allowTokens = true,
+  ) {
     this.#security = security;
+    this.#tokens = allowTokens ? security.tokens : undefined;
     this.#ownUsers = passwords && new Map(Object.entries(passwords).map(([name, password]) => [name, { password }]));
   }
 
-  /** Empty while there are no users to authenticate, and no token issuer. */
+  /** The SASL mechanisms on offer; none while the listener has no users and accepts no tokens. */
   get mechanisms(): readonly string[] {
     const others = [
       ...((this.#ownUsers ?? this.#security.users) === undefined ? [] : SCRAM_MECHANISMS),
-      ...(this.#security.tokens === undefined ? [] : [OAUTHBEARER]),
+      ...(this.#tokens === undefined ? [] : [OAUTHBEARER]),
     ];
     return others.length === 0 ? [] : ['PLAIN', ...others];
   }
@@ -66,15 +72,15 @@ export class Authenticator {
     return this.#security.users?.get(name) ?? this.#ownUsers?.get(name);
   }
 
-  /** Whether there is an issuer, and the password has the form of a token. */
+  /** Whether the listener accepts tokens, and the password has the form of a token. */
   isToken(password: string): boolean {
-    return this.#security.tokens?.isToken(password) === true;
+    return this.#tokens?.isToken(password) === true;
   }
 
   /** @throws VarveError AUTHENTICATION_FAILED, OVERLOADED, CONNECTION_LOST */
   async checkToken(token: string): Promise<TokenLogin> {
-    const login = await this.#security.tokens?.verify(token);
-    if (login === undefined) throw failed('this node has no token issuer');
+    const login = await this.#tokens?.verify(token);
+    if (login === undefined) throw failed('this listener accepts no tokens');
     // Otherwise whoever is called "admin" at the issuer would have the rights of the cluster's.
     if (this.user(login.user) === undefined) return login;
     throw failed(`the token is for ${JSON.stringify(login.user)}, which is the name of a user with a password`);

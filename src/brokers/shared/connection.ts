@@ -230,7 +230,7 @@ export class BrokerConnection {
     return this.#login.access;
   }
 
-  /** The SASL mechanisms on offer; none if the listener has neither users nor a token issuer. */
+  /** The SASL mechanisms on offer; none if the listener has no users and accepts no tokens. */
   get mechanisms(): readonly string[] {
     return this.#host.authenticator.mechanisms;
   }
@@ -300,7 +300,7 @@ export class BrokerConnection {
     return this.#login.withPassword(user, password);
   }
 
-  /** Whether the node has a token issuer, and the text has the form of a token. @internal */
+  /** Whether the listener accepts tokens, and the text has the form of a token. @internal */
   isToken(text: string | undefined): text is string {
     return text !== undefined && this.#host.authenticator.isToken(text);
   }

@@ -73,7 +73,7 @@ export class BrokerListener {
       options,
       environment: node.environment,
       security: node.security,
-      authenticator: new Authenticator(node.security, given.users),
+      authenticator: new Authenticator(node.security, given.users, options.allowTokens),
       ...resources(),
       counters: { steps: 0, peakTurnSteps: 0, refusals: 0, throttledMs: 0 },
       onAuthenticationFailed: ({ remote }, { message }) => {

@@ -20,8 +20,11 @@ export interface ListenerOptions {
   readonly allowPlaintext?: boolean;
   /** Admit clients that do not authenticate. Default: only on loopback, and only without users and `tls.caFile`. */
   readonly allowAnonymous?: boolean;
-  /** Clients must log in, although there is no users file: the users are those that the cluster stores. Default: false. */
-  readonly requireLogin?: boolean;
+  /**
+   * Clients must authenticate even if there is no users file; the users are then those that the cluster stores. With 'password', the
+   * listener also refuses tokens. Default: false.
+   */
+  readonly requireLogin?: boolean | 'password';
   /** The listener's connection limit. Default: the node's `maxConnections`. */
   readonly maxConnections?: number;
   /** Time from accepting a connection to the end of TLS handshake and authentication. Default 10,000. */
@@ -57,6 +60,7 @@ export interface ResolvedListenerOptions
     Omit<ListenerOptions, 'advertise' | 'tls' | 'users' | 'allowPlaintext' | 'requireLogin' | 'listeners'>
   > {
   readonly tls: ServerTlsOptions | undefined;
+  readonly allowTokens: boolean;
 }
 
 const NAMES = Object.keys({
@@ -131,7 +135,8 @@ export function resolveListenerOptions(
 
   const tls = (options.tls ?? node.tls) || undefined;
   const { requireLogin = false } = options;
-  if (typeof requireLogin !== 'boolean') throw invalid(`requireLogin is ${requireLogin}; it must be true or false`);
+  if (typeof requireLogin !== 'boolean' && requireLogin !== 'password')
+    throw invalid(`requireLogin is ${requireLogin}; it must be true, false or "password"`);
   if (requireLogin && options.allowAnonymous) throw invalid('requireLogin and allowAnonymous are both set: choose one');
   const canAuthenticate = requireLogin || (users ?? node.usersFile ?? node.tokens ?? tls?.caFile) !== undefined;
   const isLocal = isLoopback(listen.host);
@@ -158,7 +163,7 @@ export function resolveListenerOptions(
     if (!isInteger(value, 1, Number.MAX_SAFE_INTEGER))
       throw invalid(`${key} is ${value}; it must be a positive integer`);
   }
-  return { listen, tls, allowAnonymous, ...limits };
+  return { listen, tls, allowAnonymous, allowTokens: requireLogin !== 'password', ...limits };
 }
 
 /** @param bound the address in use @throws VarveError INVALID_CONFIG */

@@ -192,7 +192,11 @@ export const LISTENER_SETTINGS: readonly ListenerSetting[] = [
   ['tls.caFile', 'path', 'the CA that signs client certificates (default: clients need none)'],
   ['plaintext', 'switch', 'serve plain text although the node has certificates'],
   ['allowAnonymous', 'switch', 'admit clients that do not authenticate'],
-  ['requireLogin', 'switch', 'admit only users, without a users file: those of "varve user"'],
+  [
+    'requireLogin',
+    'switch',
+    'admit only users, without a users file: those of "varve user"; "password" also refuses tokens',
+  ],
   ['maxConnections', 'integer', 'most open connections (default: 4096; for MQTT, 16384)'],
   ['maxTotalBytes', 'size', 'the size of each memory budget for clients (default: 96MiB, shared by all listeners)'],
 ];

@@ -148,7 +148,7 @@ describe('in the configuration file', () => {
       advertise: kafka.example.com:443
       tls: { certFile: a.pem, keyFile: a.key }
       requireLogin: yes
-    - { name: local, listen: "127.0.0.1:9095", plaintext: true, maxConnections: 2k }`;
+    - { name: local, listen: "127.0.0.1:9095", plaintext: true, maxConnections: 2k, requireLogin: password }`;
     expect((await read(kafka(list))).listeners).toEqual([
       {
         name: 'external',
@@ -157,7 +157,7 @@ describe('in the configuration file', () => {
         tls: { certFile: 'a.pem', keyFile: 'a.key' },
         requireLogin: true,
       },
-      { name: 'local', listen: at(9095), tls: false, maxConnections: 2000 },
+      { name: 'local', listen: at(9095), tls: false, maxConnections: 2000, requireLogin: 'password' },
     ]);
     expect(await read(kafka('\n  # - name: external'))).toEqual({ listen: at(2) });
   });
