@@ -13,10 +13,10 @@ export type QuotaKind = 'produce' | 'consume';
 /** The shortest throttling wait. Shorter ones would cost a timer and a round of replication for every few messages. */
 const MIN_WAIT_MS = 20;
 /**
- * A new connection inherits the throttling that its client still owes, or reconnecting would escape it; but only up to this long, so that
- * its requests do not time out.
+ * A new connection inherits the debt of its quota, or reconnecting would escape it. Many connections can keep that debt above a client's
+ * request timeout, so after this long a new connection goes ahead of its turn, if the meter of `aheadShareOf` allows it.
  */
-const MAX_INHERITED_MS = 10_000;
+export const FIRST_WAIT_MS = 10_000;
 /** The longest single timer; longer waits take several. */
 const MAX_TIMER_MS = 3_600_000;
 /** Kafka's name for a client without a login. */
@@ -34,7 +34,18 @@ interface Flow {
   readonly share: Share;
   /** When the connection's throttling ends. Undefined before its first message. */
   until: number | undefined;
+  hasCounted: boolean;
+  /** The connection's first wait was cut short, and it has not waited for a regular turn since. */
+  isAhead: boolean;
   waiting: { readonly done: Promise<void>; readonly end: () => void } | undefined;
+}
+
+/**
+ * A second meter of a quota, for the bytes that went ahead of their turn; those count on the first meter too. It allows half of the rate,
+ * so that the quota's debt is still paid off.
+ */
+function aheadShareOf({ value, key, quotaKey }: Share): Share {
+  return { value: value / 2, key: `ahead ${key}`, quotaKey: `ahead ${quotaKey}` };
 }
 
 /** The quotas that apply to a connection, by its user and its `name`. */
@@ -90,6 +101,9 @@ export class ClientQuota {
     if (flow === undefined || bytes === 0) return;
     const now = this.#meters.environment.monotonic();
     const isEarly = flow.waiting !== undefined;
+    if (flow.hasCounted && !isEarly) flow.isAhead = false;
+    flow.hasCounted = true;
+    if (flow.isAhead) this.#meters.count(aheadShareOf(flow.share), bytes, now);
     this.#waitUntil(flow, this.#meters.count(flow.share, bytes, now), now);
     if (isEarly && kind === 'produce') this.#onOverrun();
   }
@@ -99,9 +113,13 @@ export class ClientQuota {
     const flow = this.#flowOf(kind);
     if (flow === undefined || (flow.until !== undefined && flow.waiting === undefined)) return 0;
     const now = this.#meters.environment.monotonic();
-    if (flow.until === undefined)
-      this.#waitUntil(flow, Math.min(this.#meters.count(flow.share, 0, now), now + MAX_INHERITED_MS), now);
+    if (flow.until === undefined) this.#inheritDebt(flow, now);
     return flow.waiting === undefined ? 0 : Math.max(1, Math.ceil(flow.until! - now));
+  }
+
+  /** Like `waitMs`, but 0 once this connection has counted a message against the quota. @internal */
+  firstWaitMs(kind: QuotaKind): number {
+    return this.#flowOf(kind)?.hasCounted === false ? this.waitMs(kind) : 0;
   }
 
   /** Resolves when the present wait is over, its quota has changed, or the connection has closed. */
@@ -157,8 +175,16 @@ export class ClientQuota {
       const share = this.#meters.shareOf(LIMITS[kind], user, this.#name);
       if (share?.key === this.#flows[kind]?.share.key) continue;
       this.#flows[kind]?.waiting?.end();
-      this.#flows[kind] = share && { share, until: undefined, waiting: undefined };
+      this.#flows[kind] = share && { share, until: undefined, hasCounted: false, isAhead: false, waiting: undefined };
     }
+  }
+
+  #inheritDebt(flow: Flow, now: number): void {
+    const paidAt = this.#meters.count(flow.share, 0, now);
+    let aheadAt = now + FIRST_WAIT_MS;
+    if (aheadAt < paidAt) aheadAt = Math.max(aheadAt, this.#meters.count(aheadShareOf(flow.share), 0, now));
+    flow.isAhead = aheadAt < paidAt;
+    this.#waitUntil(flow, Math.min(paidAt, aheadAt), now);
   }
 
   #waitUntil(flow: Flow, paidAt: number, now: number): void {

@@ -87,6 +87,25 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     if (dialect.heartbeat !== undefined) expect(producer.silenceMs).toBeLessThan(1500);
   });
 
+  test('a producer that opens a connection for each message gets no more than its rate', async () => {
+    // Each message takes 20 s of the quota, longer than a new connection usually waits.
+    const node = await startNode({ clientId: 'app', produceBytesPerSecond: Math.round(BODY.length / 20) });
+    const { port } = await dialect.listen(node, await anyPort());
+    // The message follows the handshake at once. Kafka needs no handshake.
+    const hello = (id: string) => [...(name === 'kafka' ? [] : dialect.hello(id)), dialect.publish(id, 1)];
+    const { monotonic } = node.environment;
+    let stored = 0;
+    for (const end = monotonic() + 160_000; monotonic() < end; await sleep(500)) {
+      const peer = new RawPeer({ ...dialect, hello }, port, 'app');
+      for (let waits = 0; waits < 60 && peer.stored === 0 && monotonic() < end; waits++) await sleep(500);
+      stored += peer.stored;
+      peer.close();
+    }
+    expect(stored).toBeGreaterThanOrEqual(5);
+    // Eight messages are paid for. The last one is still owed, and one may have gone ahead of its turn.
+    expect(stored).toBeLessThanOrEqual(10);
+  });
+
   test('a connection beyond the quota is refused until another closes, and already open connections count', async () => {
     const node = await startNode();
     const connect = await serve(node, dialect);
@@ -174,7 +193,7 @@ test('a Kafka client gets its throttle time at once, and is not closed as idle w
   await produce();
 });
 
-test('a client cannot escape throttling by opening a new connection', async () => {
+test('a new connection waits for the debt of its quota, but ordinarily for at most 10 s', async () => {
   const node = await startNode({ clientId: 'app', produceBytesPerSecond: BODY.length / 8 });
   const connect = await serve(node, DIALECTS.kafka);
   const first = await connect('app');
@@ -187,6 +206,24 @@ test('a client cannot escape throttling by opening a new connection', async () =
   expect([first.stored, second.stored]).toEqual([1, 0]);
   await sleep(2000);
   expect(second.stored).toBe(1);
+});
+
+test('a Kafka consumer that opens a connection for each fetch gets no more than its rate', async () => {
+  const node = await startNode({ clientId: 'app', consumeBytesPerSecond: Math.round(BODY.length / 20) });
+  const { port } = await listenKafka(node, await anyPort());
+  const dialect = DIALECTS.kafka;
+  new RawPeer({ ...dialect, hello: (id) => [dialect.publish(id)] }, port, 'other');
+  await sleep(1000);
+  const { monotonic } = node.environment;
+  let received = 0;
+  for (const end = monotonic() + 160_000; monotonic() < end; ) {
+    const peer = new RawPeer({ ...dialect, hello: (id) => [dialect.subscribe(id)] }, port, 'app');
+    while (peer.received === 0 && monotonic() < end) await sleep(500);
+    received += peer.received;
+    peer.close();
+  }
+  expect(received).toBeGreaterThanOrEqual(8);
+  expect(received).toBeLessThanOrEqual(10);
 });
 
 test("RocketMQ's gRPC clients get their rates", async () => {

@@ -13,7 +13,7 @@ import type { BrokerConnection, FrameHandler } from '../../shared/connection.js'
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { Produce } from '../protocol/apis/data.js';
 import { KafkaError } from '../protocol/errors.js';
-import { framed, LENGTH_BYTES } from '../protocol/frames.js';
+import { framed, LENGTH_BYTES, readRequestHeader } from '../protocol/frames.js';
 import type { KafkaBroker } from './broker.js';
 import type { PipelinedConnection } from './context.js';
 import type { ClientConnection } from './contract.js';
@@ -21,6 +21,12 @@ import { serveRequest } from './request.js';
 
 /** The maximum number of requests in progress on one connection. */
 const MAX_PIPELINED = 256;
+
+/** Whether a request's first bytes reach to the end of its client id, which follows the API key, the version and the correlation id. */
+function hasClientId(head: Buffer): boolean {
+  const start = LENGTH_BYTES + 10;
+  return head.length >= start && head.length >= start + head.readInt16BE(start - 2);
+}
 
 interface Slot {
   readonly frame: Buffer;
@@ -98,7 +104,10 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   /** KIP-219: a response reports the throttle time at once, and the connection of a client that ignores it is muted. */
   quotaOf(head: Buffer): QuotaKind | undefined {
     if (head.length < LENGTH_BYTES + 2) return this.transport.quota.waitMs('consume') > 0 ? 'consume' : 'produce';
-    return this.#broker.routes.get(head.readInt16BE(LENGTH_BYTES))?.quota;
+    const kind = this.#broker.routes.get(head.readInt16BE(LENGTH_BYTES))?.quota;
+    // The request's own client id selects the quota, since no earlier request may have named it.
+    if (kind !== undefined && hasClientId(head)) this.transport.name = readRequestHeader(head).header.clientId ?? '';
+    return kind;
   }
 
   onFrame(frame: Buffer, budget: RequestBudget): Promise<void> {

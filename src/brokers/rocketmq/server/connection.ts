@@ -1,6 +1,7 @@
 /** One connection: checks each request's signature, runs its handler, and answers in the order of completion. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { type ErrorCode, VarveError } from '../../../main.js';
+import { FIRST_WAIT_MS } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { RemotingError, Request, Status } from '../protocol/codes.js';
@@ -145,7 +146,11 @@ export class RocketmqConnection implements FrameHandler {
       const handler = HANDLERS.get(request.code);
       if (handler === undefined)
         throw new RemotingError(Status.NotSupported, `request type ${request.code} is not supported`);
-      if (handler === send || handler === reply) transport.quota.count('produce', frame.length);
+      if (handler === send || handler === reply) {
+        const waitMs = transport.quota.firstWaitMs('produce');
+        if (waitMs > 0) return this.#afterQuota(waitMs, () => this.#answer(request, frame, budget, hasToken));
+        transport.quota.count('produce', frame.length);
+      }
       const headerBytes = frame.length - request.body.length;
       if (headerBytes > SMALL_HEADER_BYTES) budget.charge(parsedBytes(frame.subarray(0, headerBytes)), 'the header');
       response = handler(this.#broker, this.#client, request, budget);
@@ -157,6 +162,21 @@ export class RocketmqConnection implements FrameHandler {
       (content) => this.#respond(request, content),
       (error: unknown) => this.#refuse(request, error),
     );
+  }
+
+  /**
+   * Holds back a connection's first message until its quota allows it. The message occupies memory meanwhile, so a long wait is refused.
+   * @throws VarveError OVERLOADED
+   */
+  #afterQuota(waitMs: number, answer: () => Promise<void> | undefined): Promise<void> {
+    const { transport } = this.#client;
+    if (waitMs > FIRST_WAIT_MS)
+      throw new VarveError('OVERLOADED', `the client's quota allows the next message in ${waitMs} ms`);
+    transport.pause();
+    const due = transport.quota.whenDue('produce');
+    const answered = due.then(() => (transport.closed ? undefined : answer()));
+    void due.then(() => transport.resume());
+    return answered;
   }
 
   #respond({ flag, opaque, isBinary }: Command, response: Content): void {
