@@ -1,6 +1,6 @@
 /**
  * Changes of users, rules, virtual hosts and policies, on their way into the controller's log. A password becomes SCRAM credentials
- * in the caller's process, and every field is checked again on the node. What the model cannot hold is refused. Errors never quote
+ * in the caller's process, and every field is checked again on the node. Changes that access-model.ts cannot represent are refused. Errors never quote
  * a secret.
  */
 import type { AclRight, AclRule, PasswordHash, PlainAccessChange, StoredChange } from './access-model.js';

@@ -14,7 +14,7 @@ export interface AclSettings {
   readonly tokens?: TokenOptions | undefined;
 }
 
-/** The digest is so short that it cannot single out a plain-text password among many guesses. */
+/** The digest is kept short, so that it cannot be used to confirm a guessed password. */
 const HEX_DIGITS = 4;
 
 /** Computes digests of the node's users and ACLs, ignoring comments and the order of entries. */

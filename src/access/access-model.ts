@@ -2,7 +2,7 @@
 
 /**
  * What a rule allows. 'produce', 'consume' and 'admin' are the operations of the ACL file, and 'all' is every right. The others are
- * parts of those that only Kafka's protocol tells apart. Allowing one has no effect on other listeners.
+ * finer rights that only Kafka's protocol distinguishes. Allowing one of them has no effect on other listeners.
  */
 export type AclRight =
   | 'produce'
@@ -38,8 +38,8 @@ export interface AclRule {
   /** The rule covers only clients at this IP address or in this CIDR block. Needs feature level 6. Default: all. */
   readonly host?: string;
   /**
-   * `produce` or `consume` does not include `describeConfigs`, like Kafka's Write and Read. Rules that differ only in this are the
-   * same rule. Default false.
+   * If true, `produce` or `consume` does not include `describeConfigs`, like Kafka's Write and Read. Rules that differ only in this
+   * field count as the same rule. Default false.
    */
   readonly isExact?: boolean;
 }
@@ -52,11 +52,11 @@ export interface AclClient {
   readonly subject?: string | undefined;
   /** The client's IP address. */
   readonly host?: string | undefined;
-  /** Its names are a token's claims. */
+  /** Whether the client logged in with a token, whose claims are its `names`. */
   readonly hasToken?: boolean;
 }
 
-/** A password as RabbitMQ stores it. It serves logins that send the password itself, so not SCRAM. */
+/** A password as RabbitMQ stores it. It works for logins that send the password itself, but not for SCRAM. */
 export interface PasswordHash {
   /** The hash function. */
   readonly algorithm: 'sha256' | 'sha512';

@@ -38,7 +38,7 @@ export interface FullClientAccess extends ClientAccess {
   readonly subject?: string | undefined;
   /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
   readonly principal: string;
-  /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this exact right overrides that. */
+  /** Whether the client has the right or one that implies it, as in Kafka. Only a deny rule for this exact right overrides that. */
   allowsExactly(right: Exclude<AclRight, 'admin' | 'all'>, resource?: Resource): boolean;
   /**
    * Whether a deny rule forbids the client this operation. `allows` already takes that into account.
@@ -68,7 +68,7 @@ export interface ServerCertificates {
 export interface TokenLogin {
   /** Known to the ACLs as `User:NAME`. */
   readonly user: string;
-  /** When the token expires, by the monotonic clock. The rights do not end by themselves. */
+  /** When the token expires, by the monotonic clock. The caller must end the login then; `accessAt` does not check it. */
   readonly endsAt: number;
   /** As `BrokerSecurity.accessOf`. */
   accessAt(listener: string, host: string): FullClientAccess;
@@ -135,7 +135,7 @@ function clientAccess(
 ): FullClientAccess {
   const { brokerRules } = security;
   const session = new SessionAccess(brokerRules, client, () => false);
-  /** A state machine's log holds the state of resources that have their own ACLs. */
+  /** Denies revoked clients, and non-administrators on a state machine's topic, which holds resources with their own ACLs. */
   const isShut = (resource: Resource | undefined): boolean =>
     isRevoked() ||
     (brokerRules.authorizer !== undefined &&

@@ -52,7 +52,7 @@ export class Grants {
   #denying: ReadonlyMap<string, readonly AclRule[]> | undefined;
   #policies: ReadonlyMap<string, readonly Policy[]> | undefined;
 
-  /** Create a new instance once `loadPatternsOf` has finished. */
+  /** Patterns match nothing until `loadPatternsOf` has finished, so create a new instance after that. */
   constructor(state: AccessState) {
     this.#state = state;
   }
@@ -202,7 +202,7 @@ function isOpenEnded({ on, isPrefix }: Pick<AclRule, 'on' | 'isPrefix'>): boolea
   return isPrefix || on === 'all';
 }
 
-/** A JMS consumer of `orders.>` reads every destination below `orders`, among them perhaps one that the rule names. */
+/** Whether a JMS wildcard such as `orders.>`, which reads every destination below `orders`, may include one that the rule names. */
 function meetsWildcard(rule: AclRule, { type, name }: Resource): boolean {
   if (rule.on !== type || !isInVirtualHost(type)) return false;
   const start = /^((?:[^.]*\.)*?)[*>](?:\.|$)/.exec(name)?.[1];

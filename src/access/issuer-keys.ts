@@ -13,14 +13,14 @@ import { obstacleToFetching, type TokenOptions } from './token-options.js';
 
 /** How long a key that the issuer has withdrawn is still accepted. */
 const REFRESH_MS = 300_000;
-/** With `FETCH_MS`, less than the time that a client has for its login. */
+/** The shortest time between fetches. Together with `FETCH_MS`, it must stay below a client's login timeout. */
 const MIN_INTERVAL_MS = 2000;
 const FETCH_MS = 5000;
 const DOCUMENT_BYTES_MAX = 1024 * 1024;
-/** Logins that wait for a fetch. They must leave room for those whose key is known. */
+/** The limit on logins that wait for a fetch, which leaves room for logins whose key is known. */
 const MAX_WAITING = 512;
 
-/** From a token's header. */
+/** The algorithm and key id in a token's header. */
 type KeyWanted = { readonly alg: string; readonly kid?: string };
 
 export interface IssuerParts {
@@ -35,7 +35,7 @@ export class IssuerKeys {
   readonly #fetches = new SerialQueue();
   readonly #stopping = new AbortController();
   #keys: JWTVerifyGetKey | undefined;
-  /** The last document of keys; empty after a failure. */
+  /** The last key set (JWKS) that was fetched, as text; empty after a failure. */
   #document = '';
   #failure = '';
   #discoveredUrl: string | undefined;
@@ -61,8 +61,8 @@ export class IssuerKeys {
   }
 
   /**
-   * The keys that can have signed a token. An unknown one waits for the next fetch instead of failing: clients give up after a refused
-   * login, and a flood of forged tokens must not get the first token after a rotation refused.
+   * The keys that can have signed a token. For an unknown key, this waits for the next fetch instead of failing, because clients give
+   * up after a refused login. So forged tokens that use up the fetches cannot get a valid token refused after a key rotation.
    * @throws VarveError CONNECTION_LOST if the issuer would have to be asked, and does not answer; OVERLOADED
    */
   async find(header: KeyWanted): Promise<object[]> {

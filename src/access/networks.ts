@@ -4,7 +4,7 @@ import { isIPv4 } from 'node:net';
 const MAPPED_IPV4 = '0'.repeat(80) + '1'.repeat(16);
 
 /**
- * The IP version followed by the significant bits, so that a block's result is a prefix of that of each of its addresses. An
+ * Returns the IP version and the significant bits as text, so a block contains an address if its text is a prefix of the address's. An
  * IPv4 address mapped into IPv6, which is how a dual-stack socket reports its client, counts as IPv4.
  * @returns undefined unless the text is an address or a CIDR block
  */

@@ -43,7 +43,7 @@ const RENEW_MS = 10_000;
 
 export class NodeSecurity {
   readonly transport: Transport;
-  /** Undefined without an issuer. */
+  /** The token verifier; undefined without an issuer. */
   readonly tokens: Tokens | undefined;
   /** The rules for clients of brokers. */
   readonly brokerRules = this.#sessionRules();
@@ -139,7 +139,7 @@ export class NodeSecurity {
     return this.#ownAuthorizer !== undefined;
   }
 
-  /** Whether ACLs apply to every client, and not only to stored users and those of tokens. */
+  /** Whether ACLs apply to every client, and not only to stored users and clients with a token. */
   get isEnforced(): boolean {
     return this.followsStoredRules ? this.#stored.isEnforced : this.#options.enforceAcls !== 'off';
   }
@@ -298,14 +298,14 @@ export class NodeSecurity {
         !this.binds(client) || this.#grants.allows(client, operation, resource, withConfigs) || byOwn(request, client)
       );
     };
-    // A stored right may have been removed while the node was down.
+    // Ignore stored rights until the node has caught up: one may have been removed while it was down.
     const inForce: Granter = this.#isCurrent ? both : byOwn;
     const isOpen = !isEnforced && users.size === 0 && this.tokens === undefined;
     const denier = this.#grants.hasDenyRules ? this.#denies : undefined;
     const forBrokers = this.#options.virtualTopicAcls ? withVirtualTopics(inForce, denier) : inForce;
     this.brokerRules.authorizer = isOpen ? undefined : forBrokers;
     this.brokerRules.denier = isOpen ? undefined : denier;
-    // Without certificates, no stored rule could name a client of the node's own port, and the first would lock the operator out.
+    // Without certificates, no stored rule can name a client of the node's own port, so enforcing them there would lock the operator out.
     const isNativeOpen = own === undefined && (this.#certificates === undefined || (this.#isCurrent && !isEnforced));
     this.#nativeRules.authorizer = isNativeOpen ? undefined : inForce;
     this.#nativeRules.denier = isNativeOpen ? undefined : denier;
@@ -342,7 +342,7 @@ export class NodeSecurity {
   }
 }
 
-/** Creating the queue of a virtual topic subscribes to the topic, and every listener can read that queue. */
+/** Also requires `consume` on a virtual topic to create or read one of its queues, since every listener can reach those queues. */
 function withVirtualTopics(allows: Granter, denies: Denier | undefined): Granter {
   return (request, client, withConfigs) => {
     if (!allows(request, client, withConfigs)) return false;

@@ -30,7 +30,7 @@ export interface SessionRules {
   readonly authorizer: Granter | undefined;
   /** Evaluates deny rules; undefined if there are none. It changes only together with `authorizer`. */
   readonly denier: Denier | undefined;
-  /** Until the node has caught up after its start: the rules as it last knew them. `authorizer` allows less meanwhile. */
+  /** The rules that the node last knew, set only until it has caught up after its start. `authorizer` allows less meanwhile. */
   readonly lastKnown: Granter | undefined;
   isInternal(topic: string): boolean;
   onDenied(denial: Denial): void;
@@ -88,7 +88,7 @@ export class SessionAccess {
     return this.#answers.get(question) ?? this.#remember(question, denier(this.#client, right, target));
   }
 
-  /** Whether there is anything that this client may do with a resource; if not, it is not told that it exists. */
+  /** Whether the client has any right on a resource. If not, the client must not learn that the resource exists. */
   mayKnow(topic: string | undefined, resource?: Resource): boolean {
     const hasRight = OPERATIONS.some((operation) => this.allows(operation, topic, resource));
     return hasRight && !this.isDenied('any', topic, resource);

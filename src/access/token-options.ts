@@ -3,7 +3,7 @@ import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
 import { didYouMean } from '../suggestion.js';
 
-/** The OAuth 2.0 or OpenID Connect server whose signed tokens (JWT) log clients in at every listener. */
+/** The OAuth 2.0 or OpenID Connect server whose signed tokens (JWT) log clients in at the listeners. */
 export interface TokenOptions {
   /** The `iss` claim, letter for letter. */
   readonly issuer: string;
@@ -21,7 +21,7 @@ export interface TokenOptions {
 
 export const TOKEN_OPTIONS = ['issuer', 'audience', 'jwksUrl', 'userClaim', 'groupsClaim', 'algorithms'];
 
-/** Without HMAC, where whoever can verify a token can also forge one, and without "none". */
+/** The allowed signature algorithms. "none" is excluded, and so is HMAC, with which whoever can verify a token can forge one. */
 export const TOKEN_ALGORITHMS = [
   ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512'],
   ...['ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519'],

@@ -7,20 +7,20 @@ import { IssuerKeys, type IssuerParts } from './issuer-keys.js';
 import { TOKEN_ALGORITHMS } from './token-options.js';
 import { isUserName } from './users.js';
 
-/** How far the issuer's clock may be ahead. A token gets no such grace at its end. */
+/** How far the issuer's clock may be ahead. No such tolerance applies to a token's expiry. */
 const CLOCK_SKEW_SECONDS = 60;
 /** With `MAX_WAITING`, bounds the memory of tokens that wait for a key or a thread. */
 const TOKEN_BYTES_MAX = 32 * 1024;
 const MAX_WAITING = 1024;
-/** A user's groups are stored with each of its wills and delayed messages. */
+/** The size limit of a user's groups, which are stored with each of its MQTT wills and delayed messages. */
 const GROUPS_BYTES_MAX = 8192;
-/** How rules, listings and MQTT's client ids name anonymous clients and certificates. */
+/** Names that a token's user must not have, because rules, listings and MQTT use them for anonymous clients and certificates. */
 const RESERVED_NAME = /^(?:ANONYMOUS$|\*$|(?:CN|DNS|URI|email):|(?:CN|C|L|ST|STREET|O|OU|UID|DC|\d+(?:\.\d+)+)=)/;
 
 export interface VerifiedToken {
   readonly user: string;
   readonly groups: readonly string[];
-  /** When it expires, by the monotonic clock. */
+  /** When the token expires, by the monotonic clock. */
   readonly endsAt: number;
 }
 
@@ -36,7 +36,7 @@ export function refusedToken(reason: string): VarveError {
 export class Tokens {
   readonly keys: IssuerKeys;
   readonly #parts: IssuerParts;
-  /** One at a time: the threads that check signatures also do the store's file operations. */
+  /** Signatures are checked one at a time, since the same threads also do the store's file operations. */
   readonly #checks = new SerialQueue();
   #waiting = 0;
 
@@ -66,7 +66,7 @@ export class Tokens {
     const { decodeJwt, decodeProtectedHeader, errors, jwtVerify } = await import('jose');
     const { issuer, audience, algorithms = TOKEN_ALGORITHMS } = this.#parts.options;
     try {
-      // Tokens that no key could save cause no fetch.
+      // Check the algorithm and the issuer first, so that such invalid tokens cause no key fetch.
       const { alg = '', kid } = decodeProtectedHeader(token);
       if (!algorithms.includes(alg)) throw refusedToken('its signature algorithm is not allowed');
       if (decodeJwt(token).iss !== issuer) throw refusedToken('it is from another issuer');
@@ -100,14 +100,14 @@ export class Tokens {
   }
 }
 
-/** A claim's own name may contain dots, as a URL does. */
+/** Finds a claim by its whole name, which may contain dots as a URL does, or else by a dotted path. */
 function claimOf(claims: JWTPayload, name: string): unknown {
   const step = (value: unknown, key: string): unknown =>
     typeof value === 'object' && value !== null && Object.hasOwn(value, key) ? Reflect.get(value, key) : undefined;
   return step(claims, name) ?? name.split('.').reduce(step, claims);
 }
 
-/** Groups that cannot be read fail the login, since a rule may deny one of them something. */
+/** Reads the groups. If they are unreadable the login fails, since a deny rule might name one of them. */
 function groupsOf(claims: JWTPayload, name: string): string[] {
   const value = claimOf(claims, name) ?? [];
   const groups = typeof value === 'string' && /^(?:scope|scp)$/.test(name) ? value.split(' ') : [value].flat();

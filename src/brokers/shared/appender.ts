@@ -1,6 +1,6 @@
 /**
- * This node's appends to one partition, as an idempotent producer. A batch whose leader was lost is repeated to the next one, which
- * stores it once and in order. A client would repeat it too, but nothing could tell its second send from a new message.
+ * This node's appends to one partition, as an idempotent producer. After a leader change, a batch is retried on the new leader, which
+ * stores it once and in order. A retry by the client instead could not be told from a new message.
  */
 import {
   BatchBuilder,
@@ -74,7 +74,7 @@ export class IdempotentAppender implements Appender {
   readonly #timeoutMs: number;
   /** The unanswered batches, oldest first. */
   readonly #queue: Batch[] = [];
-  /** The base offsets or errors of the first batches of the queue. */
+  /** The outcomes (base offset or error) of the batches that were sent, which are the first ones in `#queue`. */
   #inFlight: Promise<number | VarveError>[] = [];
   #producer: { readonly id: number; sequence: number; appendedAt: number } | undefined;
   #isPumping = false;
@@ -123,7 +123,7 @@ export class IdempotentAppender implements Appender {
       this.#queue.push({ builder, acks, expectedOffset, deadline, onSeal, resolve, reject, openAttempts: 0 });
       const isIdle = !this.#isPumping;
       this.#isPumping = true;
-      // Without a call in flight, the pump is about to send, or is waiting to retry.
+      // If `#pump` is running with nothing in flight, it will send this batch itself, at once or after its retry delay.
       void Promise.resolve().then(() => (isIdle ? this.#pump() : this.#inFlight.length > 0 && this.#send()));
     });
   }
@@ -201,7 +201,7 @@ export class IdempotentAppender implements Appender {
       );
   }
 
-  /** Whether the first batch's condition has failed for good. An attempt that is delayed could still get an offset beyond the end. */
+  /** Whether the first batch's `expectedOffset` can no longer be met. One beyond the log's end may still be, by a delayed attempt. */
   #hasFailedCondition({ code }: VarveError): boolean {
     return code === 'OFFSET_TAKEN' || (code === 'OFFSET_OUT_OF_RANGE' && this.#queue[0]!.openAttempts === 0);
   }

@@ -81,7 +81,7 @@ export class Authenticator {
   async checkToken(token: string): Promise<TokenLogin> {
     const login = await this.#tokens?.verify(token);
     if (login === undefined) throw failed('this listener accepts no tokens');
-    // Otherwise whoever is called "admin" at the issuer would have the rights of the cluster's.
+    // Refuse the names of local users, or an "admin" at the issuer would get the rights of the cluster's "admin".
     if (this.user(login.user) === undefined) return login;
     throw failed(`the token is for ${JSON.stringify(login.user)}, which is the name of a user with a password`);
   }
@@ -106,7 +106,7 @@ export class Authenticator {
     if (proved !== undefined && timingSafeEqual(proof, proved) && isAdmitted(user, from)) return;
     const [mechanism = 'SCRAM-SHA-256'] = Object.keys(user?.scram ?? {}) as ScramMechanism[];
     const { salt, iterations, storedKey } = await this.#credential(name, mechanism);
-    // Derive a key even for a user with a hash, so that the answer takes as long.
+    // Derive a key even for a user with a hash, so that timing does not reveal the kind of credential.
     const given = await this.#derive(mechanism, password, salt, iterations);
     if (!timingSafeEqual(given.storedKey, storedKey) && !matchesHash(user, password)) throw wrongPassword();
     this.#confirm(name, user, from);

@@ -1,10 +1,10 @@
 /** A limit on the bytes that connections hold together. Connections that find no room wait in order. */
 
-/** A connection that holds at most this part of the limit does not wait for those that hold more, unless the budget is overdrawn. */
+/** A connection that holds at most this fraction of the limit is exempt from waiting, unless the budget is overdrawn. */
 const LIGHT_PART = 1 / 64;
 const OVERDRAWN_FACTOR = 1.5;
 
-/** What the shares of a budget have in common. */
+/** The state of all budgets that share one limit. */
 interface Pool {
   readonly maxBytes: number;
   usedBytes: number;
@@ -61,10 +61,10 @@ export class Budget {
   }
 
   /**
-   * Takes bytes if they fit.
-   * @param mayExceed for takers that hold a part already, and might all wait for each other: one at a time may pass the limit,
-   *   until its `cancel`
-   * @returns false if they do not; `onTaken` is then called once they have been taken
+   * Reserves bytes if they fit.
+   * @param mayExceed set by callers that already hold memory and could deadlock; one of them at a time may exceed the limit, until it
+   *   calls `cancel`
+   * @returns false if the bytes do not fit yet; `onTaken` is then called once they are reserved
    */
   take(bytes: number, onTaken: () => void, mayExceed = false): boolean {
     const { waiting, debtor } = this.#pool;

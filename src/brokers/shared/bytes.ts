@@ -157,7 +157,7 @@ export class ByteWriter {
     return this;
   }
 
-  /** The largest int64 is read as 2^63, and written back as it was. */
+  /** Writes 2^63 as the largest int64, because the reader rounds that value up to 2^63. */
   int64(value: number): this {
     if (value >= 2 ** 63) return this.int32(0x7fff_ffff).int32(-1);
     return this.int32(Math.floor(value / 2 ** 32)).int32(value);
@@ -206,7 +206,7 @@ export class ByteWriter {
   take(): Buffer {
     if (this.#views.length > 0) return Buffer.concat(this.takeParts());
     const taken = this.buffer.subarray(this.#start, this.end);
-    // The room that one large write needed is not kept.
+    // Drop a buffer that has grown for one large write.
     if (this.buffer.length > 8 * this.#slabBytes) [this.buffer, this.end] = [EMPTY, 0];
     this.#start = this.end;
     return taken;

@@ -1,7 +1,7 @@
 /**
  * The quotas of one connection, for every protocol: docs/reference/quotas.md.
  *
- * A message is counted when it passes, whatever its size, and the next one in that direction waits until it is paid for. Nothing else
+ * A message is counted when it passes, whatever its size, and the next one in that direction waits until the rate has covered it. Nothing else
  * waits, so acknowledgements and heartbeats go on. While the cluster has no quotas, each call returns after one comparison.
  */
 import { type FullClientAccess, type ClientIdentity, type Timer, VarveError } from '../../main.js';

@@ -102,13 +102,13 @@ const BORROWED_BYTES = { min: 16 * 1024, max: 8 * 1024 * 1024 };
 const FRAME_OVERHEAD_BYTES = 4096;
 /** The work steps charged for a frame whose handler counts none. */
 const FRAME_STEPS = 8;
-/** Time for a closing connection's last bytes. */
+/** How long a closing connection may take to send its last bytes. */
 const LINGER_MS = 1000;
 /** How long replies are awaited after a client has ended its side. It may still read, as `nc` does, or be gone. */
 const HALF_OPEN_MS = 5000;
 /** While the listener's memory is exhausted, clients that hold some and make no progress for this long are closed. */
 const STALL_MS = { exhausted: 5000, overdrawn: 1000 };
-/** A client is closed if more is written while this much is unsent, or four times its limit if that is more. */
+/** A write closes the connection if the unsent bytes exceed both this and four times `maxConnectionBytes`. */
 const MAX_UNSENT_BYTES = 128 * 1024 * 1024;
 /** With `renewsLate`: how long a connection whose token has expired may be idle. */
 const RENEWAL_MS = 1000;
@@ -240,7 +240,7 @@ export class BrokerConnection {
     return this.#closed;
   }
 
-  /** Whether more output is welcome. Check it before building a large response or pushing a message. */
+  /** Whether the connection has room for more output. Check it before building a large response or pushing a message. */
   get writable(): boolean {
     return this.#output.writable;
   }
@@ -260,7 +260,7 @@ export class BrokerConnection {
     while (!this.mayDeliver) await (this.writable ? this.quota.whenDue('consume') : this.whenWritable());
   }
 
-  /** A quota keeps the socket from being read, so the client's silence means nothing. */
+  /** Whether a quota has stopped reading from the socket. Heartbeats must not count as missed meanwhile. */
   get isThrottled(): boolean {
     return this.#isThrottled;
   }

@@ -42,7 +42,7 @@ export class BrokerListener {
   #server: StreamServer | undefined;
   /** The clients, oldest first, keyed by both ends' addresses, which is all that a TLS socket has in common with its TCP socket. */
   readonly #clients = new Map<string, Client>();
-  /** Clients that had not authenticated when last looked at. Oldest first. */
+  /** Candidates for eviction, oldest first. Some may have authenticated since they were added. */
   readonly #unauthenticated = new Set<Client>();
   /** Connections that came before the node knew the cluster's users and ACLs. They are not read. */
   readonly #early = new Set<BrokerConnection>();
@@ -50,12 +50,12 @@ export class BrokerListener {
   /** Error counts by error code. */
   readonly #errors = new Map<string, number>();
   readonly #loggedAt = new Map<string, number>();
-  /** Byte totals cover closed connections only. */
+  /** Counters for the metrics. The byte totals cover closed connections only. */
   readonly #totals = { accepted: 0, failedLogins: 0, bytesIn: 0, bytesOut: 0 };
   #address!: Address;
   #closing: Promise<void> | undefined;
   #named: readonly BrokerListener[] = [];
-  /** A protocol gets no client before all of its ports are open. */
+  /** False until all ports of the protocol are open; connections are refused until then. */
   #isServing = false;
 
   private constructor(

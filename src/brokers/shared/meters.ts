@@ -10,7 +10,7 @@ import { type Environment, invariant, type Node, type QuotaLimits } from '../../
 const BURST_MS = 1000;
 /** The limit on quota meters, since clients choose their own ids. Beyond it, clients without a meter share one for each stored quota. */
 export const MAX_METERS = 32_768;
-/** Names are cut to this length, which is one more than a stored quota's name may have. */
+/** Names in keys are cut to this length, which is one more than the longest name in a stored quota. */
 const NAME_LENGTH = 256;
 
 /** The limit that applies to a client. */
@@ -53,7 +53,7 @@ export class Meters {
     const quota = this.#node.quotas.state.find(limit, user, clientId);
     if (quota === undefined) return undefined;
     const value = quota[limit]!;
-    // A new rate begins with a new meter, so no debt outlasts the quota that caused it.
+    // The rate is part of the key, so changing a quota discards the debt from its old rate.
     const kind = limit === 'maxConnections' ? limit : `${limit} ${value}`;
     const names = [quota.user === undefined ? null : user, quota.clientId === undefined ? null : clientId];
     return {

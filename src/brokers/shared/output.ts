@@ -10,7 +10,7 @@ import type { UnsentBodies } from './unsent-bodies.js';
 
 export const BODY_BYTES = 64 * 1024;
 const SLICE_BYTES = 1024 * 1024;
-/** Shared bodies are sent in slices of this size, because the rest of a slice is written when the socket has room, which no pacer sees. */
+/** The slice size for shared bodies. It is small because the socket writes the rest of a slice by itself, outside the pacer's control. */
 const SHARED_SLICE_BYTES = 256 * 1024;
 /** The work of writing a slice, in a pacer's steps. */
 const SLICE_STEPS = 100;
@@ -21,13 +21,13 @@ const SHARER_BYTES = { plain: 16 * 1024, encrypted: 64 * 1024 };
 /** The memory of a buffer object. A smaller buffer counts as this much. */
 const MIN_BUFFER_BYTES = 128;
 const JOINED_BYTES = 64 * 1024;
-/** Unsent bytes from which the connection is not writable. */
+/** The connection is not writable while this many bytes are unsent. */
 const HIGH_WATER_BYTES = 1024 * 1024;
 
 /** Each node has one pacer for all writes of shared bodies, so that a broadcast delays neither heartbeats nor other clients. */
 const pacers = new WeakMap<Environment, Pacer>();
 
-/** A body as it is sent. The pieces are views of it, and the protocol's framing between them. */
+/** A body in its wire format: a sequence of pieces, which are views of the body and the protocol's framing between them. */
 export interface FramedBody {
   readonly body: Buffer;
   readonly pieces: Iterator<Buffer>;
@@ -54,7 +54,7 @@ interface Slice {
 }
 
 export class Output {
-  /** When the socket last took bytes, or got some to send after having none. */
+  /** When the socket last accepted bytes, or when the output last became non-empty. */
   progressAt: number;
   readonly #environment: Environment;
   readonly #socket: InPlaceSocket;
@@ -67,7 +67,7 @@ export class Output {
   /** Bytes charged to the budget besides the held bodies. */
   #chargedBytes = 0;
   #bytes = 0;
-  /** Bytes added since the last time that everything had been sent. It tells light clients from heavy ones. */
+  /** Bytes added since the output was last empty, which distinguishes light clients from heavy ones. */
   #burstBytes = 0;
   #isSending = false;
   #isDiscarded = false;

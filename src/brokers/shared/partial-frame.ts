@@ -54,7 +54,7 @@ export class PartialFrame {
     return this.#awaitedBytes > 0;
   }
 
-  /** Takes the whole frame's memory, if there is plenty. */
+  /** Reserves the whole frame's memory in advance, if the budgets have room. */
   advance(advances: Budget): void {
     const bytes = this.maxBytes;
     if (bytes > MAX_ADVANCE_BYTES || !advances.fits(bytes) || this.#budget.isExhausted || !this.#budget.fits(bytes))
@@ -73,7 +73,7 @@ export class PartialFrame {
     if (this.filledBytes === this.#buffer.length) {
       const bytes = Math.min(this.maxBytes, Math.max(FIRST_BYTES, GROWTH * (this.filledBytes || chunk.length)));
       const more = bytes - this.#takenBytes;
-      // The beginnings of large frames must not take the room that is left for light clients.
+      // Judge a frame by its declared length, so that large frames do not use up the memory that is kept for light clients.
       const knownBytes = this.frameBytes === this.maxBytes ? this.maxBytes : bytes;
       if (bytes <= SMALL_FRAME_BYTES || this.#budget.spares(heldBytes + knownBytes)) this.#budget.add(more);
       else if (!this.#budget.take(more, this.#onTaken, true)) {

@@ -10,7 +10,7 @@ export const MAX_REQUEST_BYTES = 64 * 2 ** 20;
 export const MAX_REQUEST_STEPS = 200_000;
 /** A connection may hold this much however full the node is, so that ordinary requests are never refused. */
 const ASSURED_BYTES = 64 * 1024;
-/** Filling memory is work too. */
+/** Charging this many bytes also counts as one work step. */
 const BYTES_PER_STEP = 1024;
 
 /** What the budgets of one connection share. */
@@ -63,7 +63,7 @@ export class RequestBudget {
   }
 
   /**
-   * Like `charge`, but waits for memory. A request that holds some already does not wait, since two might wait for each other.
+   * Like `charge`, but waits for memory. A request that already holds memory does not wait, since two such requests could deadlock.
    * @returns a promise if it has to wait
    */
   reserve(bytes: number, what: string): Promise<void> | undefined {
@@ -107,7 +107,7 @@ export class RequestBudget {
     return waiting;
   }
 
-  /** Gives back all memory. Later charges are still limited, but hold nothing. Idempotent. */
+  /** Gives back all memory. Later charges are checked against the limit, but reserve no memory. Idempotent. */
   end(): void {
     if (this.#bytes > 0) this.release(this.#bytes);
     this.#hasEnded = true;

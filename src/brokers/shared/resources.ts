@@ -33,7 +33,7 @@ interface Closable {
   close(reason: unknown): void;
 }
 
-/** All that connections hold before their login. Beyond the limit, the one that has held something for longest is closed. */
+/** The memory of connections that have not logged in. Beyond the limit, the connection that has held memory for longest is closed. */
 export class PreLoginMemory {
   readonly #held = new Map<Closable, number>();
   #bytes = 0;

@@ -1,4 +1,4 @@
-/** The life of a broker on a node: check its machines, listen, open its state in the background, and close with the node. */
+/** A broker's life cycle on a node: check its state machines, listen, open its state in the background, and close with the node. */
 import { type Address, type Node, retry, sleep, VarveError } from '../../main.js';
 import type { Protocol } from './connection.js';
 import { BrokerListener, type ListenerOptions } from './listener.js';

@@ -1,4 +1,4 @@
-/** The port of a listener with TLS. It is not simulated. */
+/** The TLS server of a listener. It always uses real sockets, also in simulations. */
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';

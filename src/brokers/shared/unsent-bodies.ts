@@ -3,7 +3,7 @@ import type { Budget } from './budget.js';
 
 export class UnsentBodies {
   readonly #budget: Budget;
-  /** Counts connections by place in memory, since each may have its own view of the bytes. */
+  /** The number of connections that hold each body, keyed by its memory range, since each may have its own view of the bytes. */
   readonly #holders = new Map<ArrayBufferLike, Map<string, number>>();
 
   constructor(budget: Budget) {

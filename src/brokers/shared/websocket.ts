@@ -4,7 +4,7 @@
  * `BrokerConnection`, whose limits and deadlines hold as for any client.
  *
  * A browser lets every page connect to every address, with the user's network position and client certificate. Only the `Origin`
- * header tells them apart. It is not compared with `Host`, which DNS rebinding would defeat.
+ * header identifies the page. It is not compared with `Host`, which DNS rebinding would defeat.
  */
 import { isUtf8 } from 'node:buffer';
 import { Duplex } from 'node:stream';
@@ -28,7 +28,7 @@ export interface WebSocketOptions {
   readonly allowedOrigins?: readonly string[];
 }
 
-/** How a protocol travels over WebSocket. None of its connections may begin with the letter G. */
+/** How a protocol travels over WebSocket. Its plain connections must not begin with the letter G, which marks an HTTP `GET`. */
 export interface WebSocketProtocol {
   /** The values of `Sec-WebSocket-Protocol` that the protocol accepts, in order of preference. */
   readonly subprotocols: readonly string[];
@@ -146,7 +146,7 @@ export class WebSocketTunnel {
     return messages.length === 1 ? messages[0]! : Buffer.concat(messages);
   }
 
-  /** Sends one message. `ws` would need it in one buffer, which is a copy of its body for each client. */
+  /** Sends one message. It bypasses `ws`, which needs a single buffer and so would copy the body for each client. */
   send(bytes: Buffer | string | readonly Buffer[]): void {
     const parts = typeof bytes === 'string' ? [Buffer.from(bytes, 'latin1')] : Buffer.isBuffer(bytes) ? [bytes] : bytes;
     const isText = this.#protocol.prefersText && parts.every((part) => isUtf8(part));
@@ -159,13 +159,13 @@ export class WebSocketTunnel {
     this.#wire.destroy();
   }
 
-  /** Nothing may follow a close frame. */
+  /** Sends frames, unless the WebSocket is closing: nothing may follow a close frame. */
   #sendFrames(parts: readonly Buffer[]): void {
     if (this.#socket === undefined || this.#socket.readyState !== this.#socket.OPEN) return;
     for (const part of parts) this.#ends.send(part);
   }
 
-  /** A client sends nothing more until it has the response, so the request ends with a chunk. */
+  /** Reads the upgrade request. It ends at the end of a chunk, since a client sends nothing more until it has the response. */
   #readRequest(chunk: Buffer): void {
     const isRepeated = this.#request.endsWith('\r\n\r\n');
     this.#request += chunk.toString('latin1');
