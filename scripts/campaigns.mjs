@@ -52,6 +52,10 @@ const CAMPAIGNS = {
     about: 'greedy Kafka and AMQP producers get their quota, beside a light one (needs KAFKA_HOME)',
     commands: ['node test/operations/quotas.mjs'],
   },
+  compression: {
+    about: "a zstd topic takes at most 1.2 times Kafka's space (needs Kafka's jars)",
+    commands: ['node test/operations/compression.mjs'],
+  },
   networks: {
     about: 'Kafka clients in two network namespaces use one cluster through a leader change',
     commands: ['node test/deploy/listeners.mjs'],
