@@ -124,9 +124,8 @@ function plan(alteration: Alteration, context: RequestContext): readonly [topic:
   refuseInternal(topic);
   const { view } = context.node.cluster;
   const defaults = defaultConfigsOf(view);
-  const stored = configsOf(topic);
-  const wanted = changed(ownConfigsOf(topic, defaults), configs, TOPIC_CONFIGS, context, stored);
-  return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted, stored), view.maxBatchBytes, defaults)];
+  const wanted = changed(ownConfigsOf(topic, defaults), configs, TOPIC_CONFIGS, context, configsOf(topic));
+  return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted), view.maxBatchBytes, defaults)];
 }
 
 /** Picks the defaults for new topics out of the changes to cluster-wide broker configs, and validates them. */

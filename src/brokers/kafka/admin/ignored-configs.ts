@@ -7,7 +7,7 @@ import { TOPIC_CONFIGS } from '../configs/topic-configs.js';
 import type { RequestContext } from '../server/contract.js';
 
 const TUNING =
-  /^(errors|file|remote\.copy|remote\.log\.delete)\.|^(max\.decompressed\.message\.bytes|preallocate|segment\.index\.bytes)$/;
+  /^(errors|file|remote\.copy|remote\.log\.delete)\.|^(compression\.\w+\.level|max\.decompressed\.message\.bytes|preallocate|segment\.index\.bytes)$/;
 
 /** @param configs valid configs that a client has just set */
 export function warnOfIgnored(

@@ -259,26 +259,19 @@ export function defaultChangesFor(view: ClusterView, wanted: ConfigValues): Topi
   return changes;
 }
 
-/**
- * @param stored the topic's present configs; a compression level among them may stay, so that the others can still be changed
- * @returns the canonical values
- * @throws KafkaError INVALID_CONFIG
- */
-export function checkTopicConfigs(given: ConfigValues, stored?: ConfigValues): ConfigValues {
+/** @returns the canonical values @throws KafkaError INVALID_CONFIG */
+export function checkTopicConfigs(given: ConfigValues): ConfigValues {
   const configs = new Map<string, string>();
   for (const [name, text] of given) {
     const definition = TOPIC_CONFIGS.get(name);
     if (definition === undefined) throw invalid(`Unknown topic config name: ${excerpt(name)}`);
-    const value = parseConfig(name, definition, text);
-    if (/^compression\.\w+\.level$/.test(name) && value !== definition.default && value !== stored?.get(name))
-      throw invalid(
-        `Invalid value ${value} for configuration ${name}: Varve has only the default level, ${definition.default}`,
-      );
-    configs.set(name, value);
+    configs.set(name, parseConfig(name, definition, text));
   }
   const config = lookUp(configs);
   if (BigInt(config('min.compaction.lag.ms')) > BigInt(config('max.compaction.lag.ms')))
     throw invalid('min.compaction.lag.ms must not be greater than max.compaction.lag.ms');
+  if (config('compression.gzip.level') === '0')
+    throw invalid('Invalid value 0 for configuration compression.gzip.level: expected -1, or 1 to 9');
   if (config('remote.storage.enable') !== 'true') return configs;
   if (config('cleanup.policy').includes('compact'))
     throw invalid('remote.storage.enable must be false for a compacted topic');
