@@ -5,6 +5,7 @@
  */
 import { createHash, subtle } from 'node:crypto';
 import type { Readable } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { CompletedPart, S3 } from '@aws-sdk/client-s3';
 import { abortable } from '../abort.js';
 import { VarveError } from '../errors.js';
@@ -203,12 +204,18 @@ function loadPackage(): typeof import('@aws-sdk/client-s3') {
   }
 }
 
-/** Copies each piece as it arrives, so that no turn of the event loop copies the whole. */
+/**
+ * Reads a reply's body, one piece in each turn of the event loop. Node.js would otherwise read up to 2 MiB from every socket in one
+ * turn, and producers would wait behind a whole read-ahead window.
+ */
 async function collect(stream: Readable, size: number | undefined): Promise<Buffer> {
   if (size === undefined) return Buffer.concat(await stream.toArray());
   const bytes = Buffer.allocUnsafeSlow(size);
   let filled = 0;
-  for await (const piece of stream) filled += (piece as Buffer).copy(bytes, filled);
+  for await (const piece of stream) {
+    filled += (piece as Buffer).copy(bytes, filled);
+    await nextTurn();
+  }
   if (filled < size) throw new Error(`the reply ended after ${filled} of ${size} bytes`);
   return bytes;
 }

@@ -1,5 +1,7 @@
+import { IncomingMessage } from 'node:http';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { bodyOf } from '../../src/objects/object-store.js';
 import { S3Store } from '../../src/objects/s3-store.js';
 import { openObjectStore, parseS3Url } from '../../src/objects/store-url.js';
@@ -23,6 +25,22 @@ describe('a store on S3', () => {
     await store.put('a', text('1'));
     expect(mock.objects.has('some/prefix/a')).toBe(true);
     expect(await keysOf(store)).toEqual(['a']);
+  });
+
+  test('reads a large object in small pieces, and lets the event loop run between them', async () => {
+    const { mock, store } = await start();
+    mock.objects.set('some/prefix/a', Buffer.alloc(32 * 2 ** 20));
+    const pushes = vi.spyOn(IncomingMessage.prototype, 'push');
+    onTestFinished(() => pushes.mockRestore());
+    let [bytes, mostPerTurn] = [0, 0];
+    const read = store.get('a').then(({ length }) => (bytes = length));
+    for (; bytes === 0; pushes.mockClear()) {
+      await Promise.race([nextTurn(), read]);
+      const arrived = pushes.mock.calls.reduce((sum, [piece]) => sum + (piece?.length ?? 0), 0);
+      mostPerTurn = Math.max(mostPerTurn, arrived);
+    }
+    expect(bytes).toBe(32 * 2 ** 20);
+    expect(mostPerTurn).toBeLessThanOrEqual(512 * 1024);
   });
 
   test('repeats a request that was throttled, or whose reply was lost', async () => {
