@@ -77,12 +77,16 @@ async function warmCluster({ folder, cleanup }: Workspace, name: string, limits:
   return cluster;
 }
 
-/** Runs each step once a round, and every second round backward. @returns each step's results */
+/**
+ * Runs each step once a round. Every second round reverses all but the first, so each of three steps follows each other one equally
+ * often, and none follows itself: a cluster is slower while it still frees the space of its last measurement.
+ * @returns each step's results
+ */
 async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): Promise<T[][]> {
   const results = steps.map((): T[] => []);
   for (let round = 0; round < rounds; round++) {
-    const order = [...steps.keys()];
-    for (const i of round % 2 === 0 ? order : order.reverse()) results[i]!.push(await steps[i]!());
+    const rest = [...steps.keys()].slice(1);
+    for (const i of [0, ...(round % 2 === 0 ? rest : rest.reverse())]) results[i]!.push(await steps[i]!());
   }
   return results;
 }
@@ -132,6 +136,7 @@ async function flush(workspace: Workspace, flags: Flags): Promise<void> {
     }
     for (const partitions of flags.partitions) {
       console.log(`${environmentLabel(environment)}, ${partitions} partitions`);
+      for (const cluster of clusters) await measure(cluster, partitions, WARM_UP_MS);
       const full = await comparePolicies(clusters, flags.rounds, 'records/s', async (cluster) =>
         rateOf(await measure(cluster, partitions, ms)),
       );
@@ -221,7 +226,7 @@ const PARTS = { flush, volume, link, 'slow-disk': slowDisk, 'small-batches': sma
 
 await script('measure hardware', 'how much of a disk and a link three nodes use')
   .addArgument(new Argument('[part...]', 'default: all').choices(Object.keys(PARTS)))
-  .option('--rounds <n>', 'paired rounds', integerArgument(1, 100), 3)
+  .option('--rounds <n>', 'paired rounds', integerArgument(1, 100), 4)
   .option(
     '--seconds <n>',
     'length of a measurement; a short one hides what checkpoints write',
