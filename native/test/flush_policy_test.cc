@@ -67,7 +67,8 @@ double settled_part(Device device, uint32_t logs, uint32_t kib) {
 TEST_CASE("the policy settles on the way that takes less of the device's time") {
   CHECK(settled_part(kNvme, 1, 250) < 0.05);
   CHECK(settled_part(kNvme, 1, 512) > 0.95);
-  CHECK(settled_part(kNvme, 100, 48) > 0.95);
+  CHECK(settled_part(kNvme, 100, 48) < 0.05);
+  CHECK(settled_part(kNvme, 100, 512) > 0.95);
   CHECK(settled_part(kVolume, 1, 128) < 0.05);
   CHECK(settled_part(kVolume, 1, 1024) > 0.95);
   CHECK(settled_part(kVolume, 100, 32) < 0.05);
@@ -92,10 +93,10 @@ TEST_CASE("a single stall and its backlog do not start direct flush") {
 
 TEST_CASE("direct flush ends when the limit changes from bytes to operations") {
   Writer writer({1.5, 125, 0.02});
-  CHECK(writer.run(3000, 12, 128) > 0.9);
+  CHECK(writer.run(3000, 12, 256) > 0.9);
   writer.device = {1.5, 2000, 1};
-  writer.run(60'000, 12, 128);
-  CHECK(writer.run(3000, 12, 128) == 0);
+  writer.run(60'000, 12, 256);
+  CHECK(writer.run(3000, 12, 256) == 0);
 }
 
 TEST_CASE("logs with many dirty pages switch to direct flush a few at a time") {

@@ -5,6 +5,8 @@
 const AVERAGED_SAMPLES = 16;
 const SMALL_GROUP_BYTES = 32 * 1024;
 const SEGMENT_MIN_BYTES = 24 * 1024;
+const SEGMENT_MIN_FSYNCS = 3;
+const SEGMENT_MIN_FSYNCS_CAP_MS = 1;
 const HALF_LIFE_MS = 1000;
 const FLUSHES_PER_PROBE = 32;
 const LONG_RUN_FACTOR = 8;
@@ -105,7 +107,8 @@ export class FlushPolicy {
   #segmentMs(): number {
     const { ms, bytes, files } = this.#flushes;
     const measured = (ms - this.#fsyncMs - bytes * this.#byteMs()) / Math.max(1, files);
-    return Math.max(SEGMENT_MIN_BYTES * this.#byteMs(), measured * this.#flushesTrust());
+    const fsyncsMs = Math.min(SEGMENT_MIN_FSYNCS * this.#fsyncMs, SEGMENT_MIN_FSYNCS_CAP_MS);
+    return Math.max(SEGMENT_MIN_BYTES * this.#byteMs(), fsyncsMs, measured * this.#flushesTrust());
   }
 
   #flushesTrust(): number {

@@ -48,7 +48,8 @@ test.each([
   ['NVMe', 1, 32, 0, NVME],
   ['NVMe', 1, 250, 0, NVME],
   ['NVMe', 1, 512, 1, NVME],
-  ['NVMe', 100, 48, 1, NVME],
+  ['NVMe', 100, 48, 0, NVME],
+  ['NVMe', 100, 512, 1, NVME],
   ['a volume', 1, 128, 0, VOLUME],
   ['a volume', 1, 1024, 1, VOLUME],
   ['a volume', 100, 32, 0, VOLUME],
@@ -78,10 +79,10 @@ test('a single stall and the backlog after it do not switch from the journal to 
 
 test('direct flush ends when the bottleneck of the disk changes from throughput to IOPS', () => {
   const writer = new Writer({ ...VOLUME, segmentMs: 0.02 });
-  expect(writer.run(3000, 12, 128)).toBeGreaterThan(0.9);
+  expect(writer.run(3000, 12, 256)).toBeGreaterThan(0.9);
   writer.device = { ...VOLUME, kibPerMs: 2000, segmentMs: 1 };
-  writer.run(60_000, 12, 128);
-  expect(writer.run(3000, 12, 128)).toBe(0);
+  writer.run(60_000, 12, 256);
+  expect(writer.run(3000, 12, 256)).toBe(0);
 });
 
 test('logs with many dirty pages switch to direct flush a few at a time', () => {

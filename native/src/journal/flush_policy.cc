@@ -11,6 +11,10 @@ constexpr double kAveragedSamples = 16;
 constexpr uint64_t kSmallGroupBytes = 32 << 10;
 // A segment's fsync costs at least as much as this many bytes: it writes the last page again, and the inode.
 constexpr double kSegmentMinBytes = 24 << 10;
+// It also costs at least this many journal fsyncs, since it commits the file system's metadata and takes CPU time from the appends.
+// That bound is capped, because on a slow device most of an fsync is waiting, which concurrent ones share.
+constexpr double kSegmentMinFsyncs = 3;
+constexpr double kSegmentMinFsyncsCapMs = 1;
 // Only direct flushes measure the cost of a segment's fsync. So that a bad estimate is not permanent, it decays with this half-life per
 // sample.
 constexpr double kHalfLifeMs = 1000;
@@ -66,7 +70,8 @@ double FlushPolicy::byte_ms() const {
 
 double FlushPolicy::segment_ms() const {
   const double measured = (flushes_.ms - fsync_ms_ - flushes_.bytes * byte_ms()) / std::max(1.0, flushes_.files);
-  return std::max(kSegmentMinBytes * byte_ms(), measured * flushes_trust());
+  const double fsyncs_ms = std::min(kSegmentMinFsyncs * fsync_ms_, kSegmentMinFsyncsCapMs);
+  return std::max({kSegmentMinBytes * byte_ms(), fsyncs_ms, measured * flushes_trust()});
 }
 
 double FlushPolicy::flushes_trust() const {
