@@ -66,7 +66,7 @@ const CAMPAIGNS = {
   },
   objects: {
     about:
-      'pruning beside backups; then on MinIO, a 20 GiB topic on a 2 GiB disk and its backups (needs root and 45 GiB)',
+      'pruning beside backups; then on MinIO, a 20 GiB topic on a 2 GiB disk and its backups (needs root and 65 GiB)',
     commands: [`PRUNE_SEEDS=20000 ${vitest} test/backup/stored`, 'node test/objects/minio/run.mjs'],
   },
   workloads: {

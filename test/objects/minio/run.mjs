@@ -1,7 +1,7 @@
 // Tiered topics and backups on MinIO, with 50 ms added to each request. Exits with 1 if a result is wrong, and with 3 if it cannot run.
 // Rates and latencies are only printed. It needs root, Java, curl, and `minio` on the path (conda-forge's minio-server).
 //
-//   node test/objects/minio/run.mjs [TOPIC_MIB] [DISK_MIB]    default: 20480 and 2048; it needs twice the topic's size in TMPDIR
+//   node test/objects/minio/run.mjs [TOPIC_MIB] [DISK_MIB]    default: 20480 and 2048; it needs three times the topic's size in TMPDIR
 //
 // Everything runs in a network namespace that has only loopback, and each tiered node on an ext4 image of DISK_MIB.
 import assert from 'node:assert/strict';
