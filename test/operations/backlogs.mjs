@@ -1,6 +1,8 @@
 /**
  * Three processes with a small heap, and each kind of backlog: it grows until the memory alarm, all nodes are killed and restarted,
  * and consuming it must end the alarm and yield every confirmed message.
+ *
+ * On two cores, `delayed` takes over ten minutes to fill and an hour to drain; `--limit` shortens it.
  */
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
@@ -31,7 +33,7 @@ const program = script('backlogs', 'fill three nodes until the memory alarm, res
   .addArgument(new Argument('[kinds...]').choices(Object.keys(KINDS)))
   .option('--heap <MiB>', 'of each node', integerArgument(64), 256)
   .option('--limit <size>', 'a lower memory limit than the default, for a quick run')
-  .option('--delay <seconds>', 'of delayed messages; it must outlast the filling', integerArgument(1), 900)
+  .option('--delay <seconds>', 'of delayed messages; it must outlast the filling', integerArgument(1), 1800)
   .parse();
 const options = program.opts();
 let progress = '';
