@@ -75,7 +75,7 @@ function section(prefix: string, settings: readonly Setting[], values: ReadonlyM
     const comment = wrapped(help, COMMENT_WIDTH).replaceAll(/^/gm, '# ');
     const entry = values.has(key)
       ? stringify({ [name]: values.get(key) }).trimEnd()
-      : `# ${name}: ${flag.split(' ')[1] ?? 'false'}`;
+      : `# ${name}: ${/<.*>/.exec(flag)?.[0] ?? 'false'}`;
     return `\n${comment}\n${entry}`.split('\n');
   });
 }
