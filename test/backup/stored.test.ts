@@ -65,7 +65,9 @@ test('an incremental backup uploads only new data, and every backup restores unc
   await admin.deleteRecords('dense', 0, 21);
   await backUp(cluster);
   expect((await pruneBackups(store, 1)).freedBytes).toBeGreaterThan(10 * KIB * KIB);
-  expect(await keysOf(store, 'backups/chunks/')).toEqual(chunkKeysOf(await findBackup(store, undefined)).sort());
+  // Logs with identical bytes share a chunk, such as two that hold only a leader change from the same millisecond.
+  const needed = new Set(chunkKeysOf(await findBackup(store, undefined)));
+  expect(await keysOf(store, 'backups/chunks/')).toEqual([...needed].sort());
 });
 
 test('a new cluster with the same cluster and topic names reuses no data from the backups of the old one', async () => {
