@@ -15,6 +15,8 @@ import { noteMapped, windowLength } from './mapped-buffers.js';
 const COPY_MAX_BYTES = 4 * 1024;
 const SLAB_BYTES = 4 * COPY_MAX_BYTES;
 const WINDOW_MAX_BYTES = 8 * 1024 * 1024;
+/** A segment up to this size gets one window over all of it, once scattered reads have needed as much in small ones. */
+const WHOLE_MAX_BYTES = 128 * 1024 * 1024;
 /** How many ArrayBuffers over its mapping a segment keeps, for readers at different positions. */
 const KEPT_WINDOWS = 4;
 /** While this many closed segments wait for a garbage collection, all reads are copied. Linux allows 65,530 mappings. */
@@ -50,6 +52,8 @@ export class NativeSegment implements SegmentFile {
   #size: number;
   /** The ArrayBuffers over parts of the mapping, newest first. */
   #windows: Window[] = [];
+  /** The total length of the reads that needed a new window and did not continue an earlier one. */
+  #scatteredBytes = 0;
   #closed = false;
 
   constructor(
@@ -99,8 +103,8 @@ export class NativeSegment implements SegmentFile {
       if (length > 0 && position >= start && position + length <= start + buffer.byteLength)
         return Buffer.from(buffer, position - start, length);
     }
-    const window = length > (mayCopy ? COPY_MAX_BYTES : 0) ? this.#openWindow(position, length) : undefined;
-    if (window !== undefined) return Buffer.from(window, 0, length);
+    const window = length > (mayCopy ? COPY_MAX_BYTES : 0) ? this.#windowFor(position, length) : undefined;
+    if (window !== undefined) return Buffer.from(window.buffer, position - window.start, length);
     const copy = allocate(length);
     this.#native.copySegment(this.#handle, position, copy);
     return copy;
@@ -139,23 +143,27 @@ export class NativeSegment implements SegmentFile {
     this.#native.closeSegment(this.#handle);
   }
 
-  #openWindow(position: number, length: number): ArrayBuffer | undefined {
+  #windowFor(position: number, length: number): Window | undefined {
     const outgrown = this.#windows.find(
       ({ buffer, start }) => position >= start && position <= start + buffer.byteLength,
     );
+    if (outgrown === undefined) this.#scatteredBytes += length;
+    if (this.#scatteredBytes > this.#size && this.#size <= WHOLE_MAX_BYTES) {
+      this.#scatteredBytes = 0;
+      return this.#openWindow(0, this.#size);
+    }
     const ahead = Math.min(2 * (outgrown?.buffer.byteLength ?? 0), WINDOW_MAX_BYTES, this.#mappedBytes - position);
+    return this.#openWindow(position, Math.max(length, ahead));
+  }
+
+  #openWindow(start: number, length: number): Window | undefined {
     try {
-      const buffer = this.#native.segmentWindow(
-        this.#handle,
-        position,
-        windowLength(Math.max(length, ahead)),
-        MAX_HELD_MAPPINGS,
-      );
+      const buffer = this.#native.segmentWindow(this.#handle, start, windowLength(length), MAX_HELD_MAPPINGS);
       if (buffer === undefined) return undefined;
-      if (this.#windows.unshift({ buffer, start: position }) > KEPT_WINDOWS) this.#windows.pop();
+      if (this.#windows.unshift({ buffer, start }) > KEPT_WINDOWS) this.#windows.pop();
       noteMapped(buffer);
       countWindow(buffer.byteLength);
-      return buffer;
+      return this.#windows[0];
     } catch (error) {
       this.#onError(error);
       throw error;

@@ -1,6 +1,7 @@
 /**
  * Reads commands and their bodies back by offset. Finding a record means checking and walking its batch, so the positions of
- * all records nearby are kept for a moment: reads in order then cost only their decoding.
+ * all records nearby are kept for a moment: reads in order then cost only their decoding. A read far from all others
+ * checks one batch and keeps one record.
  */
 import { type Environment, type Timer, turn } from '../environment.js';
 import { VarveError } from '../errors.js';
@@ -16,6 +17,8 @@ const MAX_WINDOWS = 32;
 const KEEP_MS = 1000;
 /** A long read gives the event loop a turn after this many windows. */
 const WINDOWS_PER_TURN = 16;
+/** A read at most this many offsets after another one is taken to be part of a sequence. */
+const NEAR = 64;
 const NO_BODY = Buffer.alloc(0);
 
 /** A cached range of commands for the offsets [start, end), indexed by offset − start. */
@@ -66,12 +69,15 @@ export class CommandReader {
     let window: Window | undefined;
     let loaded = 0;
     // Iterate over a copy: the caller's list may be part of a state that changes meanwhile.
-    for (const offset of [...offsets]) {
+    const wanted = [...offsets];
+    for (const offset of wanted) {
       if (window === undefined || !holds(window, offset)) window = this.#windows.find((each) => holds(each, offset));
       if (window === undefined || offset < log.start || !Number.isInteger(offset)) {
         if (++loaded % WINDOWS_PER_TURN === 0) await turn(this.#environment);
-        await warmStep(log, offset, WINDOW_BYTES);
-        window = this.#load(offset);
+        const isAlone =
+          !isNear(offset, wanted[found.length + 1]) && !this.#windows.some(({ end }) => isNear(end, offset));
+        await warmStep(log, offset, isAlone ? 1 : WINDOW_BYTES);
+        window = this.#keep(isAlone ? this.#loadOne(offset) : this.#load(offset));
       }
       const index = offset - window.start;
       const bytes = window.buffers[index];
@@ -93,10 +99,24 @@ export class CommandReader {
         buffers.push(undefined);
         positions.push(0, 0, 0, 0);
       }
-      buffers.push(length > 0 && bytes[value] === MachineRecord.Command ? bytes : undefined);
+      buffers.push(ifCommand(bytes, value, length));
       positions.push(value, value + length, key, key + keyLength);
     });
-    const window = { start, end, buffers, positions };
+    return { start, end, buffers, positions };
+  }
+
+  #loadOne(offset: number): Window {
+    let window: Window = { start: offset, end: offset, buffers: [], positions: [] };
+    scanStep(this.#log.log, offset, 1, (at, _time, bytes, key, keyLength, value, length) => {
+      if (at !== offset) return at < offset;
+      const positions = [value, value + length, key, key + keyLength];
+      window = { start: at, end: at + 1, buffers: [ifCommand(bytes, value, length)], positions };
+      return false;
+    });
+    return window;
+  }
+
+  #keep(window: Window): Window {
     this.#windows = [window, ...this.#windows.slice(0, MAX_WINDOWS - 1)];
     if (this.#expiry === undefined) {
       this.#expiry = this.#environment.after(KEEP_MS, () => this.clear());
@@ -108,4 +128,12 @@ export class CommandReader {
 
 function holds({ start, end }: Window, offset: number): boolean {
   return offset >= start && offset < end;
+}
+
+function isNear(from: number, to: number | undefined): boolean {
+  return to !== undefined && to >= from && to <= from + NEAR;
+}
+
+function ifCommand(bytes: Buffer, value: number, length: number): Buffer | undefined {
+  return length > 0 && bytes[value] === MachineRecord.Command ? bytes : undefined;
 }

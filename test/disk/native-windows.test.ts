@@ -1,4 +1,5 @@
 // The cost of reading a native segment: bytes charged to V8, and mappings that wait for a garbage collection.
+import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -36,6 +37,17 @@ test('sequential readers at two positions need few buffers, which cover little m
     views.push(segment.view(at, 50_000), segment.view(100 * MIB + at, 50_000));
   expect(new Set(views.map(({ buffer }) => buffer)).size).toBeLessThan(40);
   expect(countedBytes(views)).toBeLessThan(180 * MIB);
+});
+
+test('scattered reads of a small segment soon share one buffer', async () => {
+  const { disk } = await temporaryDisk();
+  const bytes = randomBytes(4 * MIB);
+  await disk.writeFile('s.log', 0, bytes);
+  const segment = disk.openSegment('s.log', { reserveBytes: bytes.length, writable: false });
+  const positions = Array.from({ length: 5000 }, (_, i) => (i * 1_299_709) % (bytes.length - 32 * KIB));
+  const views = positions.map((at) => segment.view(at, 32 * KIB));
+  expect(views.every((view, i) => view.equals(bytes.subarray(positions[i], positions[i] + 32 * KIB)))).toBe(true);
+  expect(countedBytes(views)).toBeLessThan(3 * bytes.length);
 });
 
 test('two live views may begin at the same address', async () => {

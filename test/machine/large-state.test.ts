@@ -1,7 +1,9 @@
 /** State machines on an embedded log: command batching, bodies, reading commands back, and multi-part snapshots. */
+import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { type Entry, type PartedStateMachine, runMachine } from '../../src/main.js';
+import { baseOffsetAt } from '../../src/record/record-batch.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { openStore } from '../store/small-store.js';
 
@@ -72,6 +74,28 @@ test('commands and bodies are read back in any order', async () => {
   await expect(running.read(bare + 1)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
   await expect(running.read(0.5)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   await expect(running.read(1e9)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+});
+
+test('a scattered read checks one batch for each command, and reads in order check each batch about once', async () => {
+  const { log, running } = await start(Object.assign(new Table(), { releaseTo: () => 0 }));
+  const offsets: number[] = [];
+  for (let batch = 0; batch < 200; batch++) {
+    const bodies = Array.from({ length: 100 }, (_, i) => Buffer.from(`${100 * batch + i}`.padEnd(50)));
+    offsets.push(...(await Promise.all(bodies.map((body) => running.submit(0, body)))));
+  }
+  const reads = vi.spyOn(log, 'viewsFrom');
+  const recordsChecked = () =>
+    reads.mock.results.reduce((sum, { value }) => sum + value.nextOffset - baseOffsetAt(value.views[0], 0), 0);
+  const read = async (numbers: number[]) =>
+    (await running.readBodies(numbers.map((number) => offsets[number]!))).map(Number);
+
+  const scattered = Array.from({ length: 500 }, (_, i) => (i * 7919) % 20_000);
+  expect(await read(scattered)).toEqual(scattered);
+  expect(recordsChecked()).toBe(500 * 100);
+
+  reads.mockClear();
+  for (let number = 0; number < 20_000; number++) assert.deepEqual(await read([number]), [number]);
+  expect(recordsChecked()).toBeLessThan(2 * 20_000);
 });
 
 test('a multi-part snapshot spans many event loop turns, and excludes commands that arrive meanwhile', async () => {
