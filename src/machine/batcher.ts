@@ -88,10 +88,10 @@ export class Batcher {
     if (!isHeld) this.flush();
   }
 
-  /** Closes the current batch unless it is empty. */
-  flush(): void {
+  /** Closes the current batch if it has at least this many commands. */
+  flush(commands = 1): void {
     const waiters = this.#waiters;
-    if (waiters.length === 0) return;
+    if (waiters.length < commands) return;
     this.#waiters = [];
     this.#onBatch({ bytes: this.#builder.finishInPlace(), waiters });
   }

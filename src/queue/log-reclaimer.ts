@@ -13,6 +13,8 @@ import type { Shard } from './shards.js';
 
 /** The relative error of the live-byte estimates is below this fraction. */
 const NOISE = 1 / 256;
+/** Above this many delayed messages in a queue, copies go into small record batches, which take more Raft rounds. */
+const MANY_DELAYED = 10_000;
 
 export interface ReclaimerOptions {
   readonly node: Node;
@@ -80,7 +82,11 @@ export class LogReclaimer {
     const { alarm } = this.#options;
     const pieces = await running.readBodies(offsets);
     const { session, index } = this.#shard;
-    const copies = offsets.map((offset, i) => session.submit<'copy'>(['copy', offset], pieces[i]));
+    const hasDelays = [...running.machine.state.queues.values()].some(({ delayed }) => delayed.length > MANY_DELAYED);
+    const copies = offsets.map((offset, i) => {
+      if (hasDelays) session.keepBatchSmall();
+      return session.submit<'copy'>(['copy', offset], pieces[i]);
+    });
     await Promise.all([...copies, session.submit<'relocate'>(['relocate'])]);
     if (alarm.reaches('low', index)) await alarm.whenMeasured();
   }

@@ -35,12 +35,14 @@ const SETTLE_DELIVERIES = 20_000;
 /** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
 const LAZY_MS = 20;
+const SMALL_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
 
 export interface Encoded {
   readonly bytes: Buffer;
   readonly envelope: Envelope;
+  readonly isDelayed: boolean;
 }
 
 /** A recipient of deliveries: a consumer, or a single `get` call. */
@@ -190,10 +192,16 @@ export class ShardSession {
   }
 
   /** Submits all pieces of a message but the last. @returns the last piece, for the command that stores the message */
-  sendChunks({ bytes, envelope: [chunks] }: Encoded): Buffer {
+  sendChunks({ bytes, envelope: [chunks], isDelayed }: Encoded): Buffer {
+    if (isDelayed) this.keepBatchSmall();
     for (let i = 0; i < chunks; i++)
       this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
     return chunks === 0 ? bytes : bytes.subarray(chunks * CHUNK_BYTES);
+  }
+
+  /** Call before storing a message that will be read out of order: that read has to check its whole record batch. */
+  keepBatchSmall(): void {
+    this.#session.limitBatch(SMALL_BATCH_COMMANDS);
   }
 
   /** Resolves when the commands so far have been applied or have failed. */
@@ -343,7 +351,7 @@ export function encode(message: Message, limits?: MessageLimits, room?: Buffer, 
   // Omit the id of a returning dead letter, so that it is not dropped as a duplicate of itself.
   const id = needsId && message.deadLetterQueue === undefined ? (message.id ?? '') : '';
   if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '' && producer === '') {
-    return { bytes, envelope: [chunks, body.length] };
+    return { bytes, envelope: [chunks, body.length], isDelayed: false };
   }
   const envelope = [
     chunks,
@@ -354,6 +362,7 @@ export function encode(message: Message, limits?: MessageLimits, room?: Buffer, 
     group === undefined ? 0 : hashOf(group),
     id,
   ] as const;
-  if (producer === '') return { bytes, envelope };
-  return { bytes, envelope: [...envelope, producer, sequence, message.isProducerUnique === true] };
+  const isDelayed = delayMs > 0;
+  if (producer === '') return { bytes, envelope, isDelayed };
+  return { bytes, envelope: [...envelope, producer, sequence, message.isProducerUnique === true], isDelayed };
 }

@@ -65,6 +65,11 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;
   }
 
+  /** Starts a new record batch for the next command, if the current one has this many. @internal */
+  limitBatch(commands: number): void {
+    this.#batcher.flush(commands);
+  }
+
   /** Ends the session after its commands. Resolves when the machine has applied that, the topic is deleted or the node stops. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
