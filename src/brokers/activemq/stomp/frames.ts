@@ -38,7 +38,8 @@ const ESCAPED: Readonly<Record<string, string>> = {
   '\0': '\ufffd',
 };
 /** The characters to escape. STOMP 1.0 has no escapes, but another protocol's LF or NUL must not break the framing. */
-const SPECIAL: Readonly<Record<Version, RegExp>> = { '1.0': /[\n\0]/g, '1.1': /[\n:\\\0]/g, '1.2': /[\n\r:\\\0]/g };
+const SPECIAL = { '1.0': escapes('\n\0'), '1.1': escapes('\n:\\\0'), '1.2': escapes('\n\r:\\\0') };
+const SPECIAL_IN_NAMES_1_0 = escapes('\n:\0');
 
 /**
  * These headers echo the broker's ids and names, which have colons. go-stomp escapes those even in 1.0, and ActiveMQ accepts
@@ -140,14 +141,30 @@ export function encodeFrame(
   const special = SPECIAL[version];
   let text = `${command}\n`;
   for (const [name, value] of headers) {
-    text += `${name.replace(special, escaped).replaceAll(':', '\\c')}:${value.replace(special, escaped)}\n`;
+    text += `${escaped(name, version === '1.0' ? SPECIAL_IN_NAMES_1_0 : special)}:${escaped(value, special)}\n`;
   }
   const parts = [Buffer.from(`${text}\n`), body, END];
   return body.length < COPY_BYTES ? Buffer.concat(parts) : parts;
 }
 
-function escaped(character: string): string {
-  return ESCAPED[character]!;
+/** Escapes header text. A loop is several times faster than `replace` with a callback. */
+function escaped(text: string, special: ReadonlyArray<string | undefined>): string {
+  let result = '';
+  let from = 0;
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    const replacement = code < special.length ? special[code] : undefined;
+    if (replacement === undefined) continue;
+    result += text.slice(from, at) + replacement;
+    from = at + 1;
+  }
+  return from === 0 ? text : result + text.slice(from);
+}
+
+/** The replacements of these characters, by character code. */
+function escapes(characters: string): Array<string | undefined> {
+  const all = Array.from({ length: 128 }, (_, code) => String.fromCharCode(code));
+  return all.map((character) => (characters.includes(character) ? ESCAPED[character] : undefined));
 }
 
 function malformed(problem: string): VarveError {
