@@ -41,7 +41,6 @@ export interface Sending {
   readonly qos: 0 | 1;
   readonly retain: boolean;
   readonly dup?: boolean;
-  readonly messageId?: number;
   readonly subscriptionIds?: number[];
   /** How long the message has been stored. */
   readonly ageMs?: number;
@@ -77,9 +76,9 @@ export function messageOf(published: Published, userProperties: readonly UserPro
   return { topic, payload: payload as Buffer, qos: qos ? 1 : 0, retain, properties, userProperties };
 }
 
-function encodePublish(message: MqttMessage, sending: Sending, version: number): Buffer {
+function encodePublish(message: MqttMessage, sending: Sending, version: number, messageId = 1): Buffer {
   const { topic, payload, userProperties } = message;
-  const { qos, retain, dup = false, messageId = 1, subscriptionIds, ageMs = 0 } = sending;
+  const { qos, retain, dup = false, subscriptionIds, ageMs = 0 } = sending;
   const expiry = message.properties.messageExpiryInterval;
   const properties = version === 5 && {
     ...message.properties,
@@ -95,10 +94,11 @@ function encodePublish(message: MqttMessage, sending: Sending, version: number):
 }
 
 /** Like `encodePublish`, but a large payload is not copied. */
-export function publishParts(message: MqttMessage, sending: Sending, version: number): Buffer[] {
+export function publishParts(message: MqttMessage, sending: Sending, version: number, messageId: number): Buffer[] {
   const { payload } = message;
-  if (payload.length < COPY_BYTES) return [encodePublish(message, sending, version)];
-  return [lengthened(encodePublish({ ...message, payload: EMPTY }, sending, version), payload.length), payload];
+  if (payload.length < COPY_BYTES) return [encodePublish(message, sending, version, messageId)];
+  const head = encodePublish({ ...message, payload: EMPTY }, sending, version, messageId);
+  return [lengthened(head, payload.length), payload];
 }
 
 export function pack(message: MqttMessage): Buffer {

@@ -62,6 +62,8 @@ export type Decoded = Packet & { readonly userProperties: readonly UserProperty[
 declare class Parser {
   _list: { slice(start: number, end: number): Buffer };
   _pos: number;
+  _stateCounter: number;
+  settings: object;
   parser(settings: object): this;
   parse(bytes: Buffer): number;
   emit(event: string, value: unknown): void;
@@ -74,13 +76,29 @@ declare class Parser {
 codec.writeToStream.cacheNumbers = false;
 
 class StrictParser extends (codec.parser().constructor as typeof Parser) {
-  decoded: Packet | undefined;
+  #decoded: Packet | undefined;
   /** The user properties of the last property list that was parsed. */
-  userProperties: UserProperty[] = [];
+  #userProperties: UserProperty[] = [];
   #properties = 0;
 
+  /** Keeps nothing of the packet, unless it throws. The parser must not be used again then. */
+  decode(bytes: Buffer, settings: object): Decoded {
+    this.settings = settings;
+    const unread = this.parse(bytes);
+    const packet = this.#decoded;
+    const userProperties = this.#userProperties;
+    if (packet === undefined) throw malformed('it is cut off');
+    if (unread > 0 || this._stateCounter !== 0) throw malformed('other bytes follow it');
+    // The codec has replaced its settings if this was a CONNECT.
+    this.settings = settings;
+    this.#decoded = undefined;
+    this.#userProperties = [];
+    this.#properties = 0;
+    return Object.assign(packet, { userProperties });
+  }
+
   override emit(event: string, value: unknown): void {
-    if (event === 'packet') this.decoded = value as Packet;
+    if (event === 'packet') this.#decoded = value as Packet;
     const { message } = value as Error;
     if (event === 'error')
       throw message === 'Invalid protocol version'
@@ -98,7 +116,7 @@ class StrictParser extends (codec.parser().constructor as typeof Parser) {
   }
 
   override _parseProperties(): object {
-    this.userProperties = [];
+    this.#userProperties = [];
     const properties = super._parseProperties();
     if (Object.values(properties).some(Array.isArray)) throw malformed('a property is repeated');
     return properties;
@@ -108,10 +126,13 @@ class StrictParser extends (codec.parser().constructor as typeof Parser) {
     if (++this.#properties > MAX_PROPERTIES) throw malformed(`more than ${MAX_PROPERTIES} properties`);
     const value = super._parseByType(type);
     if (value === null || value === undefined || value === -1) throw malformed('a property is cut off');
-    if (type === 'pair') this.userProperties.push(Object.values(value) as [string, string]);
+    if (type === 'pair') this.#userProperties.push(Object.values(value) as [string, string]);
     return value;
   }
 }
+
+/** All connections share a parser, since creating one takes longer than parsing a packet. */
+let idleParser: StrictParser | undefined;
 
 function malformed(why: string): MqttError {
   return new MqttError(Reason.malformedPacket, `malformed packet: ${why}`);
@@ -136,12 +157,12 @@ export function packetBytes(head: Buffer): number {
 
 /** Decodes one whole packet. A payload is a view of the bytes. @throws MqttError */
 export function decode(bytes: Buffer, protocolVersion: number, bridgeMode = false): Decoded {
-  const parser = new StrictParser().parser({ protocolVersion, bridgeMode });
-  parser.parse(bytes);
-  const packet = parser.decoded;
-  if (packet === undefined) throw malformed('it is cut off');
+  const parser = idleParser ?? new StrictParser().parser({});
+  idleParser = undefined;
+  const packet = parser.decode(bytes, { protocolVersion, bridgeMode });
+  idleParser = parser;
   if (packet.messageId !== undefined && packet.messageId <= 0) throw malformed('it has no packet identifier');
-  return Object.assign(packet, { userProperties: parser.userProperties });
+  return packet;
 }
 
 /** The memory of a decoded packet besides its bytes. */

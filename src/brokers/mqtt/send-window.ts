@@ -85,7 +85,7 @@ export class SendWindow {
     const { version, maxPacketBytes } = this.#receiver;
     do this.#lastId = (this.#lastId % MAX_PACKET_ID) + 1;
     while (this.#inFlight.has(this.#lastId));
-    const parts = publishParts(message, { ...sending, messageId: this.#lastId }, version);
+    const parts = publishParts(message, sending, version, this.#lastId);
     // §3.1.2.11.4: a packet that is too large for the client is dropped as if it had been sent.
     const bytes = parts[0]!.length + (parts[1]?.length ?? 0);
     const fits = bytes <= maxPacketBytes;
