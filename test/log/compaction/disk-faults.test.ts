@@ -179,7 +179,8 @@ describe('compaction on a full disk', () => {
 
   test('a compaction in the background that found no space is tried again after the next checkpoint', async () => {
     const trace = new Trace();
-    const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+    // A large journal, so that no checkpoint starts a compaction before the fault is set.
+    const store = await openStore(temporaryDirectory(), { ...OPTIONS, journalMaxBytes: 16 * MIB, trace });
     const log = await store.openLog('t', 0, { ...LOG_OPTIONS, minCleanableDirtyRatio: 0 });
     await fill(log, keyOf);
     trace.fail({ error: 'ENOSPC', call: 1, kinds: ['write'], path: '.1000000000001.log' });
