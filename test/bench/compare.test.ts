@@ -39,7 +39,7 @@ describe('a build compared with itself', () => {
     comparisons = Array.from({ length: 100 }, (_, i) => compareResults(runOf(2 * i), runOf(2 * i + 1), TOLERANCE));
   });
 
-  test('has no regression, though the machine was three times as fast in one of the runs', () => {
+  test('reports a regression in at most 2 of 100 comparisons, though the speed of the machine varies widely', () => {
     expect(comparisons.filter(({ regressions }) => regressions.length > 0).length).toBeLessThanOrEqual(2);
   });
 

@@ -60,8 +60,9 @@ test.each(['sync', 'async', 'none'] as const)(
   'kill -9 loses nothing that was acknowledged under flush %s',
   async (flush) => {
     const path = temporaryDirectory();
-    for (let round = 0; round < 3; round++) {
-      const { acknowledged } = await appendAndKill(path, flush, 2000);
+    for (let round = 0, end = 0; round < 3; round++) {
+      const { start, acknowledged } = await appendAndKill(path, flush, 2000);
+      expect(start).toBe(end);
       const store = await openStore(path);
       const log = await store.openLog('t', 0, { flush });
       expect(log.recovery).toMatchObject({
@@ -71,7 +72,10 @@ test.each(['sync', 'async', 'none'] as const)(
         mayHaveForgotten: flush !== 'sync',
       });
       expect(log.end).toBeGreaterThanOrEqual(acknowledged);
+      // The recovered log accepts appends, which the next round must find.
+      await log.append([{ value: 'record 0'.padEnd(200, '.') }]);
       await checkRecords(log);
+      end = log.end;
       await store.close();
     }
   },

@@ -251,7 +251,7 @@ test('appends, truncations and deletions go on while a log is compacted', async 
   await store.close();
 });
 
-test('closing the store interrupts a compaction, keeps its finished swaps, and leaves no partial files', async () => {
+test('closing the store interrupts a compaction, loses no record, and leaves no partial files', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, { ...STORE, compactionBytesPerSecond: 1_000_000 });
   const log = await store.openLog('t', 0, COMPACT);
