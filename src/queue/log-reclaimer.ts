@@ -6,15 +6,13 @@
 import type { Node, RunningMachine } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';
 import type { DiskAlarm } from './disk-alarm.js';
-import { distinctBytes, liveBytes, oldestPieces } from './shard/log-space.js';
+import { type CopyRound, distinctBytes, liveBytes, oldestPieces } from './shard/log-space.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 import type { Shard } from './shards.js';
 
 /** The relative error of the live-byte estimates is below this fraction. */
 const NOISE = 1 / 256;
-/** Above this many delayed messages in a queue, copies go into small record batches, which take more Raft rounds. */
-const MANY_DELAYED = 10_000;
 
 export interface ReclaimerOptions {
   readonly node: Node;
@@ -57,8 +55,8 @@ export class LogReclaimer {
     return this.#copying(oldestPieces(state, segmentBytes / (alarm.reaches('tight', state.index) ? 64 : 4)));
   }
 
-  #copying(offsets: number[]): Step[] {
-    return offsets.length === 0 ? [] : [(running) => this.#copy(offsets, running)];
+  #copying(round: CopyRound): Step[] {
+    return round.offsets.length === 0 ? [] : [(running) => this.#copy(round, running)];
   }
 
   async #snapshot(running: Running): Promise<void> {
@@ -78,16 +76,12 @@ export class LogReclaimer {
     this.#counted = { live, distinct };
   }
 
-  async #copy(offsets: number[], running: Running): Promise<void> {
+  async #copy({ offsets, upTo }: CopyRound, running: Running): Promise<void> {
     const { alarm } = this.#options;
     const pieces = await running.readBodies(offsets);
     const { session, index } = this.#shard;
-    const hasDelays = [...running.machine.state.queues.values()].some(({ delayed }) => delayed.length > MANY_DELAYED);
-    const copies = offsets.map((offset, i) => {
-      if (hasDelays) session.keepBatchSmall();
-      return session.submit<'copy'>(['copy', offset], pieces[i]);
-    });
-    await Promise.all([...copies, session.submit<'relocate'>(['relocate'])]);
+    const copies = offsets.map((offset, i) => session.submit<'copy'>(['copy', offset], pieces[i]));
+    await Promise.all([...copies, session.submit<'relocate'>(upTo === undefined ? ['relocate'] : ['relocate', upTo])]);
     if (alarm.reaches('low', index)) await alarm.whenMeasured();
   }
 }

@@ -35,7 +35,8 @@ const SETTLE_DELIVERIES = 20_000;
 /** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
 const LAZY_MS = 20;
-const SMALL_BATCH_COMMANDS = 64;
+/** Delayed messages are read out of order, and each read checks a whole record batch, so their batches are small. */
+const DELAYED_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
 
@@ -193,15 +194,10 @@ export class ShardSession {
 
   /** Submits all pieces of a message but the last. @returns the last piece, for the command that stores the message */
   sendChunks({ bytes, envelope: [chunks], isDelayed }: Encoded): Buffer {
-    if (isDelayed) this.keepBatchSmall();
+    if (isDelayed) this.#session.limitBatch(DELAYED_BATCH_COMMANDS);
     for (let i = 0; i < chunks; i++)
       this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
     return chunks === 0 ? bytes : bytes.subarray(chunks * CHUNK_BYTES);
-  }
-
-  /** Call before storing a message that will be read out of order: that read has to check its whole record batch. */
-  keepBatchSmall(): void {
-    this.#session.limitBatch(SMALL_BATCH_COMMANDS);
   }
 
   /** Resolves when the commands so far have been applied or have failed. */

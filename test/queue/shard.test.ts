@@ -48,9 +48,9 @@ class Driver {
   /** @returns how many pieces were copied */
   reclaim(): number {
     const { space, state } = this.machines[0]!;
-    const offsets = space.toCopy(state);
+    const { offsets, upTo } = space.toCopy(state);
     for (const offset of offsets) this.apply(['copy', offset], 1, this.bodies.get(offset));
-    this.apply(['relocate']);
+    this.apply(['relocate', upTo]);
     return offsets.length;
   }
 }
@@ -295,6 +295,37 @@ test('reclaiming the log copies a lone old message once for all its queues, but 
   driver.apply(['purge', backlog]);
   expect([driver.reclaim(), machine.releaseTo()]).toEqual([1, driver.offset - 1]);
   expect(driver.reclaim()).toBe(0);
+});
+
+test('a backlog with random delays is copied forward once, in few rounds, and alike on every replica', async () => {
+  const [machine, shadow] = [new ShardMachine(0, 1 << 20), new ShardMachine(0, 1 << 20)];
+  const driver = new Driver([machine, shadow]);
+  driver.version = 3;
+  const [a, b, other] = ['a', 'b', 'other'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
+  const random = new Prng(1);
+  const count = 30_000;
+  for (let i = 0; i < count; i++) {
+    const envelope = [0, 4, 0, null, 1 + random.below(1e6)];
+    driver.apply(['publish', i % 10 === 0 ? [a, b] : [a], envelope], 1, Buffer.from(`${i}`));
+  }
+  const bodiesOf = ({ state }) =>
+    [a, b].map((id) => Array.from(state.queues.get(id).delayed, ({ offset }) => `${driver.bodies.get(offset)}`));
+  const before = bodiesOf(machine);
+  const large = Buffer.alloc(100_000);
+  for (let i = 0; i < 100; i++) driver.apply(['publish', [other], [0, large.length]], 1, large);
+  driver.apply(['purge', other]);
+  const garbageEnd = driver.offset;
+
+  const rounds: number[] = [];
+  do {
+    if (rounds.length === 3) await restore(shadow);
+    rounds.push(driver.reclaim());
+  } while (rounds.at(-1) > 0 && rounds.length < 100);
+  expect(rounds.length).toBeLessThan(15);
+  expect(rounds.reduce((sum, pieces) => sum + pieces)).toBeLessThanOrEqual(1.1 * count);
+  expect(machine.releaseTo()).toBeGreaterThan(garbageEnd);
+  expect(isDeepStrictEqual(bodiesOf(machine), before)).toBe(true);
+  expect(isDeepStrictEqual([...shadow.snapshotParts()], [...machine.snapshotParts()])).toBe(true);
 });
 
 test.each([25_000, 45_000])('the expiry of %i messages is spread over entries, and then delivery goes on', (count) => {

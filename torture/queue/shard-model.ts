@@ -201,6 +201,7 @@ export class ShardModel {
     if (command[0] === 'touch') this.#use(command[1]);
     if (command[0] === 'copy') this.#copies.set(session!.id, copies.set(command[1], offset));
     if (command[0] === 'relocate') {
+      if (command[1] !== undefined) throw new Error('the model has no blocks, so it cannot follow a partial relocate');
       for (const message of [...this.queues.values()].flatMap(({ messages, waiting }) => [...messages, ...waiting])) {
         message.offset = copies.get(message.offset) ?? message.offset;
       }

@@ -17,6 +17,16 @@ const FINE_MARKS = { bytes: 1024 * 1024, count: 1024 };
 const SLICE_BLOCKS = 128;
 /** The limits of one round of copying old messages forward. */
 const COPY = { pieces: 4096, bytes: 8 * 1024 * 1024 };
+/** Blocks count as scattered if less than this share of their pieces is older than all other blocks. */
+const SCATTERED_SHARE = 1 / 8;
+
+/** One round of copying. */
+export interface CopyRound {
+  /** The offsets of the message pieces, in order. */
+  readonly offsets: number[];
+  /** The argument of `relocate`, if the round copies whole blocks. */
+  readonly upTo?: number | undefined;
+}
 
 export type SpaceSnapshot = readonly [written: number, marks: (readonly [offset: number, written: number])[]];
 
@@ -56,10 +66,11 @@ export class LogSpace {
     return true;
   }
 
-  /** The offsets of the message pieces to copy forward next, in order; empty if copying would free too little. */
-  toCopy(state: ShardState): number[] {
+  /** The message pieces to copy forward next; none if copying would free too little. */
+  toCopy(state: ShardState): CopyRound {
     const live = liveBytes(state);
-    return this.spanOf(state) - live > Math.max(live, this.#reclaimBytes) ? oldestPieces(state) : [];
+    if (this.spanOf(state) - live <= Math.max(live, this.#reclaimBytes)) return { offsets: [] };
+    return oldestPieces(state, COPY.bytes, state.version >= 3);
   }
 
   /** A lower bound of the bytes from the oldest message to the end of the log. */
@@ -118,21 +129,36 @@ function firstStored(state: ShardState): number {
   return first;
 }
 
-/** The offsets of the pieces for one round of copying, in order. */
-export function oldestPieces(state: ShardState, maxBytes = COPY.bytes): number[] {
+/**
+ * Chooses the pieces for one round of copying. Random delays scatter each block's messages over the log, so copying
+ * strictly the oldest pieces would rewrite a block for each of them.
+ * @param mayTakeBlocks copy scattered blocks whole. That is much less work, but frees space only after most have been copied.
+ */
+export function oldestPieces(state: ShardState, maxBytes: number, mayTakeBlocks = false): CopyRound {
   const sizes = new Map<number, number>();
+  let blockBytes = 0;
   const add = ({ offset, chunks, size }: MessageRef): void => {
     for (const chunk of chunks) sizes.set(chunk, CHUNK_BYTES);
     sizes.set(offset, size - chunks.length * CHUNK_BYTES);
+    blockBytes += size;
   };
   const blocks = [...state.lists()].flatMap((list) => list.blocks.map((block) => ({ block, lowest: lowestOf(block) })));
   let end = Infinity;
+  /** The first blocks that fit into a round whole. */
+  let whole = { pieces: 0, upTo: 0 };
   for (const { block, lowest } of blocks.sort((a, b) => a.lowest - b.lowest)) {
     if (sizes.size >= COPY.pieces && lowest > blocks[0]!.lowest) {
       end = lowest;
       break;
     }
     for (const message of messagesOf(block)) add(message);
+    if (blockBytes <= maxBytes) whole = { pieces: sizes.size, upTo: lowest };
+  }
+  const pieces = [...sizes.keys()];
+  const isScattered = pieces.filter((offset) => offset < end).length < SCATTERED_SHARE * whole.pieces;
+  // A held message that is older than all blocks has to move first.
+  if (mayTakeBlocks && isScattered && firstStored(state) === blocks[0]!.lowest) {
+    return { offsets: pieces.slice(0, whole.pieces).sort((a, b) => a - b), upTo: whole.upTo };
   }
   for (const { message } of state.holds.values()) add(message);
   const offsets: number[] = [];
@@ -142,5 +168,5 @@ export function oldestPieces(state: ShardState, maxBytes = COPY.bytes): number[]
     offsets.push(offset);
     bytes += sizes.get(offset)!;
   }
-  return offsets;
+  return { offsets };
 }

@@ -130,7 +130,7 @@ export class MessageList {
     for (const block of this.blocks) yield* messagesOf(block);
   }
 
-  /** Points messages at the new copies of their pieces. @param highest the highest key of `copies` */
+  /** Points messages at the new copies of their pieces. @param highest blocks that lie wholly after it are skipped */
   relocate(copies: ReadonlyMap<number, number>, highest: number): void {
     for (const block of this.blocks) {
       if (lowestOf(block) > highest) continue;

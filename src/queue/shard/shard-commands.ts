@@ -7,8 +7,8 @@ import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contr
 
 /**
  * Version 2 added `refuse`, `defer`, `retry`, `adjust`, `yield`, `resume`, the outcome 'postpone', the last arguments of `move` and
- * `declare`, priorities among single active consumers, and the rules of producers.ts. Version 3 added `forget` and `quota`, and
- * limits the work of one entry.
+ * `declare`, priorities among single active consumers, and the rules of producers.ts. Version 3 added `forget`, `quota` and the
+ * argument of `relocate`, and limits the work of one entry.
  */
 export const SHARD_VERSION = 3;
 /** The feature level from which every node supports shard version 3. */
@@ -156,7 +156,8 @@ export interface ShardCommands {
   retry(queue: number, waiting: readonly number[]): undefined | ShardErrorCode;
   /** Carries, as its body, a copy of the message piece at this offset, for the session's next `relocate`. */
   copy(offset: number): void;
-  relocate(): void;
+  /** Points messages at the session's copies. @param upTo skip the blocks whose messages all lie after this offset */
+  relocate(upTo?: number): void;
 }
 
 export type CommandName = keyof ShardCommands;

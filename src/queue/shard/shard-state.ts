@@ -234,7 +234,7 @@ export class ShardState implements QueueHost {
     defer: ([, queue, last, waiting]) => this.#defer(queue, last, new Set(waiting)),
     retry: ([, queue, waiting]) => this.#change(queue, (state) => void this.#retry(state, waiting)),
     copy: ([, original], session, { offset }) => void session.copies.set(original, offset),
-    relocate: (_, session) => this.#relocate(session.copies),
+    relocate: ([, upTo], session) => this.#relocate(session.copies, upTo),
   };
 
   wake({ time: now, version }: Entry): void {
@@ -633,8 +633,8 @@ export class ShardState implements QueueHost {
     return commit;
   }
 
-  #relocate(copies: Map<number, number>): void {
-    const highest = [...copies.keys()].reduce((a, b) => Math.max(a, b), -1);
+  #relocate(copies: Map<number, number>, upTo: number | undefined): void {
+    const highest = upTo ?? [...copies.keys()].reduce((a, b) => Math.max(a, b), -1);
     for (const list of this.lists()) list.relocate(copies, highest);
     for (const { message } of this.holds.values()) relocate(message, copies);
     copies.clear();
