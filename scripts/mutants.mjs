@@ -102,6 +102,14 @@ const DENSE = ['--fault-every', '2', '--appends', '20'];
 /** A mutant need not type-check. */
 const compile = (folder) => run(folder, 'npx', ['tsc', '--noCheck']);
 
+/** Copies the compiled project and compiles only the mutated file, which is several times faster than `compile`. */
+async function recompile(folder, { file }) {
+  cpSync(join(root, 'dist'), join(folder, 'dist'), { recursive: true, filter: (path) => !/\.(map|ts)$/.test(path) });
+  if (!file.endsWith('.ts')) return;
+  const flags = '--ignoreConfig --noCheck --noResolve --verbatimModuleSyntax --target es2023 --module nodenext';
+  await run(folder, 'npx', ['tsc', ...flags.split(' '), '--rootDir', '.', '--outDir', 'dist', file]);
+}
+
 function clusters(folder, { seeds: [first, last], workload, flags = [] }) {
   const replayed = process.env.SIM_SEED;
   const seeds = replayed === undefined ? `${first}..${last}` : `${replayed}..${replayed}`;
@@ -213,7 +221,7 @@ await each(chosen, async (mutant) => {
   const folder = mkdtempSync(join(tmpdir(), 'varve-mutant-'));
   copies.add(folder);
   const unbuilt = await plant(mutant, folder);
-  await compile(folder);
+  await recompile(folder, mutant);
   const result = unbuilt ?? (await runKiller(folder, mutant.killer));
   const verdict = verdictOf(result);
   let unit = '';
