@@ -82,12 +82,12 @@ export class Broker {
     const topic = { machine: MACHINE_KIND, offsets: 'sparse', maxBatchBytes: 2 * MAX_RETAINED_PACKET_BYTES } as const;
     const [exchanges] = await Promise.all([openExchanges(node), ensureInternalTopic(node.cluster, TOPIC, topic)]);
     // Reserve disk space for MQTT's state, since a subscriber must be able to connect in order to drain a full disk. The engine keeps
-    // measuring the space.
+    // measuring the free space.
     await node.keepHeadroom([TOPIC]);
     return new Broker(node, exchanges, maxRetainedBytes);
   }
 
-  /** Whether wills may be published and retained messages removed. Both free memory, so its alarm allows them. */
+  /** Whether wills may be published and retained messages removed. Both free memory, so they are allowed during the memory alarm. */
   get mayRelease(): boolean {
     const [{ blocked }, { memory }] = [this.engine, this.node];
     return blocked === undefined || (blocked === memory.alarm && !memory.isFull);

@@ -93,7 +93,7 @@ export class Client implements Receiver {
     };
   }
 
-  /** The user's claim to the client id. Owning it needs the right to publish or subscribe, to prevent lockouts. */
+  /** The user's claim to the client id. Only a user who may publish or subscribe can own it, so that others cannot lock clients out. */
   claimOf(isClean: boolean): Claim | undefined {
     if (!this.#storesOwners) return undefined;
     const { access, identity } = this.transport;

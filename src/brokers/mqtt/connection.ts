@@ -13,9 +13,9 @@ import { Subscriptions } from './subscriptions.js';
 
 const CONNECT_TYPE = 1;
 const PUBLISH_TYPE = 3;
-/** The listener charges this many bytes for every unanswered packet. */
+/** A decoded packet up to this size needs no extra charge, since the listener charges this much for every unanswered packet. */
 const COVERED_BYTES = 4096;
-/** The timeout for the CONNECT, and again for a quorum. */
+/** How long a connection waits for the client's CONNECT, and then for a quorum. */
 const CONNECT_MS = 10_000;
 /** How long a CONNACK waits for the previous connection's will. The client's messages wait for it without limit. */
 const WILL_MS = 2000;
@@ -305,7 +305,7 @@ export class MqttConnection implements FrameHandler, Member {
     const why = fits ? { properties: { reasonString } } : {};
     if (isOpen) this.#write({ cmd: 'disconnect', reasonCode: reason, ...why });
     else {
-      // These two reason codes are not valid in a CONNACK.
+      // The reason codes "shutting down" and "session taken over" are not valid in a CONNACK.
       const isForeign = reason === Reason.shuttingDown || reason === Reason.sessionTakenOver;
       this.#write({ cmd: 'connack', reasonCode: isForeign ? busy : reason, sessionPresent: false, ...why });
     }

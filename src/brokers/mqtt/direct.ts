@@ -33,7 +33,7 @@ export class DirectDelivery {
   filters = 0;
   readonly #node: Node;
   readonly #exchanges: ExchangeAccess;
-  /** For sessions with direct delivery, by queue id: the filters whose messages are stored anyway. */
+  /** For sessions with direct delivery, by queue id: the filters whose messages still go through the queue, such as those with QoS 1. */
   readonly #stored = new Map<number, FilterIndex<{ readonly filter: string }>>();
 
   constructor(node: Node, exchanges: ExchangeAccess, onDropped: (count: number) => void) {

@@ -136,7 +136,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   #due = { connected: new Set<string>(), gone: new Set<string>() };
 
   apply(command: MqttCommand, entry: Entry): MqttResult {
-    // Stamps are at least the entry's time, so that a restored backup never reissues a stamp that a queue has.
+    // A stamp (sequence number) is at least the entry's time, so that a restored backup never reissues a session id that a queue stores.
     this.#stamp = Math.max(this.#stamp + 1, entry.time);
     switch (command[0]) {
       case 'connect':
@@ -379,7 +379,7 @@ function pending({ client, connection }: Session, will: Will, isDelayed: boolean
   return { ...will, client, connection, dueAt: 0, isDelayed };
 }
 
-/** Copies the packet, since a view would keep its whole batch in memory. */
+/** Copies a will's packet, since a view would keep its whole log batch in memory. */
 function copied<T extends { readonly packet: Uint8Array }>(will: T): T {
   return { ...will, packet: new Uint8Array(will.packet) };
 }

@@ -113,7 +113,7 @@ export function unpack(bytes: Uint8Array): MqttMessage {
 export function toAmqp(message: MqttMessage, clientId: string): AmqpMessage {
   const { topic, payload, qos, retain, properties, userProperties } = message;
   const { contentType, correlationData, messageExpiryInterval, responseTopic } = properties;
-  // For a repeated name, the first value counts.
+  // If a user property's name is repeated, its first value becomes the header.
   const headers: Record<string, string | Buffer> = Object.fromEntries(userProperties.toReversed());
   if (responseTopic !== undefined) headers[REPLY_HEADER] = routingKeyOf(responseTopic);
   if (correlationData !== undefined && correlationData.length > 255) headers[CORRELATION_HEADER] = correlationData;

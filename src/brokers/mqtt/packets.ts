@@ -55,10 +55,10 @@ export function takenOver(): MqttError {
 
 export type UserProperty = readonly [name: string, value: string];
 
-/** The codec keeps user properties in an object, which loses their order. For a CONNECT with a will, these are the will's. */
+/** A packet with its user properties in wire order, which `mqtt-packet` loses. For a CONNECT with a will, these are the will's. */
 export type Decoded = Packet & { readonly userProperties: readonly UserProperty[] };
 
-/** The members of the codec's parser that are extended. */
+/** The members of `mqtt-packet`'s parser that `StrictParser` uses or overrides. */
 declare class Parser {
   _list: { slice(start: number, end: number): Buffer };
   _pos: number;

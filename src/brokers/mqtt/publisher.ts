@@ -10,7 +10,7 @@ import { type Decoded, encode, Reason, MqttError } from './packets.js';
 export const MAX_TOPIC_ALIAS = 16;
 /** The polling interval of a message that waits for disk space, memory, a will or a quorum. */
 const WAIT_MS = 100;
-/** The work of sending a message from memory to one subscriber. */
+/** The work steps charged for sending a message from memory to one subscriber. */
 const DIRECT_STEPS = 8;
 
 export class Publisher {
@@ -21,7 +21,7 @@ export class Publisher {
   readonly #aliases: string[] = [];
   /** Set while a message has to wait before it goes to the engine. Later ones wait behind it, and fail with it. */
   #routed: Promise<unknown> | undefined;
-  /** Set while messages wait, before they are retained, for storage space or for an earlier will. */
+  /** Set while messages wait for storage space or for an earlier connection's will. The wait comes before a message is retained. */
   #unblocked: Promise<void> | undefined;
   /** Publishing waits for earlier wills, or a late "offline" would overwrite the "online" that the client publishes now. */
   #awaitsWills: boolean;

@@ -4,7 +4,7 @@
  */
 import { type Channel, type Environment, type Node, Pacer } from '../../main.js';
 
-/** The size of a piece of a message, and of a batch before its last piece. A request between nodes may have 4 MiB. */
+/** Messages are split into pieces of this size, at which a batch is also full. Twice this fits the 4 MiB of a request between nodes. */
 const BATCH_BYTES = 2 ** 20;
 /** The limits on unacknowledged bytes to one node, at which publishers are slowed down, and then messages are dropped. */
 const IN_FLIGHT_BYTES = { slow: 4 * 2 ** 20, drop: 32 * 2 ** 20 };

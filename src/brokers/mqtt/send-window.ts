@@ -21,7 +21,7 @@ export class SendWindow {
   readonly #transport: BrokerConnection;
   readonly #receiver: Receiver;
   readonly #onOpen: () => void;
-  /** Messages in flight, by packet identifier. A retained message has no delivery. */
+  /** The queue deliveries of in-flight messages, by packet identifier; undefined for a retained message. */
   readonly #inFlight = new Map<number, Delivery | undefined>();
   #consumer: QueueConsumer | undefined;
   #lastId = 0;

@@ -23,7 +23,7 @@ const MAX_SUBSCRIPTIONS = 20_000;
 const MAX_SHAPES = 1000;
 /** The work steps for adding or removing a binding, and how many such changes run concurrently. */
 const BINDINGS = { steps: 50, atOnce: 500 };
-/** The work of sending a message that has waited in memory. */
+/** The work steps charged for sending a message that has waited in memory. */
 const SEND_STEPS = 16;
 /** How often the queue of a client that cannot keep up is checked, and the number of messages at which it is purged. */
 const SHED = { intervalMs: 5000, messages: 50_000 };
@@ -152,7 +152,7 @@ export class Subscriptions {
     if (isFirst) this.#load(await declare());
     await this.#replace(accepted);
     this.#isSubscribing = false;
-    // A message is retained before it is routed, so messages retained after this stamp arrive through the queue.
+    // Send only the messages retained up to this sequence number. Later ones arrive through the queue, since retaining precedes routing.
     const stamp = wantRetained.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
     answer(codes);
     // The queue keeps messages from now on, so the SUBACK need not wait for the consumer's fsync.

@@ -10,7 +10,7 @@ export class DualConnection implements FrameHandler {
   #handler: FrameHandler;
   #isDecided = false;
 
-  /** @param remoting the remoting handler, which holds back the first byte until the broker is open, and thereby delays `grpc` too */
+  /** @param remoting the classic protocol's handler. It pauses reading until the broker is open, so `grpc` is not called before that. */
   constructor(transport: BrokerConnection, remoting: FrameHandler, grpc: () => Service) {
     this.#transport = transport;
     this.#handler = remoting;

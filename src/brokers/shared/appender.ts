@@ -17,7 +17,7 @@ const TIMEOUT_MS = 30_000;
 /** Append calls share a batch up to this size. */
 const SHARED_BATCH_BYTES = 256 * 1024;
 const RETRY_PAUSE_MS = 20;
-/** A partition remembers this many batches of a producer. */
+/** The limit on in-flight batches: a partition remembers only this many of a producer's batches for deduplication. */
 const WINDOW = 5;
 /** For this long after a producer's last batch, a partition is assumed to know the producer. */
 const KNOWN_MS = 10_000;
@@ -201,7 +201,10 @@ export class IdempotentAppender implements Appender {
       );
   }
 
-  /** Whether the first batch's `expectedOffset` can no longer be met. One beyond the log's end may still be, by a delayed attempt. */
+  /**
+   * Whether the first batch's `expectedOffset` can no longer be met. An offset beyond the log's end is final only if no earlier attempt can
+   * still store the batch.
+   */
   #hasFailedCondition({ code }: VarveError): boolean {
     return code === 'OFFSET_TAKEN' || (code === 'OFFSET_OUT_OF_RANGE' && this.#queue[0]!.openAttempts === 0);
   }
@@ -247,7 +250,7 @@ export class IdempotentAppender implements Appender {
   }
 }
 
-/** A misspelled option would make the append unconditional. @throws VarveError INVALID_ARGUMENT */
+/** Reads `expectedOffset`, and refuses other options: a typo would make the append unconditional. @throws VarveError INVALID_ARGUMENT */
 function expectedOffsetOf(options: { readonly expectedOffset?: number }): number | undefined {
   const isKnown =
     typeof options === 'object' && options !== null && Object.keys(options).every((name) => name === 'expectedOffset');

@@ -41,8 +41,8 @@ export class Authenticator {
   /** Cached SCRAM credentials of users with a plain-text password. */
   readonly #derived = new WeakMap<User, Partial<Record<ScramMechanism, ScramCredential>>>();
   /**
-   * A keyed hash of the password that each user last logged in with, so that only the first login costs a key derivation. A wrong
-   * password always does. Any change of a user replaces the object.
+   * A keyed hash of the password that each user last logged in with, so that only the first login costs a key derivation. A wrong password
+   * always does. Any change of a user replaces its `User` object, which invalidates the entry.
    */
   readonly #proved = new WeakMap<User, Buffer>();
   #lastDerivation: Promise<unknown> = Promise.resolve();
@@ -201,7 +201,7 @@ export class Authenticator {
   }
 }
 
-/** RFC 4616. */
+/** Parses a SASL PLAIN message (RFC 4616). */
 function parsePlain(message: string): [user: string, password: string] {
   const [actAs, user, password, ...rest] = message.split('\0');
   if (!user || !password || rest.length > 0) throw failed('malformed SASL PLAIN message');

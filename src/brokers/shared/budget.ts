@@ -42,12 +42,12 @@ export class Budget {
     return this.#pool.usedBytes >= OVERDRAWN_FACTOR * this.#pool.maxBytes;
   }
 
-  /** Whether a connection may hold this much although the budget is exhausted. */
+  /** Whether a connection that holds this many bytes is small enough to skip the wait when the budget is exhausted. */
   spares(heldBytes: number): boolean {
     return heldBytes <= LIGHT_PART * this.#pool.maxBytes && !this.isOverdrawn;
   }
 
-  /** One request may exceed the limit if nothing else is held. */
+  /** Whether the bytes fit within the limit. A request of any size fits if nothing else is held. */
   fits(bytes: number): boolean {
     const { usedBytes, maxBytes } = this.#pool;
     return usedBytes === 0 || usedBytes + bytes <= maxBytes;

@@ -13,8 +13,8 @@ export type QuotaKind = 'produce' | 'consume';
 /** The shortest throttling wait. Shorter ones would cost a timer and a round of replication for every few messages. */
 const MIN_WAIT_MS = 20;
 /**
- * A new connection inherits the debt of its quota, or reconnecting would escape it. Many connections can keep that debt above a client's
- * request timeout, so after this long a new connection goes ahead of its turn, if the meter of `aheadShareOf` allows it.
+ * The longest that a new connection waits for its quota, if the meter of `aheadShareOf` allows skipping the rest. It inherits the quota's
+ * debt, or reconnecting would escape it, and many connections can keep that debt above a client's request timeout.
  */
 export const FIRST_WAIT_MS = 10_000;
 /** The longest single timer; longer waits take several. */
@@ -35,14 +35,14 @@ interface Flow {
   /** When the connection's throttling ends. Undefined before its first message. */
   until: number | undefined;
   hasCounted: boolean;
-  /** The connection's first wait was cut short, and it has not waited for a regular turn since. */
+  /** Whether the connection's first wait was cut short (see `FIRST_WAIT_MS`), and it has not served a full wait since. */
   isAhead: boolean;
   waiting: { readonly done: Promise<void>; readonly end: () => void } | undefined;
 }
 
 /**
- * A second meter of a quota, for the bytes that went ahead of their turn; those count on the first meter too. It allows half of the rate,
- * so that the quota's debt is still paid off.
+ * A second meter of a quota, for bytes whose wait was cut short (see `FIRST_WAIT_MS`); they count on the first meter too. It allows half of
+ * the rate, so that the quota's debt is still paid off.
  */
 function aheadShareOf({ value, key, quotaKey }: Share): Share {
   return { value: value / 2, key: `ahead ${key}`, quotaKey: `ahead ${quotaKey}` };

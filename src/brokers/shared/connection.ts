@@ -94,7 +94,7 @@ export interface ConnectionHost extends Resources, LoginHost {
 }
 
 /**
- * The range of frame sizes that use pooled buffers. Those come in powers of two from 64 KiB, and the budget counts only the frame's
+ * The range of frame sizes that use pooled buffers. Buffer sizes are powers of two from 64 KiB, but the budget counts only the frame's
  * length.
  */
 const BORROWED_BYTES = { min: 16 * 1024, max: 8 * 1024 * 1024 };
@@ -187,7 +187,7 @@ export class BrokerConnection {
     this.#handler = host.protocol.accept(this);
     socket.nextRead = () => (this.#unread.length === 0 && !this.#tunnel ? this.#partial?.room : undefined);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
-    // Frames that arrived before the end are still delivered, after a pause too.
+    // Frames that arrived before the client closed its side are still handled, even if reading is paused at that moment.
     socket.allowHalfOpen = true;
     socket.once('end', () => this.#onEnd());
     // Errors are handled by the 'close' event that follows.
@@ -220,7 +220,7 @@ export class BrokerConnection {
       listener: this.#host.protocol.name,
       address: `${this.remote.host}:${this.remote.port}`,
       user: this.user ?? (commonName === undefined ? null : `CN:${commonName}`),
-      // Half of a surrogate pair could not be sent to another node.
+      // The round trip through UTF-8 replaces a lone surrogate, which could not be sent to another node.
       name: Buffer.from(this.name.slice(0, SHOWN_NAME_LENGTH)).toString(),
     };
   }
@@ -386,7 +386,7 @@ export class BrokerConnection {
     this.#output.afterSent(done);
   }
 
-  /** No frame is delivered until every `pause` has had its `resume`. */
+  /** Stops delivering frames until every `pause` has had its `resume`. */
   pause(): void {
     this.#pauses++;
   }
@@ -503,7 +503,7 @@ export class BrokerConnection {
     });
   }
 
-  /** A WebSocket message is held whole before its frames can be cut. @throws VarveError FRAME_TOO_LARGE, OVERLOADED */
+  /** Charges for a WebSocket message, which is buffered whole before it is split. @throws VarveError FRAME_TOO_LARGE, OVERLOADED */
   #chargeTunnel({ heldBytes }: WebSocketTunnel): void {
     if (!this.isAuthenticated && heldBytes > 2 * SMALL_FRAME_BYTES) throw this.#oversized(heldBytes, SMALL_FRAME_BYTES);
     const more = heldBytes + this.#unread.length - this.#tunnelBytes;
@@ -579,7 +579,7 @@ export class BrokerConnection {
     });
   }
 
-  /** Takes one step with the unread bytes. @returns false if they are too few to tell a frame's length */
+  /** Dispatches one frame from the unread bytes, or adds them to a partial frame. @returns false if too few to tell a frame's length */
   #consume(): boolean {
     const unread = this.#unread;
     if (this.#partial !== undefined) return this.#fill(this.#partial);

@@ -204,7 +204,7 @@ export class BrokerListener {
     return client;
   }
 
-  /** Clients that never authenticate must not lock out those who would. */
+  /** Closes the oldest unauthenticated connection, so that such clients cannot lock out others. @returns false if there is none */
   #evictUnauthenticated(): boolean {
     for (const client of this.#unauthenticated) {
       this.#unauthenticated.delete(client);

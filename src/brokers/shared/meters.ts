@@ -46,8 +46,8 @@ export class Meters {
   }
 
   /**
-   * Finds a client's limit. As in Kafka, clients are counted together if they agree in the names (user, client id) that their quota
-   * specifies, including a default.
+   * Finds a client's limit. As in Kafka, clients share a meter if they have the same values for the fields (user, client id) that their
+   * quota specifies, whether by name or as a default.
    */
   shareOf(limit: keyof QuotaLimits, user: string, clientId: string): Share | undefined {
     const quota = this.#node.quotas.state.find(limit, user, clientId);
@@ -83,7 +83,7 @@ export class Meters {
     else this.#connections.set(key, count);
   }
 
-  /** A meter that has accumulated its whole burst allowance is equivalent to none, so it can be dropped. */
+  /** Whether another meter fits. Meters that have regained their whole burst allowance are equivalent to none, and can be dropped. */
   #hasRoom(now: number): boolean {
     if (this.#paidAt.size >= MAX_METERS && now - this.#sweptAt >= BURST_MS) {
       this.#sweptAt = now;

@@ -67,7 +67,7 @@ export class Output {
   /** Bytes charged to the budget besides the held bodies. */
   #chargedBytes = 0;
   #bytes = 0;
-  /** Bytes added since the output was last empty, which distinguishes light clients from heavy ones. */
+  /** Bytes added since the output was last empty. A client with few may keep writing while the shared budget is exhausted. */
   #burstBytes = 0;
   #isSending = false;
   #isDiscarded = false;
@@ -240,7 +240,7 @@ export class Output {
     if (this.#isSending) this.#send();
   };
 
-  /** Called when the budget has room. The one byte that was reserved only served to detect that. */
+  /** Called when the budget has room again. Releases the one byte that was reserved to get this notification. */
   readonly #onRoom = (): void => {
     this.#budget.add(-1);
     this.#wake();

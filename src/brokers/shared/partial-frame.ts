@@ -73,7 +73,7 @@ export class PartialFrame {
     if (this.filledBytes === this.#buffer.length) {
       const bytes = Math.min(this.maxBytes, Math.max(FIRST_BYTES, GROWTH * (this.filledBytes || chunk.length)));
       const more = bytes - this.#takenBytes;
-      // Judge a frame by its declared length, so that large frames do not use up the memory that is kept for light clients.
+      // Use the declared length for the exemption from waiting, so that large frames do not take the memory kept for small clients.
       const knownBytes = this.frameBytes === this.maxBytes ? this.maxBytes : bytes;
       if (bytes <= SMALL_FRAME_BYTES || this.#budget.spares(heldBytes + knownBytes)) this.#budget.add(more);
       else if (!this.#budget.take(more, this.#onTaken, true)) {
@@ -109,7 +109,7 @@ export class PartialFrame {
     const { filled } = this;
     this.#takenBytes = bytes;
     if (bytes === this.maxBytes) this.borrowed = this.#lender?.take(bytes);
-    // Avoid Node's buffer pool, so that a chunk which shares this memory is known to have been read in place.
+    // Avoid Node's buffer pool, so that `fill` can tell from the shared memory that the socket has read a chunk in place.
     this.#buffer = this.borrowed?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes);
     filled.copy(this.#buffer);
   }

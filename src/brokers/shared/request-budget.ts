@@ -13,7 +13,7 @@ const ASSURED_BYTES = 64 * 1024;
 /** Charging this many bytes also counts as one work step. */
 const BYTES_PER_STEP = 1024;
 
-/** What the budgets of one connection share. */
+/** The state that all request budgets of one connection share. */
 export interface Account {
   readonly pool: Budget;
   readonly pacer: Pacer;

@@ -5,7 +5,7 @@ import { Meters } from './meters.js';
 import { UnsentBodies } from './unsent-bodies.js';
 
 const MIB = 2 ** 20;
-/** The size of each of the four budgets. With all of them full, a node stays within 768 MiB. */
+/** The default size of each of the budgets `input`, `charged`, `retained` and `output`. With all full, a node stays within 768 MiB. */
 export const DEFAULT_TOTAL_BYTES = 96 * MIB;
 const ADVANCE_BYTES = 24 * MIB;
 /** The memory limits for clients that have not logged in: large frames wait beyond the first, and connections are closed beyond the second. */
@@ -14,7 +14,7 @@ const PRE_LOGIN_BYTES = { frames: 8 * MIB, all: 32 * MIB };
 export interface Resources {
   /** The memory budget for unfinished and unanswered frames. */
   readonly input: Budget;
-  /** The memory budget that requests charge. */
+  /** The budget for memory that requests allocate beyond their frames, charged through `RequestBudget`. */
   readonly charged: Budget;
   /** The memory budget for what connections keep between requests. */
   readonly retained: Budget;

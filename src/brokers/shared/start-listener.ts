@@ -3,7 +3,7 @@ import { type Address, type Node, retry, sleep, VarveError } from '../../main.js
 import type { Protocol } from './connection.js';
 import { BrokerListener, type ListenerOptions } from './listener.js';
 
-/** How long closing waits for `finish`. Without a quorum, the end of the node's sessions cleans up later. */
+/** How long closing waits for `BrokerService.finish`, which may need a quorum. The rest is cleaned up when the node's sessions end. */
 const FINISH_MS = 2000;
 
 /** A broker's open port. */
@@ -30,7 +30,7 @@ export interface BrokerService<State> {
   open?(address: Address): Promise<State>;
   /** The event that reports a failure of `open`. Default: `NAME-unavailable`. */
   readonly unavailableEvent?: string;
-  /** Runs after the connections have closed, or without `opened` after a failed start. */
+  /** Cleans up after the connections have closed, or after a failed start, in which case `opened` is undefined. */
   finish?(opened: Promise<State> | undefined): Promise<unknown> | undefined;
 }
 

@@ -7,8 +7,8 @@ export interface StoredTopic {
 }
 
 /**
- * Finds a topic by its stored id, even a static one that got a new id when a backup was restored. Undefined if it is deleted, or the view
- * is behind.
+ * Finds a topic by its stored id, which may be the one that it had before a backup was restored. Undefined if the topic is deleted, or the
+ * view is behind.
  */
 export function storedTopic(view: ClusterView, { topic, topicId }: StoredTopic): TopicView | undefined {
   const named = view.topic(topic);

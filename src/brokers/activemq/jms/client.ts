@@ -158,7 +158,7 @@ export class Client {
     });
   }
 
-  /** Runs `work`, and reads no further frame until it is done and its caller has continued. */
+  /** Runs `work` with the socket paused. Reading resumes one event-loop turn after it ends, so that the caller continues first. */
   async paused<T>(work: () => Promise<T>): Promise<T> {
     this.#pauses++;
     this.#transport.pause();
@@ -317,7 +317,7 @@ export class Client {
           for (const part of isTopic(destination) ? topics : [destination]) this.#authorize('consume', part);
           return false;
         },
-        // A durable subscription keeps its order while a lost node still holds some of its messages.
+        // A durable subscription has a single active consumer, which keeps the order while a lost node still holds some of its messages.
         options: { priority, single: options.isExclusive === true || durableName !== undefined },
         ready,
         onMessage,

@@ -16,12 +16,12 @@ import { fromStored, type JmsMessage, sizeOf, stepsOf } from './message.js';
 import { type Router, subscriptionInfoOf } from './router.js';
 import { type MessageFilter, SELECTOR_STEPS } from './selector.js';
 
-/** Names the resource in the error when a connection retains too much. */
+/** The resource that the error message names when a connection exceeds its limit on retained memory. */
 export const RETAINED = 'the consumers and open transactions of this connection';
 const MAX_TIMER_MS = 2 ** 31 - 1;
 /** Estimated memory of consuming from one queue, and of a page of messages that a browser or a pull scans. */
 const BYTES = { source: 1024, filteredSource: 16 * 1024, page: 2 ** 20 };
-/** Memory that moving a dead letter takes besides the message's bytes. */
+/** The memory overhead of moving one message to the dead-letter queue. */
 const LETTER_BYTES = 4096;
 /** A message that could not be dead-lettered waits this long before a retry, so that an expired one does not cause a busy loop. */
 const RETRY_MS = 1000;
@@ -30,7 +30,7 @@ const RETRY_MS = 1000;
  * do not pull.
  */
 const HELD_WHEN_FULL = 100;
-/** The step budget for evaluating a selector here, which exceeds a selector's own step limit. */
+/** The step budget for a selector that the consumer evaluates. It exceeds a selector's own step limit. */
 const MAX_SELECTOR_STEPS = 2 ** 29;
 
 /** A message that was sent to the client. The message itself is not kept: a client may hold gigabytes. */
@@ -437,8 +437,8 @@ export class Consumer {
     try {
       return await within(dispatcher.deadLetterBudget, bytes, () => within(router.deadLetterBudget, bytes, move));
     } catch (error) {
-      // If refused, fall back on the engine's dead-lettering, which accepts larger annotations, waits for disk space,
-      // and sets aside what it cannot store.
+      // If the move is refused, fall back on the engine's dead-lettering, which accepts larger annotations, waits for disk space, and sets
+      // aside what it cannot store.
       const isRefused = hasCode(error, 'BATCH_TOO_LARGE', 'INVALID_ARGUMENT', 'DISK_FULL', 'OVERLOADED');
       if (isRefused && delivery.queue.settings.deadLetter) return delivery.reject();
       await delivery.release(RETRY_MS);

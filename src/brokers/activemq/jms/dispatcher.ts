@@ -24,7 +24,7 @@ export class Dispatcher {
     return this.#waiting.size === 0 && this.#nextSlice === undefined && this.#transport.mayDeliver;
   }
 
-  /** Counts the work for a message. */
+  /** Charges a message's CPU work to the connection. Dispatch pauses once the connection's time slice is used up. */
   spend(steps: number): void {
     this.#nextSlice ??= this.#transport.pace(steps)?.then(() => (this.#nextSlice = undefined));
   }

@@ -1,7 +1,7 @@
 /** JMS errors, which are reported to the client in its own protocol and leave the connection open. */
 import type { RequestBudget } from '../../shared/request-budget.js';
 
-/** Kinds of errors, named after the exceptions of JMS. */
+/** Kinds of errors, named after JMS exceptions. */
 export type JmsErrorKind =
   | 'DestinationDoesNotExist'
   | 'General'

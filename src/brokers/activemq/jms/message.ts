@@ -203,7 +203,7 @@ export function sizeOf(message: JmsMessage): number {
   return 384 + (body?.length ?? 0) + names + texts + sizeOfMap(message.properties) + sizeOfMap(message.encodings);
 }
 
-/** The work of encoding a message of this size, in the steps of a request's budget. */
+/** The CPU cost of encoding a message of this size, in the work steps of `RequestBudget`. */
 export function stepsOf({ body }: JmsMessage, bytes: number): number {
   const bodyBytes = body?.length ?? 0;
   return ((bytes - bodyBytes) >> 7) + (bodyBytes >> 10);

@@ -14,7 +14,7 @@ import type { Origin } from './message.js';
 import type { Publication, Router, Send } from './router.js';
 
 const MAX_HELD_BYTES = { connection: 2 * 2 ** 20, node: 32 * 2 ** 20 };
-/** The overhead of a held send, as for an unanswered frame. */
+/** Bytes charged for each held-back send on top of its size, the same as the listener charges for an unanswered frame. */
 const HELD_OVERHEAD_BYTES = 4096;
 /** After storing this many message copies for subscriptions, the publisher waits until they are confirmed. */
 const UNCONFIRMED_COPIES = 20_000;
@@ -57,7 +57,7 @@ export class Publisher {
     });
   }
 
-  /** Routes the messages of a transaction, and takes memory for storing them. @throws JmsError */
+  /** Routes the messages of a transaction, and charges the request for the memory to store them. @throws JmsError */
   async route(sends: readonly Send[], budget: RequestBudget): Promise<Publication[]> {
     const publications: Publication[] = [];
     let [copies, bytes] = [0, 0];

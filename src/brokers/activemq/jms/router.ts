@@ -77,7 +77,7 @@ export interface Send {
   readonly bytes: number;
 }
 
-/** `steps` is the work of routing and storing, for the request's budget. */
+/** A message with its target queues. `steps` is the CPU cost of routing and storing it, which is charged to the request's budget. */
 type Route = Publication & { readonly steps: number };
 
 interface Subscription extends SubscriptionInfo {
@@ -124,7 +124,7 @@ export class Router {
   /** Bytes of all connections' sends that wait for disk space. */
   heldBytes = 0;
   readonly #node: Node;
-  /** Paces the routing that the engine requests. */
+  /** Spreads the routing of scheduled messages, and the selector checks of dead letters, over event-loop turns. */
   readonly #pacer: Pacer;
   /** Subscriptions by queue id. */
   readonly #subscriptions = new Map<number, Subscription>();
@@ -216,7 +216,7 @@ export class Router {
     return [...(this.#exact.get(uriOf(topic)) ?? [])].some(({ queue }) => subscriptionInfoOf(queue) !== undefined);
   }
 
-  /** Whether this router's `deadLetter` method handles the queue's dead letters, instead of settings that another protocol gave the queue. */
+  /** Whether `deadLetter` routes this queue's dead letters. It does not if another protocol gave the queue its own dead-letter settings. */
   decidesFor({ settings: { deadLetter } }: Queue): boolean {
     return deadLetter === undefined || ('router' in deadLetter && deadLetter.router === DEAD_LETTER_ROUTER);
   }

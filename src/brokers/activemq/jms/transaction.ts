@@ -16,7 +16,7 @@ export class Transaction {
     return this.#failure;
   }
 
-  /** Marks the transaction rollback-only. Clients send without waiting for answers, so the commit must report this. */
+  /** Marks the transaction rollback-only. Clients send without waiting for responses, so the commit must report the failure. */
   fail(why: string): void {
     this.#failure ??= new JmsError('TransactionRolledBack', `the transaction was rolled back: ${why}`);
   }

@@ -160,7 +160,7 @@ export class OpenWireConnection implements FrameHandler {
     if (!this.#hasSent) this.#send({ type: 'KeepAliveInfo' });
     this.#hasSent = false;
     if (this.#isLoggingIn || this.#session?.client.isPaused || this.#session?.isBusy) this.#silentTicks = 0;
-    // As in ActiveMQ, whose inactivity check may pass once more, a client may be silent for up to twice its timeout.
+    // As in ActiveMQ, a client may be silent for up to twice its inactivity timeout.
     if (++this.#silentTicks > 2 * TICKS)
       this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
   }
@@ -183,7 +183,7 @@ export class OpenWireConnection implements FrameHandler {
         clientId,
         onLost: (error) => this.#close(error),
       });
-      // Generated client ids are unique and need no claim, but a failover client must replace its previous claim.
+      // A generated client id is unique and need not be reserved, but a failover client must take it over from its previous socket.
       if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId();
       if (transport.closed) return await client.close();
       this.#session = new Session(

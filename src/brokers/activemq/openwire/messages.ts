@@ -123,7 +123,7 @@ function checkedIn(wire: Structure<Destination['type']>): Destination {
   return destination;
 }
 
-/** Escapes names, stored by other protocols or earlier releases, that would make the Java client disconnect. */
+/** Escapes a destination name that would make the Java client disconnect. Other protocols and earlier releases can store such names. */
 function readable(destination: Destination): Destination {
   const { type, name } = destination;
   if (!ODD_NAME.test(name) || !UNREADABLE_NAME.test(name)) return destination;

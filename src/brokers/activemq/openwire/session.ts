@@ -52,7 +52,7 @@ export class Session {
   /** Sends that are not stored yet. Closing waits for them, even for asynchronous ones. */
   readonly #writes = new SequenceMap<Promise<unknown>>();
   #lastWrite = 0;
-  /** The consumer of the last acknowledgement. Making and hashing its key costs more than the rest of an acknowledgement. */
+  /** A cache of the last acknowledgement's consumer, since building and hashing its key costs more than the rest of an acknowledgement. */
   #acknowledging: { readonly id: ConsumerId; readonly key: string } = { id: undefined, key: keyOf(undefined) };
 
   constructor(
@@ -126,7 +126,8 @@ export class Session {
       transaction = this.#transactionOf(wire.transactionId);
       let origin: Origin | undefined;
       if (this.#producerPrefix !== undefined && transaction === undefined && messageId?.producerId !== undefined) {
-        // After a failover, a client repeats its synchronous sends after its asynchronous ones, whatever their original order.
+        // Synchronous and asynchronous sends are deduplicated as two producers: after a failover, a client repeats its synchronous sends
+        // after its asynchronous ones, whatever their original order.
         const producer = `${this.#producerPrefix}${responseRequired ? '!' : ' '}${keyOf(messageId.producerId)}`;
         if (messageId.producerSequenceId > 0) origin = { producer, sequence: messageId.producerSequenceId };
       }
@@ -238,7 +239,7 @@ export class Session {
     if (this.#consumers.has(key) || this.#advisories.has(key)) return;
     const destination = destinationIn(info.destination);
     if (info.networkSubscription) throw unsupported('a subscription of another broker');
-    // A failover client restores its consumers with a prefetch of 0, and then raises it.
+    // A reconnecting client is exempt from this check: it restores its consumers with a prefetch of 0, and then raises it.
     if (info.exclusive && info.prefetchSize <= 0 && !isTopic(destination) && !this.#isReconnection)
       throw noExclusivePull();
     if (destination.type === 'topic' && TEMPORARY_ADVISORIES.test(destination.name)) {

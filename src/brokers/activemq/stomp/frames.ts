@@ -42,8 +42,8 @@ const SPECIAL = { '1.0': escapes('\n\0'), '1.1': escapes('\n:\\\0'), '1.2': esca
 const SPECIAL_IN_NAMES_1_0 = escapes('\n:\0');
 
 /**
- * These headers echo the broker's ids and names, which have colons. go-stomp escapes those even in 1.0, and ActiveMQ accepts
- * that.
+ * Headers in which `\c` is unescaped even in STOMP 1.0. They echo the broker's ids and names, whose colons go-stomp escapes in every
+ * version, and ActiveMQ accepts that.
  */
 const ECHOED: ReadonlySet<string> = new Set(['message-id', 'destination', 'reply-to']);
 

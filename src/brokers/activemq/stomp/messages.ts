@@ -24,7 +24,7 @@ const RESERVED: ReadonlySet<string> = new Set([
 ]);
 const PREFIXED = /^\/(queue|topic|(?:remote-)?temp-(?:queue|topic))\/(.*)$/s;
 const URI = /^((?:temp-)?(?:queue|topic)):\/\/(.*)$/s;
-/** One more destination than a list may have, so that a longer list is refused. */
+/** A destination list is split into at most this many parts: one above the limit, so that an overlong list is still refused. */
 const MAX_PARTS = 101;
 /** The limit for a header that names destinations. A connection keeps the names of its temporary ones. */
 const MAX_NAMES_LENGTH = 4096;

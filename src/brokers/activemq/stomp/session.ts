@@ -62,7 +62,7 @@ export class Session {
     return undefined;
   }
 
-  /** A graceful disconnect: the client will read everything written so far. */
+  /** Handles a graceful DISCONNECT, after which the client is assumed to read everything written so far. */
   disconnect(): Promise<void> {
     for (const subscription of this.#subscriptions.values()) this.#ackWritten(subscription);
     return this.client.close();

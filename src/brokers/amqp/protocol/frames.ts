@@ -17,7 +17,7 @@ export const FrameType = { METHOD: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8 } as cons
 
 const PREFIX_BYTES = 7;
 export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
-/** The size limit of frames that are joined and handled as one: the smallest `frameMax`, so it always fits. */
+/** A message's frames are handled as one if together they are at most this long. This is the smallest `frameMax`, so they always fit. */
 const JOINED_BYTES = 4096;
 const FRAME_END = 0xce;
 const BASIC_CLASS = 60;
@@ -117,7 +117,7 @@ export class FrameWriter {
     this.#writer.endSize(mark).int8(FRAME_END);
   }
 
-  /** A header frame cannot be split, so it may exceed `frameMax`, as in RabbitMQ. */
+  /** Writes a content header frame. It cannot be split, so it may exceed `frameMax`, as in RabbitMQ. */
   header(channel: number, properties: Uint8Array, bodySize: number): void {
     const writer = this.#writer;
     const mark = writer.int8(FrameType.HEADER).int16(channel).beginSize();
@@ -137,7 +137,7 @@ export class FrameWriter {
     this.#frame(FrameType.HEARTBEAT, 0, EMPTY);
   }
 
-  /** A fast path that needs all arguments. It bypasses the schema table, whose lookups cost more than the writing. */
+  /** A fast path for `basic.deliver`, with all arguments given. It bypasses the schema table, whose lookups cost more than the writing. */
   #deliver({ consumerTag, deliveryTag, redelivered, exchange, routingKey }: Arguments<'basic.deliver'>): void {
     this.#writer.int32(DELIVER_ID).shortString(consumerTag).int64(deliveryTag).int8(Number(redelivered));
     this.#writer.shortString(exchange).shortString(routingKey, 'latin1');

@@ -217,7 +217,7 @@ function readValue(reader: Reader, type: Exclude<keyof ValueTypes, 'bit'>): unkn
   }
 }
 
-/** Arguments that are left out are zero or empty. */
+/** Encodes a method. Arguments that are left out are written as zero or empty. */
 export function writeMethod<N extends MethodName>(writer: Writer, name: N, values: Partial<Arguments<N>>): Writer {
   const { id, fields } = BY_NAME.get(name)!;
   writer.int32(id);

@@ -7,7 +7,7 @@ import type { Pace } from '../../../exchange/routing/pacing.js';
 import type { Link } from './link.js';
 
 const HELD = 'incomplete messages and uncommitted transactions';
-/** Smaller amounts of work are covered by the listener's charge per frame. */
+/** Work below this many steps is not counted, since the listener's fixed charge per frame covers it. */
 const COUNTED_STEPS = 32;
 /** Reading stops while the connection's unconfirmed messages have more than this many copies in queues. */
 const UNCONFIRMED_COPIES_MAX = 50_000;
@@ -23,7 +23,7 @@ export interface MemoryShortage {
 }
 
 export class Allowance {
-  /** Set once the connection has used up its time slice. Deferred commands, outside any frame, wait for it too. */
+  /** Set when the connection has used up its event-loop time slice; resolves at the next one. Deferred commands wait for it too. */
   yielding: Promise<void> | undefined;
   readonly #transport: BrokerConnection;
   readonly #link: Link;
@@ -92,7 +92,7 @@ export class Allowance {
     this.#consumers += change;
   }
 
-  /** Limits unconfirmed copies, since the engine's backpressure counts a message per shard and not per queue. */
+  /** Stops reading while too many queue copies of messages are unconfirmed. The engine's backpressure counts per shard, not per queue. */
   countCopies(copies: number, stored: Promise<unknown>): void {
     if (copies < COUNTED_STEPS) return;
     void this.pace(copies);

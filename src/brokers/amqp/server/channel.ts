@@ -82,7 +82,7 @@ export class Channel {
   }
 
   /**
-   * Called when another channel's frame has arrived, so this channel's incomplete message may stay for long.
+   * Detaches the incomplete message from the socket's buffer. Called when another channel's frame arrives, since the rest may be late.
    * @throws AmqpError RESOURCE_ERROR
    */
   setContentAside(): void {
@@ -124,7 +124,7 @@ export class Channel {
     await this.#inOrder(undefined, () => this.#release());
   }
 
-  /** `begin` and `end` enclose work that closing the channel waits for. */
+  /** Marks the start of work that closing the channel waits for. Call `end` when it is done. */
   begin(): void {
     this.#pendingCount++;
   }
@@ -223,7 +223,7 @@ export class Channel {
   #holdContent(content: IncomingContent): void {
     const { allowance } = this.connection;
     const { heldBytes } = content;
-    // Release first, since a connection may wait for memory only while it holds none.
+    // Release the message's memory before reserving its new size, since a connection may wait for memory only while it holds none.
     allowance.release(this.#contentBytes);
     this.#contentBytes = 0;
     const onHeld = (): void => {
@@ -245,7 +245,7 @@ export class Channel {
     return this.#inOrder(name, this.#guarded(name, run));
   }
 
-  /** Commands look up names, so they run only while this node's topology is current. */
+  /** Wraps a command so that it runs only while this node's topology is current, since commands look up queues and exchanges by name. */
   #guarded(name: MethodName, run: Step): Step {
     const step: Step = () => {
       if (this.#state !== 'open') return this.#whileFailed(name);

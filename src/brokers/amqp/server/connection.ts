@@ -45,7 +45,7 @@ const CHECK_TICKS = 4;
  * Time for the client to finish the handshake, to answer `connection.close`, or to close its socket after `connection.close-ok`.
  */
 const ANSWER_TIMEOUT_MS = 10_000;
-/** After this long without a quorum, the client is better off on another node. */
+/** How long a connection waits for a quorum. It is then closed, so that the client tries another node. */
 const QUORUM_WAIT_MS = 30_000;
 
 /** What the connections of a listener share. */

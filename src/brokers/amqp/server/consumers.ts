@@ -29,7 +29,7 @@ export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
 export interface Unacknowledged {
   readonly tag: number;
   readonly delivery: Delivery;
-  /** Deliveries by `basic.get` do not count against the prefetch. */
+  /** False for a delivery by `basic.get`, which does not count against the prefetch. */
   readonly isPushed: boolean;
   /** When the message was sent, by the connection's clock. */
   readonly sentAtMs: number;
@@ -376,7 +376,7 @@ export class Consumers {
     this.forget(entries);
   }
 
-  /** Settlements of one batch share a promise. */
+  /** Makes the channel's close wait for a settlement. Those of one batch share a promise, which is tracked once. */
   #track(settlement: Promise<unknown>): void {
     if (settlement !== this.#lastSettlement) this.#channel.track(settlement);
     this.#lastSettlement = settlement;
@@ -397,7 +397,7 @@ function isQuorum(queue: Queue): boolean {
   return queueTypeOf(declarationOf(queue).arguments) === 'quorum';
 }
 
-/** A quorum queue counts redeliveries in a header. */
+/** The envelope of a delivery. For a quorum queue, it includes the redelivery count as a header. */
 function envelopeOf({ message, queue, redeliveries }: Delivery): Envelope {
   const envelope = toEnvelope(message, queue.name);
   if (redeliveries === 0 || !isQuorum(queue)) return envelope;

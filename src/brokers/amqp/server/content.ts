@@ -4,12 +4,12 @@ import { AmqpError } from '../../../exchange/format/errors.js';
 import { decodeContentHeader, type Frame, FrameType } from '../protocol/frames.js';
 import type { Method } from '../protocol/methods.js';
 
-/** A larger body is allocated in full. With gradual growth, connections waiting for memory could deadlock. */
+/** A body's buffer grows gradually up to this size. Larger ones are allocated in full, or connections waiting for memory could deadlock. */
 const GRADUAL_BYTES = 64 * 1024;
 
 export class IncomingContent {
   readonly method: Method<'basic.publish'>;
-  /** Undefined until the header has arrived. */
+  /** The encoded message properties; undefined until the header frame has arrived. */
   properties: Buffer | undefined;
   bodySize = 0;
   /** Bytes allocated for this message. The announced body size is allocated only once part of it has arrived. */

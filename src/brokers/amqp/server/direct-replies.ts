@@ -11,7 +11,7 @@ import type { Queue, QueueSettings } from '../../../queue/main.js';
 import { NO_FIELDS } from '../../../exchange/format/field-table.js';
 import type { Envelope } from '../../../exchange/routing/envelope.js';
 
-/** The size limit of a direct reply, and of a batch before its last reply. A request between nodes may have 4 MiB. */
+/** The size limit of a direct reply, and the size at which a batch is full. Twice this fits the 4 MiB of a request between nodes. */
 const DIRECT_BYTES = 2 ** 20;
 /** Reading from responders stops while more than this many reply bytes are in flight to their requester's node. */
 const IN_FLIGHT_BYTES = 8 * 2 ** 20;

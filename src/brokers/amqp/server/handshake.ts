@@ -41,7 +41,7 @@ export function greeting(node: Node, transport: BrokerConnection): Arguments<'co
 }
 
 /**
- * Every client sends a password. A listener without users ignores it: the client has a certificate, or may be anonymous.
+ * Logs a client in. Every client sends a password; a listener without users ignores it, and relies on a certificate or anonymous access.
  * @returns the name that the client's messages may carry as `user-id`
  * @throws AmqpError ACCESS_REFUSED, COMMAND_INVALID
  */

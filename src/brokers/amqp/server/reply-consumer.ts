@@ -48,7 +48,7 @@ export class ReplyConsumer {
     if (this.#divertedCount === 0 && !this.#channel.connection.link.isFull) return void this.#deliver(envelope);
     const annotations = tableOf({ [DIVERTED]: Field.boolean(true) });
     const message = toMessage({ ...envelope, annotations }, decodeProperties(envelope.properties));
-    // A reply that expires or fails is never subtracted, which only makes later replies take the slower queue path.
+    // The count never drops for a reply that expires or is not stored. That is harmless: later replies just go through the queue.
     this.#divertedCount++;
     return this.#channel.host.engine.publish([queue], message).catch(() => false);
   }

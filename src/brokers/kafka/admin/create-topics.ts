@@ -94,7 +94,7 @@ async function createTopics(
   return { topics: results };
 }
 
-/** Kafka refuses names that differ only in "." and "_", which its metrics cannot tell apart. */
+/** A topic's name in Kafka's metrics, which treat "." and "_" alike. Kafka refuses topics whose names would collide there. */
 function metricName(topic: string): string {
   return topic.replaceAll('.', '_');
 }
@@ -212,7 +212,7 @@ function tooManyPartitions(): KafkaError {
   );
 }
 
-/** Topic creation reports too few live nodes with other error codes than Produce does. */
+/** Rethrows an error, mapping NOT_ENOUGH_NODES to the Kafka codes for topic creation, which differ from those of Produce. */
 function rethrow(error: unknown, { assignments }: Pick<Layout, 'assignments'>): never {
   if (!(error instanceof VarveError) || error.code !== 'NOT_ENOUGH_NODES') throw error;
   throw assignments ? invalidAssignment(error.message) : new KafkaError('INVALID_REPLICATION_FACTOR', error.message);

@@ -6,7 +6,7 @@ import type { RequestOf, ResponseOf } from '../protocol/schema.js';
 import type { Broker, RequestContext } from '../server/contract.js';
 import { requireOnCluster } from './requests.js';
 
-/** Kafka's 4.0-IV3, the first production level without ZooKeeper. */
+/** The `metadata.version` that is reported: Kafka's 4.0-IV3, the first production level without ZooKeeper. */
 const METADATA_VERSION = 25;
 
 export function serveDescribeQuorum(broker: Broker): void {

@@ -84,7 +84,7 @@ const unclean: Mapping = {
   fromSetting: (setting) => String(setting === 'longest-log'),
 };
 
-/** The controller derives this setting from the config's property, once the feature level allows it. */
+/** Maps `compression.type`. The controller derives the setting from the stored topic property, once the feature level allows it. */
 const compression: Mapping = {
   setting: 'compression',
   toSetting: (value) => (value === 'uncompressed' ? 'none' : value),

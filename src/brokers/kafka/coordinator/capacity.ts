@@ -24,7 +24,7 @@ export function idBytes(id: string): number {
 
 export interface Addition {
   readonly id: string;
-  /** Nothing is stored under the id yet. */
+  /** Whether the coordinator has no state for this id yet. */
   readonly isNew: boolean;
   readonly bytes: number;
   /** The number of group members among which the bytes are divided. Default 1. */

@@ -75,8 +75,8 @@ function classCost(pattern: string): number {
 }
 
 /**
- * An upper bound on a pattern's length with repetitions expanded, found without parsing: only a group, or an empty quote after one, can
- * repeat more than one element, and RE2 nests up to 1,000 copies.
+ * An upper bound on a pattern's length with its `{n}` repetitions expanded, found without parsing. Only a count after `)` or `\E` can
+ * repeat more than one element, and RE2 limits nested repetitions to 1,000 copies.
  */
 function expandedLength(pattern: string): number {
   let [copies, single] = [1, 0];

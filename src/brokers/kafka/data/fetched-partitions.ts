@@ -180,7 +180,7 @@ export class FetchedPartitions {
     const limit = Math.min(maxBytes, broker.options.fetchMaxBytes, transport.quota.bytesPerSecond('consume'));
     const results = await this.#poll.read(Math.max(0, limit), count);
     if (transport.writable) return results;
-    // Other requests have used up the memory while this one waited for the disk. The client fetches again.
+    // Drop the records: other requests used up the output memory while this one waited for the disk. The client fetches again.
     return results.map((result) => {
       if (result.read === undefined) return result;
       result.read.release?.();
@@ -242,7 +242,7 @@ export class FetchedPartitions {
     return this.#rack !== '' && this.#rack === node.options.rack;
   }
 
-  /** Checks that this node may serve the entry. Whether a follower has the offset is known only once it is read. */
+  /** Checks that this node may serve the partition. Whether a follower has the requested offset is known only after the read. */
   #checkServed({ partition, position }: Entry, context: RequestContext): void {
     if (this.#isInRack(context)) checkEpoch(partition!, position.currentLeaderEpoch);
     else checkLeader(context.node, partition!, position.currentLeaderEpoch);

@@ -30,7 +30,7 @@ type Lookup = (
 const ISOLATIONS: readonly Isolation[] = ['read_uncommitted', 'read_committed'];
 const SEARCH_STEPS = 100;
 
-/** The negative timestamps, and the version that introduced each. */
+/** The negative timestamps that have a special meaning in ListOffsets, and the version that introduced each. */
 const SPECIAL_LOOKUPS = new Map<number, readonly [version: number, Lookup]>([
   [-1, [1, (partition, isolation) => partition.offsetFor('end', isolation)]],
   [-2, [1, (partition) => partition.offsetFor('start')]],
@@ -119,7 +119,7 @@ class Line {
 const newLine = (): Line => new Line();
 
 const newTieredLine = (): Line => new Line();
-/** After this long, a tiered partition's search is assumed to wait for the object store, and the next begins. */
+/** After this long, a search in a tiered partition is assumed to be waiting for the object store, and the next search starts. */
 const TIERED_TURN_MS = 200;
 
 /** A search by time may decompress a batch of 64 MiB. So a listener runs one at a time, and its connections take turns. */

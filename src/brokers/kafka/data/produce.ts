@@ -177,8 +177,8 @@ class Production {
       return { appending };
     });
     const appended = begun.then(({ appending }) => appending);
-    // The next batch is checked against the transaction that this batch opens. If the topic compresses batches, the
-    // transaction is not open while that runs, so wait for the whole append.
+    // The next batch is checked against the transaction that this batch opens. If the topic recompresses batches, the transaction opens
+    // only after the compression, so wait for the whole append.
     context.holdNext(topic.settings.compression === 'producer' ? begun : appended);
     this.#verifying.push(begun);
     return appended;

@@ -15,7 +15,7 @@ import type { Claim, Join, MemberRef } from './machine/commands.js';
 
 type Joined = ResponseOf<typeof JoinGroup>;
 
-/** A member id begins with the client id, and must still fit a Kafka string. */
+/** The length limit of the client id prefix in a member id, which must still fit a Kafka string. */
 const ID_PREFIX_MAX = 255;
 /** The limit on a member's protocols. Real clients offer only a few. */
 const PROTOCOLS_MAX = 100;

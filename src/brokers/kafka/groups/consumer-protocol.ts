@@ -42,7 +42,7 @@ export class ConsumerHeartbeats {
   readonly #patterns = new TopicPatterns();
   /** A counter that rises whenever the cluster's topics may have changed. */
   #viewVersion = 0;
-  /** The `#viewVersion` at which a profile's `matched`, or a group's `topics`, was last verified. */
+  /** The `#viewVersion` at which a member's regex matches, or a group's topics, were last checked against the cluster's topics. */
   readonly #checkedAt = new WeakMap<object, number>();
   readonly #assigning = new WeakMap<ConsumerGroup, Promise<void>>();
   /** When each group was last assigned, by the monotonic clock. */

@@ -12,7 +12,7 @@ export const TOO_MANY_STEPS: Error = new RangeError('the message is too long to 
 export class Writer extends ByteWriter {
   /** The work done so far, in steps charged for array elements and text. */
   steps = 0;
-  /** `steps` at the end of the last slice. */
+  /** The value of `steps` when the encoder last yielded. */
   pausedAt = 0;
   readonly #maxSteps: number;
 

@@ -12,7 +12,7 @@ import { SaslAuthenticate, SaslHandshake } from '../protocol/apis/security.js';
 import { Errors } from '../protocol/errors.js';
 import type { Broker, ClientConnection } from '../server/contract.js';
 
-/** Java's client counts the lifetime in nanoseconds, which must not overflow. */
+/** The longest session lifetime reported. Java's client converts it to nanoseconds, which must not overflow. */
 const LIFETIME_MS_MAX = 2 ** 31;
 
 const saslState = (): { exchange?: SaslExchange; mechanism?: string } => ({});

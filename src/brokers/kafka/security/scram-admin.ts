@@ -64,7 +64,7 @@ async function usersWithScram({ node }: RequestContext): Promise<Map<string, Use
   return new Map(users.filter(({ scram }) => Object.keys(scram).length > 0).map((user) => [user.name, user]));
 }
 
-/** Deletions come last, so that replacing a user's only credential by another mechanism's does not remove the user. */
+/** Groups alterations by user. Deletions come last, so that replacing a user's only credential does not remove the user. */
 function byUser({ deletions, upsertions }: Request): Map<string, Alteration[]> {
   const users = new Map<string, Alteration[]>();
   for (const alteration of [...upsertions, ...deletions]) {

@@ -73,7 +73,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   }
 
   afterResponse(done: () => void): void {
-    // Attach to the newest request, which is answered no earlier than the caller's own.
+    // Attach the callback to the newest request, which is answered no earlier than the caller's own.
     this.#running.at(-1)!.afterSent.push(done);
   }
 
@@ -96,7 +96,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     return head.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + head.readUInt32BE(0);
   }
 
-  /** Only Produce frames are borrowed, since the log copies their records. Other requests' bytes may be retained. */
+  /** Only the buffers of Produce frames can be reused, since the log copies their records. Other handlers may keep their bytes. */
   borrows(head: Buffer): boolean {
     return head.length >= LENGTH_BYTES + 2 && head.readInt16BE(LENGTH_BYTES) === Produce.key;
   }
@@ -156,7 +156,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
       : serveRequest(this.#broker, this, slot.frame, slot.budget);
     serving.then(
       (response) => {
-        // End the budget now, since an earlier request may be waiting for the memory.
+        // Release the request's memory now, before its response is sent, since an earlier request may be waiting for it.
         slot.budget.end();
         slot.outcome = response;
         this.#advance();

@@ -168,7 +168,7 @@ export class Acquisition {
       if (offer.count === 0) read.release?.();
       else if (read.release !== undefined) connection.afterResponse(read.release);
       if (offer.count === 0 || hasOffered) return batches;
-      // If this claim acquires nothing, the next attempt must stay within the same share of the request's limits.
+      // If none of the offered records is acquired, the retry must stay within the record and byte limits that are deducted here.
       hasOffered = true;
       options.maxRecords = Math.min(maxRecords, offer.count);
       allowedBytes = batches.bytes;

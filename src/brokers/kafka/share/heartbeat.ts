@@ -67,7 +67,7 @@ export const shareGroupHeartbeat: Handler<typeof ShareGroupHeartbeat> = async (r
   };
 };
 
-/** Checks a member's claim. An error makes the member rejoin, so a deposed leader must not send one. */
+/** Validates a member's id and epoch, and returns its group. An error makes the member rejoin, so a deposed leader must not send one. */
 async function checkedGroup(
   leader: GroupLeader,
   groupId: string,

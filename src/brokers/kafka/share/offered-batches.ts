@@ -45,7 +45,7 @@ export class OfferedBatches {
     offer.skipTo(read.nextOffset);
   }
 
-  /** The batches that have any of these records. */
+  /** The bytes of the batches that contain any of the granted records. */
   covering(granted: readonly Delivery[]): Buffer[] {
     const spans: [from: number, to: number][] = [];
     let next = 0;

@@ -16,7 +16,7 @@ import { SHARE_PROTOCOL } from '../groups/members.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { RequestContext } from '../server/contract.js';
 
-/** A node's `Shares` serves all its listeners, and outlives them. */
+/** Each node's share group state. It serves all of the node's listeners, and outlives them. */
 const sharesByNode = new WeakMap<Node, Shares>();
 
 export function sharesOf(node: Node): Shares {
@@ -31,7 +31,7 @@ export function sharesOf(node: Node): Shares {
   return shares;
 }
 
-/** Nodes of earlier releases cannot apply the commands of share groups. @throws KafkaError UNSUPPORTED_VERSION */
+/** Requires the feature level of share groups, whose commands older nodes cannot apply. @throws KafkaError UNSUPPORTED_VERSION */
 export async function requireFeatureLevel(context: RequestContext): Promise<void> {
   const { cluster } = context.node;
   if (cluster.view.featureLevel >= BROKER_SAFETY_LEVEL) return;

@@ -29,7 +29,7 @@ export class HangingTransactions {
   readonly #broker: Broker;
   readonly #coordinators: CoordinatorTopic<TransactionMachine>;
   readonly #sources: (() => Iterable<LedParticipant>)[];
-  /** The open transactions found by the last sweep, by participant. Newer ones are not checked yet. */
+  /** The transactions that were open at the last sweep, by participant. Only those are checked in the next one. */
   #seen = new Map<string, ReadonlyMap<number, number>>();
   #timer: Timer | undefined;
 

@@ -10,7 +10,7 @@ import {
 } from './transaction-machine.js';
 import type { Participant } from './types.js';
 
-/** Time out early, to leave time for reporting this round of markers. */
+/** Marker writes time out after half a round, which leaves time to report the round's outcome. */
 const timeoutMs = ROUND_TIMEOUT_MS / 2;
 /** The limit on participants in one report of written markers, so that it fits one command. The next round covers the rest. */
 const REPORTED_MAX = 2000;

@@ -24,7 +24,7 @@ export function placeInSeries(id: string): { readonly series: string; readonly n
 export class RetiredIds {
   /** Estimated memory of the runs. */
   bytes = 0;
-  /** A lower bound on the `dayEnd` of all runs. It sets a timer and cannot be recomputed, so it is stored. */
+  /** A lower bound on the `dayEnd` of all runs. It determines the expiry timer and cannot be recomputed, so snapshots include it. */
   oldest = Number.POSITIVE_INFINITY;
   /** The runs of each id series, which are in order and do not overlap. */
   readonly #series = new Map<string, RetiredRun[]>();
@@ -132,7 +132,7 @@ function countUpTo(runs: readonly RetiredRun[], number: number): number {
   return low;
 }
 
-/** The nearest number in the series with the same coordinator. The last digit adds to the hash, so it is close. */
+/** The nearest number in the series whose id maps to the same coordinator. The last digit is added to the hash, so the search is short. */
 function neighbourOf(series: string, number: number, step: 1 | -1): number {
   const coordinator = partitionOf(series + number);
   let next = number + step;

@@ -17,7 +17,7 @@ const IDS_PER_COMMAND = 1000;
 /** Retiring the ids of a numbered series loses nothing, so it begins at this state size, long before memory is short. */
 const SERIES_FROM_BYTES = 1024 * 1024;
 /**
- * The share of the capacity at which ids outside a numbered series are retired too. Their producers lose them, so this
+ * The fraction of the coordinator's capacity at which ids outside a numbered series are retired too. Their producers lose them, so this
  * happens only when new ids are about to be refused.
  */
 const SHORT_SHARE = 0.7;

@@ -43,7 +43,7 @@ export interface ErrorResult {
   readonly error: 'CONCURRENT_TRANSACTIONS' | 'INVALID_PRODUCER_ID_MAPPING' | 'INVALID_TXN_STATE' | 'PRODUCER_FENCED';
 }
 
-/** The identity with which the producer continues, and the epoch of its last round of markers. */
+/** A successful command's result: the producer id and epoch to continue with, and the coordinator epoch of the last round of markers. */
 export interface Accepted extends ProducerIdentity {
   readonly coordinatorEpoch: number;
 }
@@ -88,8 +88,8 @@ const RETRY_MS = { min: 20, max: 1000 };
 /** The highest producer epoch. The largest int16 is reserved for fencing. */
 export const MAX_PRODUCER_EPOCH = 0x7ffe;
 /**
- * Limits that keep the int32 coordinator epoch from overflowing. From `init` on, InitProducerId replaces the producer
- * id; from `begin` on, no transaction can begin.
+ * Limits that keep the int32 coordinator epoch from overflowing. Once it reaches the `init` limit, InitProducerId replaces the producer id;
+ * at the `begin` limit, no transaction can begin.
  */
 export const COORDINATOR_EPOCH_LIMITS = { init: 2 ** 24, begin: 2 ** 31 - 2 ** 26 };
 
@@ -108,7 +108,7 @@ const INVALID_STATE: ErrorResult = { error: 'INVALID_TXN_STATE' };
 const UNKNOWN_PRODUCER: ErrorResult = { error: 'INVALID_PRODUCER_ID_MAPPING' };
 
 export class TransactionMachine implements StateMachine<TransactionCommand, Outcome | null, TransactionSnapshot> {
-  /** Undefined until the first command of feature level 6: earlier releases cannot restore a snapshot in parts. */
+  /** Splits a snapshot into parts. Undefined until the first command of feature level 6, since earlier releases cannot restore parts. */
   snapshotParts: (() => Iterable<TransactionsPart>) | undefined;
   readonly #effects: TransactionEffects;
   #idExpiryMs = ID_EXPIRY_MS;

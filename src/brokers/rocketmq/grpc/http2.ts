@@ -265,7 +265,7 @@ class CallStream implements Reply {
     if (this.#filledBytes > 0) this.#expectProgress();
   }
 
-  /** Keeps the bytes from `start` on. @throws VarveError if there is no memory */
+  /** Replaces the buffer with one of this size, keeping the bytes from `start` on. @throws VarveError if there is no memory */
   #resize(bytes: number, start: number): void {
     const { retained } = this.#session.transport;
     const more = bytes - this.#buffer.length;

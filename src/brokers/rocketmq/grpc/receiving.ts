@@ -86,7 +86,7 @@ async function deliver(
     const offsets = new Set(received.map(({ record }) => record.offset));
     service.leases.add({ session, clientId, attemptId, shared, holder, offsets });
   }
-  // Each response of this stream has one field.
+  // Omit the default status, since each response of this stream may set only one field.
   return { status: undefined, deliveredAt: toTime(environment.now()) };
 }
 

@@ -98,7 +98,7 @@ export const endTransaction: Method<'EndRequest', 'Response'> = async ({ service
   return {};
 };
 
-/** Clients of other protocols should see the payload, so it is stored inflated. */
+/** A message's body, inflated if it was compressed, so that clients of other protocols can read the payload. */
 function bodyOf({ body, system }: Wire<'Message'>, budget: RequestBudget): Buffer | undefined {
   if (body === undefined || system?.encoding !== Encoding.Gzip) return body;
   const maxOutputLength = Math.min(MAX_BODY_BYTES, INFLATED_RATIO * body.length + 1);

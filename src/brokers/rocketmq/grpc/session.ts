@@ -203,7 +203,7 @@ export class Session {
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
-  /** A signature is the HMAC-SHA1 of the call's date. @throws VarveError AUTHENTICATION_FAILED */
+  /** Verifies a call's signature, which is the HMAC-SHA1 of its date header. @throws VarveError AUTHENTICATION_FAILED */
   #authenticate({ authorization, 'x-mq-date-time': date = '' }: Headers): Caller {
     const { transport } = this;
     if (this.#anonymous !== undefined && (authorization === undefined || transport.mechanisms.length === 0))

@@ -54,8 +54,8 @@ export class CallError extends Error {
 }
 
 /**
- * Maps the errors of the code that both protocols share to gRPC statuses. Unmapped errors, in this table and the next, become internal
- * errors, which clients retry.
+ * Maps `RemotingError` statuses, thrown by code that both protocols share, to gRPC statuses. Errors that neither this table nor the next
+ * one lists become internal errors, which clients retry.
  */
 const OF_REFUSAL: Readonly<Record<number, number>> = {
   [Status.NotSupported]: Code.NotImplemented,

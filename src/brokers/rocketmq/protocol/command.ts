@@ -24,7 +24,7 @@ const VERSION = 413;
 const JSON_START = `{"language":"JAVA","version":${VERSION},"code":`;
 const BINARY_FIXED_BYTES = 21;
 const ITEM_BYTES = 64;
-/** Bytes counted to estimate parsed items: JSON delimiters, binary lengths, and (escaped) property separators. */
+/** 1 for each byte value that may begin a parsed item: JSON delimiters, binary lengths, and (escaped) property separators. */
 const BEGINS_ITEM = Uint8Array.from({ length: 256 }, (_, byte) => +',[{\0\x02\\'.includes(String.fromCharCode(byte)));
 
 /** Client languages, indexed by their number in the binary encoding. Older admin tools know no others. */

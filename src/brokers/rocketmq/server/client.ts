@@ -18,7 +18,7 @@ export interface Membership {
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /** The memory of the subscriptions. */
   readonly bytes: number;
-  /** The consumer's self-reported mode, for operators. */
+  /** The consume type, message model and start position that the consumer reports, shown to operators. */
   readonly mode: Readonly<Record<string, string>>;
 }
 

@@ -75,7 +75,7 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.GroupConfigs, groupAdmin.groupConfigs],
 ]);
 
-/** Unmapped errors are "service not available", after which producers retry. */
+/** Remoting statuses by Varve error code. Unmapped errors become "service not available", after which producers retry. */
 const STATUSES: Partial<Record<ErrorCode, number>> = {
   AUTHENTICATION_FAILED: Status.NoPermission,
   BATCH_TOO_LARGE: Status.MessageIllegal,
@@ -207,8 +207,8 @@ function admit(transport: BrokerConnection): void {
 }
 
 /**
- * A signature is the HMAC-SHA1 of the other fields' values, in the order of their names, and the body. A connection that has
- * logged in this way must sign every request.
+ * Verifies a request's signature: the HMAC-SHA1 of the other fields' values, in the order of their names, and the body. A connection that
+ * has logged in this way must sign every request.
  * @throws VarveError AUTHENTICATION_FAILED
  */
 function authenticate(transport: BrokerConnection, request: Command): void {

@@ -9,7 +9,7 @@ export type Filter = (properties: Properties) => boolean;
 export interface Subscription {
   readonly type: string;
   readonly expression: string;
-  /** The client's clock when it subscribed or last rebalanced. */
+  /** The subscription's version: the client's clock time when it subscribed or last rebalanced. */
   readonly version: number;
 }
 
@@ -21,7 +21,7 @@ const MIN_CACHED_LENGTH = 1024;
 /** A cache of parsed filters, oldest first, since every pull names its filter. */
 const selectors = new Map<string, Filter>();
 let cachedLength = 0;
-/** The selector gives up after this many steps. */
+/** The limit on the work steps charged for one match, since a selector gives up at its own step limit. */
 const MAX_MATCH_STEPS = 10_000;
 
 export type Choice = Pick<Subscription, 'type' | 'expression'>;

@@ -153,7 +153,7 @@ export const queryByKey: Handler = async (broker, client, request, budget) => {
   const results: { readonly storedAt: number; readonly bytes: Buffer }[] = [];
   let isComplete = true;
   for (const [queueId, { leader }] of topic.partitions.entries()) {
-    // The node with the lowest id answers for a leader that is missing from the route.
+    // A queue's leader searches it. If the leader is missing from the client's route, the routed node with the lowest id does.
     if ((routed.includes(leader) ? leader : Math.min(...routed)) !== cluster.view.nodeId) continue;
     const queue = broker.topics.queue(topic, queueId);
     const origin = { topic: name, queueId, number: await broker.groups.numberOf(queue), storeHost: client.storeHost };

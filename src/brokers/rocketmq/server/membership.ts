@@ -14,12 +14,12 @@ import { isOffset } from './reading.js';
 const MAX_LIST_LENGTH = 4096;
 const MEMBER_BYTES = 1024;
 const SUBSCRIPTION_BYTES = 100;
-/** The cost of a pending command to the group machine, and of each queue in it. */
+/** The memory and work charged for a pending command to the group state machine, and for each queue in it. */
 const COMMAND = { bytes: 2048, steps: 20 };
 const QUEUE = { bytes: 512, steps: 4 };
 const MAX_CLIENT_ID_LENGTH = 255;
 const MODE_FIELDS = ['consumeType', 'messageModel', 'consumeFromWhere'];
-/** RocketMQ's default retention. */
+/** A queue counts as recent if its first message is younger than this, which is RocketMQ's default retention. */
 export const RECENT_MS = 72 * 3_600_000;
 
 export const heartbeat: Handler = async (broker, client, request, budget) => {

@@ -45,7 +45,7 @@ export interface RoutedBroker {
  */
 export function routedBrokers({ node, address: first, settings }: Broker, { transport }: Client): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
-  // Clients of an unnamed listener get the first listener's address, since they derive the VIP port from it.
+  // Clients of the main port and of the VIP port both get the main address, since they derive the VIP port from it.
   const isNamed = transport.listener.includes('.');
   const listener = isNamed ? transport.listener : ROCKETMQ_LISTENER;
   const address = isNamed ? nodes.find(({ id }) => id === nodeId)!.advertised[listener]! : first;
@@ -61,7 +61,7 @@ export function routedBrokers({ node, address: first, settings }: Broker, { tran
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
 }
 
-/** The broker data is not valid JSON: the Go client parses the addresses by hand, and expects the broker id without quotes. */
+/** Formats a route's broker entry. It is not valid JSON: the Go client parses it by hand, and expects the broker id without quotes. */
 function brokerData({ name, address: { host, port } }: RoutedBroker): string {
   return `{"brokerAddrs":{0:${JSON.stringify(`${host}:${port}`)}},"brokerName":"${name}","cluster":"${CLUSTER_NAME}"}`;
 }

@@ -78,7 +78,7 @@ interface Sending {
   readonly budget: RequestBudget;
 }
 
-/** The path of an ordinary message uses no async function, which would add promises to every send. */
+/** Handles a send. The path of an ordinary message avoids async functions, which would add promises to every send. */
 export const send: Handler = (broker, client, request, budget) => {
   const { topics } = broker;
   const names = namesOf(request);
@@ -179,7 +179,7 @@ async function hold(
   const checkAfterMs = Number.isInteger(seconds) && seconds >= 0 ? Math.min(1000 * seconds, MAX_DELAY_MS) : undefined;
   const half = await broker.held.prepare(group, held, checkAfterMs);
   broker.counts.half++;
-  // The two offsets identify the half message, since clients send them back when they end the transaction.
+  // The response's physical and queue offsets encode the half message's location: clients send them back to end the transaction.
   return receipt(message, queue, messageId(client.storeHost, 0, half.ticket), half.queue.id);
 }
 

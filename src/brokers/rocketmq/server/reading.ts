@@ -27,7 +27,7 @@ export async function pageAt(
   if (!isOffset(offset)) return undefined;
   try {
     const kept = queue.kept(offset);
-    // A read-ahead page has already been counted.
+    // A read-ahead page is not charged here, since the cache already accounts for its memory.
     if (kept !== undefined) return kept;
     let read: PartitionRead | undefined = arrived ?? (await queue.read(offset, 0));
     const reservedBytes = chargeFor(read.bytes);

@@ -41,7 +41,7 @@ export class Replies {
     this.close = this.#channel.serve((reply) => this.#push(reply));
   }
 
-  /** Notes a request, and adds the property from which a responder derives the reply's topic. */
+  /** Registers a request message as awaiting a reply, and adds the property from which a responder derives the reply's topic. */
   expect(client: Client, properties: Properties): void {
     properties.set('CLUSTER', CLUSTER_NAME);
     const key = keyOf(properties);

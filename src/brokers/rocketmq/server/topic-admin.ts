@@ -19,10 +19,7 @@ const THREAD_POOL_FIGURES = ['send', 'pull']
 
 export type QueueEntry<T> = readonly [topic: string, queueId: number, value: T];
 
-/**
- * The offset table is not valid JSON: RocketMQ writes a map with objects as its keys. The Go client parses it by hand, and allows no
- * spaces.
- */
+/** Formats an offset table. It is not valid JSON, since RocketMQ uses objects as map keys. The Go client's parser allows no spaces. */
 export function offsetTable(entries: readonly QueueEntry<unknown>[]): Required<Pick<Content, 'body'>> {
   const members = entries.map(
     ([topic, queueId, value]) =>

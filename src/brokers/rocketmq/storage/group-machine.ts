@@ -39,7 +39,7 @@ export type GroupCommand =
       readonly group: string;
       readonly client: string;
       readonly connection: number;
-      /** Keeps the client's connections to other nodes; it is a member until the last ends. Needs feature level 5. */
+      /** Whether the join keeps the client's connections to other nodes. It is a member until the last one ends. Needs feature level 5. */
       readonly keepsOthers?: boolean;
     }
   | { readonly type: 'leave'; readonly group: string; readonly client: string; readonly connection: number | null }

@@ -24,7 +24,7 @@ import type { MessageQueue } from './message-queue.js';
 
 export const GROUP_MACHINE = 'rocketmq-groups';
 const GROUP_TOPIC = '__rocketmq_groups';
-/** Every pull carries an offset to commit. These are batched, and written this often or before any other call. */
+/** How often the offsets that pulls carry are committed, in one batch. They are also committed before any other call. */
 const COMMIT_MS = 200;
 const PRUNE_MS = 60_000;
 /** The limit on groups, since all their names must fit one answer of the state machine. */

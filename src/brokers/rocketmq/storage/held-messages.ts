@@ -86,7 +86,7 @@ export class HeldMessages {
   }
 
   /**
-   * Checks that a held message's sender still has the right. If not, the engine moves the message to `<queue>/refused`.
+   * Checks that a held message's sender may still produce to its topic. If not, the engine moves the message to `<queue>/refused`.
    * @throws Error if the sender has lost the right
    */
   async #checkRight({ principal, topic, partition }: HeldMessage): Promise<void> {

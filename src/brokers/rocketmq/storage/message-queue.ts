@@ -140,7 +140,7 @@ export class MessageQueue {
     return this.#open;
   }
 
-  /** The page that an earlier pull has left at this offset. */
+  /** The page that an earlier pull has cached at this offset, if any. */
   kept(offset: number): Page | undefined {
     const kept = this.#readAhead.take(`${this.#key} ${offset}`);
     return kept !== undefined && offset >= this.partition.start ? this.share(offset, kept) : undefined;

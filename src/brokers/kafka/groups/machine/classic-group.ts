@@ -293,7 +293,7 @@ export class ClassicGroup {
   }
 }
 
-/** A producer that predates KIP-447 commits offsets without naming a member. */
+/** Whether a commit names no member, as with a producer that predates KIP-447. */
 export function isAnonymous({ memberId, instanceId, epoch }: Claim): boolean {
   return epoch < 0 && memberId === '' && instanceId === null;
 }

@@ -178,7 +178,7 @@ export interface CleanUp {
   readonly type: 'clean-up';
   readonly retentionMs: number;
   readonly deletedTopicIds: readonly string[];
-  /** From feature level 6, only the groups in this list are cleaned up, and the empty share groups among them become idle. */
+  /** From feature level 6, only these groups are cleaned up, and the expiry time of the empty share groups among them starts to run. */
   readonly groups?: readonly string[];
 }
 

@@ -168,7 +168,7 @@ export class ConsumerGroup {
 
   assign({ epoch, topics, targets }: Assign): number {
     if (epoch !== this.epoch || !targets.every(([id]) => this.members.has(id))) return Errors.REBALANCE_IN_PROGRESS;
-    // If the group epoch has not changed since the last assignment, the topics have, so bump it.
+    // An assignment at an unchanged group epoch means that the topics have changed, so bump the epoch.
     if (this.assignmentEpoch === epoch) this.epoch++;
     this.assignmentEpoch = this.epoch;
     this.topics = topics;

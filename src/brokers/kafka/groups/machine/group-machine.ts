@@ -48,7 +48,7 @@ export interface GroupQuestion {
   readonly standsFor?: string;
 }
 
-/** The latest marker of a producer. */
+/** The latest transaction marker of a producer. */
 type Marker = readonly [producerId: number, coordinatorEpoch: number, time: number];
 
 /** A part of a snapshot. Its format is stored on disk, like that of the commands. */
@@ -83,7 +83,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   /** The groups in which a producer may have pending offsets. */
   readonly #pendingIn = new Map<number, Set<string>>();
   readonly #deadlines = new Map<string, number>();
-  /** The earliest deadline; null if it must be recomputed. */
+  /** The cached earliest deadline of all groups; null if it must be recomputed. */
   #wakeAt: number | undefined | null;
 
   /** An estimate of the memory that the groups take. */
@@ -401,7 +401,7 @@ function restoreMembership(stored: ClassicSnapshot | ConsumerSnapshot | ShareSna
   return stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
 }
 
-/** Share groups never count as unused: their progress is stored elsewhere, so ../clean-up.ts expires them. */
+/** Whether a group has no members or offsets. False for a share group: its progress is stored elsewhere, so ../clean-up.ts expires it. */
 function isUnused({ membership, offsets }: Group): boolean {
   return membership.type !== 'share' && membership.members.size === 0 && offsets.isEmpty;
 }

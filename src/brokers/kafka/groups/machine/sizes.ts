@@ -63,7 +63,7 @@ export function membershipBytes(groupId: string, membership: Membership): number
   let bytes = GROUP_BYTES + idBytes(groupId) + 2 * protocolType.length;
   if (membership.type === 'share')
     for (const { partitions } of membership.topics) bytes += PARTITION_BYTES + 8 * partitions;
-  // The key of each session repeats the group id.
+  // The group id counts once more for each member, since it is part of the key of the member's session timer.
   return bytes + members.bytes + members.size * idBytes(groupId);
 }
 
