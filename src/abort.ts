@@ -1,4 +1,4 @@
-/** Ending a wait by a caller's `AbortSignal`. */
+/** Helpers that let a caller's `AbortSignal` end a wait. */
 import { VarveError } from './errors.js';
 import { shown } from './shown.js';
 

@@ -9,13 +9,13 @@ export type Failpoints = (name: string, probability: number) => boolean;
 let failpoints: Failpoints | undefined;
 
 /**
- * Should the rare thing happen here, this time? `if (buggify('answer-late')) await sleep(5000);`
+ * Decides whether to inject a rare fault at this point: `if (buggify('answer-late')) await sleep(5000);`
  *
- * Outside of a simulation the answer is false, for the price of a comparison. In one, about half of all places are active in a run, each
- * by its name. Not in a state machine's `apply`, `wake`, `snapshot` and `restore`: these must do the same on every replica.
+ * Outside a simulation it returns false, at the cost of one comparison. In a simulation, each run enables about half of the failpoints, by
+ * name. Do not call it in a state machine's `apply`, `wake`, `snapshot` or `restore`, which must behave alike on every replica.
  *
- * @param name of the place; the report counts by it
- * @param probability that an active place says yes, each time. Default 0.25
+ * @param name the failpoint's name, under which the report counts it
+ * @param probability the chance that an enabled failpoint fires on each call. Default 0.25
  */
 export function buggify(name: string, probability = 0.25): boolean {
   return failpoints?.(name, probability) ?? false;

@@ -1,6 +1,6 @@
 /**
- * Named places in the middle of steps that a crash must not harm. Each is published on the diagnostics channel `varve:crash-point`, in the
- * turn in which it is passed; `varve torture` listens there, and stops the process. None lies on the path of an ordinary append or read.
+ * Named points inside multi-step operations that must be crash-safe. Each is published synchronously on the diagnostics channel
+ * `varve:crash-point`, where `varve torture` listens and stops the process. None lies on the path of an ordinary append or read.
  */
 import { channel } from 'node:diagnostics_channel';
 

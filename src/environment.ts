@@ -1,14 +1,14 @@
 /**
- * What a node takes from the process and machine it runs on: time, timers, turns of the event loop and randomness. Store,
- * replication and connections ask for these here and nowhere else, so that a simulator can be their environment: then a
- * run is a function of its seed. What travels over the network is src/rpc/transport.ts, files are src/disk/disk.ts.
+ * A node's sources of nondeterminism: time, timers, event-loop turns and randomness. The store, replication and connections get them only
+ * here, so that a simulator can replace them and make a run a function of its seed. The equivalents for the network and for files are
+ * src/rpc/transport.ts and src/disk/disk.ts.
  *
- * Contract for another environment: no task runs inside the call that asks for it; tasks of `nextTurn` run in the order in
- * which they were given, after the promise callbacks that are due.
+ * An implementation must never run a task inside the call that schedules it. Tasks of `nextTurn` run in the order in which they were
+ * scheduled, after the promise callbacks that are due.
  */
 import { randomBytes } from 'node:crypto';
 
-/** A timer that was set, for `cancel`; one that is unreferenced does not keep the process alive. */
+/** A timer handle, which can be passed to `cancel`. */
 export interface Timer {
   /** Keeps the process alive, which is the default. */
   ref(): unknown;
@@ -20,7 +20,7 @@ export interface Timer {
 export interface TestClock {
   /** How far `now` is ahead of the clients' clocks. */
   readonly advancedMs: number;
-  /** Calls back after each move: what waits for a time of the wall clock must look again. @returns a function that ends the watch */
+  /** Calls back whenever the clock is advanced, so that wall-clock waits can be rechecked. @returns a function that ends the watch */
   watch(onAdvance: () => void): () => void;
 }
 
@@ -28,13 +28,13 @@ export interface TestClock {
 export interface Environment {
   /** Wall clock: milliseconds since 1970. May jump in either direction. */
   readonly now: () => number;
-  /** Reports that a log has reached this time. Among clocks that disagree, `now` then prefers one that is not behind it. */
+  /** Reports a timestamp seen in a log. If the nodes' clocks disagree, `now` then prefers a clock that is not behind that timestamp. */
   readonly observe?: (time: number) => void;
-  /** Whether `now` is the time of a majority of the nodes. It is not until a node has heard them. Absent: there is one clock. */
+  /** Whether a majority of the nodes agrees on `now`; false until this node has heard from them. Absent if there is only one clock. */
   readonly isTimeAgreed?: () => boolean;
   /** A clock that tests can advance. Only a broker of `varve/testing` has one. */
   readonly testClock?: TestClock;
-  /** Milliseconds of a clock that never goes back; only differences count. */
+  /** Monotonic clock, in milliseconds. Only differences are meaningful. */
   readonly monotonic: () => number;
   /** Runs `task` once, after at least `ms` milliseconds. */
   readonly after: (ms: number, task: () => void) => Timer;

@@ -1,4 +1,4 @@
-/** The default limit of the memory account, from the limits of the heap and of the container. */
+/** Derives the default limit of `node.memory` from the heap limit and the container's memory limit. */
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits } from 'node:worker_threads';
@@ -16,7 +16,7 @@ export function memoryLimitFor(oldSpaceBytes: number, containerBytes: number): n
   return Math.floor(Math.max(MIN_BYTES, Math.min((oldSpaceBytes - IDLE_BYTES) / 2, containerBytes / 4)));
 }
 
-/** The limit for all nodes of this process together. */
+/** The default memory limit, which all nodes of this process share. */
 export function defaultMemoryLimitBytes(): number {
   return memoryLimitFor(oldSpaceLimitBytes(), Math.min(process.constrainedMemory() || Infinity, totalmem()));
 }

@@ -1,4 +1,4 @@
-/** The retry loop of everything that runs on a node, and which errors are worth it. */
+/** The retry loop shared by all code on a node, and the classification of errors as transient. */
 import { type Environment, sleep } from './environment.js';
 import { type ErrorCode, VarveError } from './errors.js';
 
@@ -7,7 +7,7 @@ const PAUSE_MAX_MS = 250;
 /** Errors that mean a call was interrupted. CLOSED is among them because it may come from another node. */
 const INTERRUPTED: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'TIMEOUT', 'SESSION_EXPIRED', 'CLOSED']);
 
-/** When `retry` goes on, and when it ends. */
+/** Which errors `retry` retries, how long it backs off, and when it gives up. */
 export interface RetryPolicy {
   /** Which errors are retried. Default: those that are `retriable`, so had no effect. For an idempotent call, pass `isTransient`. */
   readonly when?: (error: VarveError) => boolean;
@@ -17,7 +17,7 @@ export interface RetryPolicy {
   readonly timedOut?: (last: VarveError) => Error;
   /** Pauses double from 5 ms up to this. Default 250 ms. */
   readonly maxPauseMs?: number;
-  /** Ends the retries, with its reason. */
+  /** Aborts the retries; `retry` then throws the signal's reason. */
   readonly signal?: AbortSignal;
 }
 

@@ -1,8 +1,8 @@
 /**
- * Shares a node's event loop among its connections and background jobs. Each of them counts its work on a `Pacer`: in steps of about
- * a microsecond, which are the same in the simulator, or by the clock. Two limits apply to each turn of the loop:
+ * Shares a node's event loop among its connections and background jobs. Each counts its work on a `Pacer`, either by the clock or in steps
+ * of about a microsecond, which are deterministic in the simulator. Two limits apply to each turn of the loop:
  *
- * - A pacer that has used its slice queues for another. A turn serves one of the queue, so its length does not delay light clients.
+ * - A pacer that has used its time slice queues for another. A turn serves one queued pacer, so a long queue does not delay light clients.
  * - When all pacers together have worked for a heartbeat interval, all wait. Raft is not paced, so its timers and messages run next.
  */
 import type { Environment } from './environment.js';
@@ -10,7 +10,7 @@ import type { Environment } from './environment.js';
 const SLICE_STEPS = 10_000;
 const SLICE_MS = 25;
 const TURN_MS_MAX = 100;
-/** Items that are sorted at once, in about a millisecond. */
+/** How many items are sorted without yielding, which takes about a millisecond. */
 const SORT_RUN = 1024;
 
 const schedulers = new WeakMap<Environment, Scheduler>();
@@ -66,13 +66,13 @@ class Scheduler {
 /** Work totals, for metrics. Several pacers may share one set of counters. */
 export interface WorkCounters {
   steps: number;
-  /** The most that one pacer has done without yielding. */
+  /** The most steps that one pacer has taken without yielding. */
   peakTurnSteps: number;
 }
 
 /** Spreads the work of one connection or job over turns of the event loop, so that it delays neither heartbeats nor other clients. */
 export class Pacer {
-  /** What one pacer may do in a turn. A step is about a microsecond. */
+  /** The steps that one pacer may take in an event-loop turn. A step is about a microsecond. */
   static readonly SLICE_STEPS: number = SLICE_STEPS;
   readonly #scheduler: Scheduler;
   readonly #counters: WorkCounters;
@@ -130,7 +130,7 @@ export class Pacer {
     }
   }
 
-  /** Visits the items as `repeat` does. Other code runs meanwhile, and may change the collection. */
+  /** Visits each item, paced like `repeat`. Other code runs meanwhile, and may change the collection. */
   each<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
     const iterator = items[Symbol.iterator]();
     return this.repeat(() => {
@@ -185,7 +185,7 @@ export class Pacer {
     return this.#nextSlice;
   }
 
-  /** Watches for the next event-loop turn. A light client never waits, so it pays for this only occasionally. */
+  /** Resets the pacer's counts in the next event-loop turn, unless its slice is used up. A light client needs this only occasionally. */
   #watchTurn(): void {
     if (this.#isWatchingTurn) return;
     this.#isWatchingTurn = true;

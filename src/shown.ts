@@ -1,4 +1,4 @@
-/** How messages show what a caller gave: text in quotes, so that '50' is told from 50, on one line, and never long. */
+/** Formats a caller's value for an error message: short, on one line, and with strings quoted, so that '50' differs from 50. */
 import { inspect } from 'node:util';
 
 export function shown(value: unknown): string {

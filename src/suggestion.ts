@@ -1,5 +1,5 @@
 const WORD_MAX = 64;
-/** Listeners have their protocols' names. By its letters alone, "rabbitmq" would be taken for "rocketmq". */
+/** Words that stand for a known name, and override the edit distance, which would suggest "rocketmq" for "rabbitmq". */
 const SYNONYMS = new Map([
   ['rabbitmq', 'amqp'],
   ['rabbit', 'amqp'],
@@ -26,7 +26,7 @@ export function didYouMean(word: string, known: readonly string[]): string {
   return best === undefined ? `; known are ${known.join(', ')}` : `; did you mean "${best}"?`;
 }
 
-/** The same word but for case, separators, and one wrong, missing, added or swapped letter. */
+/** Whether `word` is a typo of `meant`: equal except for case, separators, and one wrong, missing, added or swapped letter. */
 export function isSlipOf(word: string, meant: string): boolean {
   if (word.length > WORD_MAX) return false;
   const [a, b] = [plain(word), plain(meant)];
@@ -34,7 +34,7 @@ export function isSlipOf(word: string, meant: string): boolean {
   return editDistance(a, b) <= 1 || swapped.includes(a);
 }
 
-/** cluster-id, cluster_id and clusterid are the same mistake. */
+/** Normalizes case and separators, so that cluster-id, cluster_id and clusterid compare equal. */
 function plain(word: string): string {
   return word.toLowerCase().replaceAll(/[-_]/g, '');
 }

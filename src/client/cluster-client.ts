@@ -28,7 +28,7 @@ import { isRefusedDial, NodeLink, type NodeLinkOptions } from './node-link.js';
 import type { TopicPartition } from './options.js';
 import type { BrokerAddress, ResolvedClientOptions } from './resolved-options.js';
 
-/** After this long without an answer the next node is asked as well. */
+/** The hedge delay: after this long without a metadata response, the next node is asked as well. */
 const HEDGE_MS = 500;
 /** The shorter hedge delay for a node that was unreachable last time and may be starting. */
 const DOUBTFUL_HEDGE_MS = 50;
@@ -62,7 +62,7 @@ const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PAR
 const TOPICS_IN_USE = '';
 /** Bounds per-topic refreshes, since a node limits a connection's requests in flight. */
 const PARALLEL_REFRESHES = 64;
-/** With more topics than this, a client refreshes one topic at a time, unless several need it at once (after a node failure). */
+/** A client with more topics than this refreshes only the topic that needs it, unless several do at once, as after a node failure. */
 const FEW_TOPICS = 100;
 const LONE_REFRESHES = 4;
 
@@ -533,8 +533,8 @@ export class ClusterClient {
               askNext();
             } else if (running === 0) {
               this.environment.cancel(timer);
-              // While some node is unreachable, two errors stay retriable: a cached topic being unknown, unless a
-              // majority says so, and a refused handshake, if this cluster has answered before.
+              // While some node is unreachable, two errors are retried: an unknown topic that is in the cache, unless a majority reports it
+              // unknown, and a refused handshake, if this cluster has answered before.
               const isMissed = topics?.length === 1 && this.#metadata.topic(topics[0]!) !== undefined;
               const mayBeThere = isSomebodyAway && isMissed && 2 * deniers <= links.length;
               const mayBeAnother = isSomebodyAway && isRefusedDial(refusal) && this.#metadata.latestNodes.length > 0;

@@ -55,7 +55,7 @@ interface Owned {
   readonly found: ConsumerPosition | undefined;
 }
 
-/** A partition. Without `topicId`, it belongs to the current topic of that name. */
+/** Identifies a partition. Without `topicId`, it means the topic that currently has this name. */
 type Place = TopicPartition & { readonly topicId?: string | undefined };
 
 export type PlacedPosition = Place & ConsumerPosition;

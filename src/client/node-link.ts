@@ -36,7 +36,7 @@ export interface NodeLinkOptions extends BrokerAddress {
   readonly onLost?: () => void;
 }
 
-/** Errors of a dial that another attempt will not change. */
+/** Connection errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['WRONG_CLUSTER', 'AUTHENTICATION_FAILED', 'UNSUPPORTED_VERSION']);
 
 /** Whether the node rejected this client, or the client rejected the node. */
@@ -66,7 +66,7 @@ export class NodeLink {
   /** Requests that wait, in order, because too many are in flight. */
   readonly #queued: (() => void)[] = [];
   #watch: Timer | undefined;
-  /** How many stalls have been counted since the connection last received anything. */
+  /** How many consecutive periods of STALL_MS the connection has been silent. */
   #stalls = 0;
   #closed = false;
   /** Why the node is not connected. Set from the start of a dial until a dial succeeds. */

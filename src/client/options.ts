@@ -130,7 +130,7 @@ export interface ConsumerOptions extends ClientOptions {
   /** The topic to read. If omitted, nothing is read until `Consumer.assign`. */
   readonly topic?: string;
   /**
-   * The partition to read. Default: all partitions of the topic; those that are added later are found within seconds, and read from their
+   * The partition to read. Default: all partitions of the topic. Partitions added later are detected within seconds, and read from their
    * start.
    */
   readonly partition?: number;
@@ -142,8 +142,8 @@ export interface ConsumerOptions extends ClientOptions {
   /** Where to begin without a committed offset. For 'latest' or a time, that position is committed at once. Default 'earliest'. */
   readonly from?: SeekTarget;
   /**
-   * Fetch size per partition; at least one batch is returned. Default 1 MiB, with up to 16 more responses per node prefetched
-   * from a backlog.
+   * The fetch size per partition; at least one batch is returned. Default 1 MiB. While there is a backlog, up to 16 more responses per node
+   * are prefetched.
    */
   readonly maxBytes?: number;
   /** A fetch waits for this many bytes, summed over a node's partitions. Default 1. */

@@ -40,7 +40,7 @@ export interface BindingRequest {
   readonly source: string;
   readonly kind: 'queue' | 'exchange';
   readonly destination: string;
-  /** Keeps line breaks in the destination's name, as in the queue of an MQTT session. */
+  /** Whether to keep line breaks in the destination's name, which the queue of an MQTT session may have. They are normally dropped. */
   readonly hasExactDestination?: boolean;
   readonly routingKey: string;
   readonly arguments: Table;
@@ -219,7 +219,7 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
   return { queue: name, messageCount, consumerCount: declared.stats.consumers };
 }
 
-/** Records whether the declarer may write to the dead-letter stream's topic, which may be declared later. */
+/** Marks the settings if the client may write to the topic that the dead-letter routing key names. Its stream may not exist yet. */
 function withTopicRight(host: VirtualHost, settings: QueueSettings, args: Table): QueueSettings {
   const target = args.get('x-dead-letter-routing-key')?.text;
   if (target === undefined || args.get('x-dead-letter-exchange')?.text !== '') return settings;
@@ -235,7 +235,9 @@ function withDefaultType(host: VirtualHost, request: QueueRequest): Table {
   return new Map(args).set('x-queue-type', Field.text('quorum'));
 }
 
-/** By declaring a reply queue, a client tests for direct reply-to, and a responder whether the requester exists. */
+/**
+ * Declares a direct reply-to queue, which creates nothing. Clients do this to test for the feature, or whether a requester still exists.
+ */
 function declareReplyQueue(host: VirtualHost, name: string): DeclaredQueue {
   if (name !== REPLY_TO && host.engine.topology.queue(qualify(host.name, name)) === undefined) {
     throw notFound('queue', host.name, name);

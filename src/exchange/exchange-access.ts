@@ -1,4 +1,4 @@
-/** Exchanges and bindings for the brokers of other protocols, whose clients then exchange messages with AMQP's. */
+/** Gives the brokers of other protocols access to AMQP's exchanges and bindings, so that their clients can talk to AMQP clients. */
 import { type Node, VarveError } from '../main.js';
 import type { Message, PropertyValue, Queue, QueueEngine, QueueSettings, TopologyEntry } from '../queue/main.js';
 import { routerOf } from './open.js';
@@ -11,7 +11,7 @@ import { type BindingDefinition, type Exchange, storedBindingIn } from './routin
 import { isStream, settingsOf } from './routing/queue-declaration.js';
 import type { Router } from './routing/router.js';
 
-/** Keeps other brokers' annotations apart from those that routing reads. */
+/** The prefix of other brokers' annotations, which keeps them apart from the annotations that routing reads. */
 const ANNOTATION_PREFIX = 'x-';
 
 /** The full argument tables of listed bindings, including the nested tables and arrays that `AmqpFields` omits. */
@@ -32,7 +32,7 @@ export interface AmqpMessage {
   readonly contentType?: string | undefined;
   /** The correlation id, which ties a reply to its request. */
   readonly correlationId?: Buffer | undefined;
-  /** The `expiration`, up to ten years. */
+  /** The message's time to live (AMQP's `expiration` property), up to ten years. */
   readonly ttlMs?: number | undefined;
   /** The message headers, without tables and arrays. */
   readonly headers: AmqpFields;

@@ -27,7 +27,7 @@ export function checkDelay(exchange: Exchange, { headers }: Properties): void {
   }
 }
 
-/** Validates the properties. They are encoded again only to hide `BCC` or to fill in a direct reply-to address. */
+/** Validates a published message and builds its envelope. Properties are re-encoded only to hide `BCC` or fill in a direct reply-to. */
 export function accept(
   channel: { readonly host: VirtualHost; readonly consumers: { readonly replyAddress: string | undefined } },
   content: {

@@ -13,7 +13,7 @@ import { invalid } from '../arguments.js';
 const WINDOW_BYTES = 64 * 1024;
 /** The most cached read windows. A machine needs one for each position that it reads from, such as the heads of its queues. */
 const MAX_WINDOWS = 32;
-/** Cached read windows expire, because they keep deleted segments mapped and their CRC check goes stale. */
+/** How long a read window stays cached. It must expire, because it keeps deleted segments mapped and its CRC check goes stale. */
 const KEEP_MS = 1000;
 /** A long read gives the event loop a turn after this many windows. */
 const WINDOWS_PER_TURN = 16;

@@ -36,7 +36,7 @@ export function visitStep(log: CommittedLog, offset: number, visit: VisitRecord)
   });
 }
 
-/** Like `visitStep`, but passes positions, and starts at the batch that holds `offset`. `isOver` ends it early. */
+/** Like `visitStep`, but passes byte positions instead of views, and starts at the batch that holds `offset`. `isOver` ends it early. */
 export function scanStep(
   log: CommittedLog,
   offset: number,

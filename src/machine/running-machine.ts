@@ -354,7 +354,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         if (this.#end !== undefined || this.#snapshotter.encoding !== undefined) continue;
         if (state.next >= log.start && state.next < log.highWatermark) this.#applyStep();
         if (state.next >= log.highWatermark) continue;
-        // Do the leader's work here too, since under load it may never catch up with the high watermark.
+        // Do the leader's work here too, since under load this loop may never catch up with the high watermark.
         if (this.isLeading) this.#lead();
         await turn(this.#environment);
       }

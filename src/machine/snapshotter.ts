@@ -25,8 +25,8 @@ const RETRY_MS = { first: 1000, max: 60_000 };
 /** While a machine still needs old commands, `releaseTo` is polled this long after each change. */
 const RELEASE_CHECK_MS = 1000;
 /**
- * A snapshot is also due when the state's memory has shrunk by this much. A restart replays every state since the last
- * snapshot, and must not reach the past memory peaks of all machines at once.
+ * A snapshot is also due when the state's memory has shrunk by this much. Otherwise a restart, which replays the log since the last
+ * snapshot, could take all machines through their past memory peaks at once.
  */
 const SHRUNK = { bytes: 4 * 1024 * 1024, share: 1 / 3 };
 /** Transient failures: this leader or the next one will retry. */
@@ -51,7 +51,7 @@ export class Snapshotter {
   encoding: Promise<unknown> | undefined;
   /** Why the last attempt could not encode the state. */
   refusal: VarveError | undefined;
-  /** Bytes applied since the last snapshot was taken or completed. */
+  /** Command bytes applied since the last snapshot began or completed. */
   commandBytes = 0;
   readonly #options: SnapshotterOptions;
   /** Tracks the snapshots among the applied records. */

@@ -19,7 +19,7 @@ export class Adjustments {
   readonly #lifetime: Lifetime;
   readonly #pacer: Pacer;
   #adjuster: QueueAdjuster | undefined;
-  /** Queues whose settings were verified since the policies last changed. Adjusting a queue replaces its object. */
+  /** Queues whose settings were verified since the policies last changed. An adjusted queue is a new object, so it is verified again. */
   #checked = new WeakSet<Queue>();
 
   constructor(shard: Shard, node: Node, lifetime: Lifetime) {

@@ -14,7 +14,9 @@ export const PEEK_MAX = 100;
 export const PEEK_BODY_BYTES = 16 * 1024;
 const LIST_QUEUES = 500;
 const REDRIVE_MESSAGES = 256;
-/** The longest wait for a current topology, so that a purge cannot run long after its client has given up. */
+/**
+ * How long a request waits for this node's topology to be up to date. Bounded, so that a purge cannot run long after its client gave up.
+ */
 const CURRENT_MS = 15_000;
 
 /** The longest queue name in bytes, which is AMQP's limit. */
@@ -47,7 +49,7 @@ export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
   readonly name: string;
   readonly shard: number;
   readonly isExclusive: boolean;
-  /** A stream's topic. Its messages are counted as ready as long as the topic's partitions have leaders. */
+  /** The topic, if the queue is a stream. The topic's messages are counted in `ready`, provided that its partitions have leaders. */
   readonly topic?: string;
 }
 
@@ -160,8 +162,8 @@ class Administration implements AdminRequests {
   }
 
   /**
-   * Moves messages from the head, up to the first without a target. An unmovable message throws only if nothing else
-   * was moved.
+   * Moves messages from the head of a queue, stopping at the first that has no target queue. A message that cannot be moved causes an error
+   * only if no other was moved.
    */
   async redrive(name: string, to: string | null, limit: number): Promise<number> {
     check('limit', limit, integer(1));

@@ -11,7 +11,7 @@ import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 /** A consumer's flow-control credits: enough for this many small messages, or 8 MiB. */
 const CREDITS = 2048;
 const PREFETCH = integer(0);
-/** A consumer returns its messages only after a pause this long, since that costs two commands and a second read. */
+/** A consumer must be paused this long before its waiting messages are requeued, since that costs two commands and a second read. */
 const YIELD_MS = 50;
 
 export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
@@ -25,7 +25,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   #waiting: HeldDelivery[] = [];
   /** The bytes of waiting deliveries that came from another node. */
   #copies: Map<HeldDelivery, Buffer> | undefined;
-  /** Resumes deliveries on `resume`. Set if the paused consumer returned its messages and has no `onYield` callback. */
+  /** The function that `resume` calls to restart deliveries. Set if the paused consumer returned its messages and has no `onYield`. */
   #reclaim: (() => Promise<void>) | undefined;
   #prefetch: number;
   #limit = CREDITS;
@@ -146,7 +146,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     return this.#cancelling;
   }
 
-  /** Whether the shard can keep delivering without the settlements that this node has not sent yet. */
+  /** Whether the prefetch has room for the shard to keep delivering, even without the settlements that this node has not sent yet. */
   get #hasRoom(): boolean {
     return this.#prefetch === 0 || 2 * (this.#unsettledCount + this.#session.unsentCount) <= this.#prefetch;
   }

@@ -160,7 +160,10 @@ export class LetterMover {
     return new TargetRoom(this.#options.engine);
   }
 
-  /** The numbers of the waiting dead letters that can be routed now, or whose router fails (left to the outbox). */
+  /**
+   * Selects the waiting dead letters to return to the outbox: those that have a target now, or whose router fails.
+   * @returns their numbers
+   */
   async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
@@ -199,7 +202,7 @@ export class LetterMover {
     }
   }
 
-  /** Moves the first of a queue's dead letters, or all of them if they belong to a pending partition append. */
+  /** Moves a queue's leading dead letters to their targets; all of the given ones if they belong to a pending partition append. */
   async #move({ queue, letters, round: sealed, shardFloor }: PendingMove, running: Running): Promise<void> {
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
     const first = letters[0]!.number;
@@ -377,7 +380,7 @@ export class LetterMover {
     };
   }
 
-  /** Whether the record fits into the batch. Half stays free, since records may be slightly larger on a retry. */
+  /** Whether the record fits into the batch. Only half of the size limit is used, since records may be slightly larger on a retry. */
   #fits(partition: Partition, { builder }: Batch, { key, value, headers = [] }: RecordInput): boolean {
     if (builder.count === 0) return true;
     const parts = [key, value, ...headers.flatMap((header) => [header.key, header.value])];

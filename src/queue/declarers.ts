@@ -48,7 +48,7 @@ export function rightsToForward(from: string, to: string): Right[] {
   ];
 }
 
-/** Records a client that redeclares a queue, in a free entry or that of a client that has lost the rights. */
+/** Stores a client that redeclares a queue. It takes a free entry, or replaces a client that no longer has the required rights. */
 export async function addDeclarer(
   node: Node,
   topology: Topology,

@@ -106,7 +106,7 @@ export class DiskAlarm {
     this.#announce();
   }
 
-  /** The disk level of the majority of replicas with the most free space. A node that is down cannot be part of it. */
+  /** A shard's disk level: the worst within the majority of its replicas that has the most free space. Nodes that are down are left out. */
   #rankOf(replicas: readonly number[]): number {
     const { nodes } = this.#node.cluster.view;
     const up = replicas.filter((id) => nodes.some((node) => node.id === id && node.isUp));

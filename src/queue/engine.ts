@@ -49,7 +49,7 @@ export { TOPOLOGY_TOPIC };
 const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
 /** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
-/** Memory counted per target queue, which limits how far in-flight messages push shards past the memory alarm. */
+/** Memory counted per target queue of an unconfirmed message. It limits how far such messages can push shards past the memory alarm. */
 const COPY_BYTES = 64;
 /** The memory of a consumer on its node, including the broker's state for it. */
 const CONSUMER_BYTES = 1536;
@@ -385,7 +385,7 @@ export class Engine implements QueueEngine {
     return answer;
   }
 
-  /** Whether publishers that have ignored `blocked` must be refused. */
+  /** Whether memory or disk space is so short that publishing is refused, for publishers that have ignored `blocked`. */
   get #isFull(): boolean {
     return this.#node.memory.isFull || this.alarm.reaches('short');
   }
@@ -395,8 +395,8 @@ export class Engine implements QueueEngine {
   }
 
   /**
-   * Throws OVERLOADED if the node is out of memory. @param count how many such objects exist, if a few are allowed for
-   * draining a backlog
+   * Throws OVERLOADED if the node is out of memory.
+   * @param count how many consumers or exclusive queues exist, since a few are still allowed for draining a backlog
    */
   #checkMemory(refusal: string, count = Infinity): void {
     const { isFull, limitBytes, alarm } = this.#node.memory;

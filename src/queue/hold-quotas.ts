@@ -78,7 +78,7 @@ export class HoldQuotas {
   }
 }
 
-/** One shard's share of a quarter of the node's memory limit. Unsettled deliveries and unpacked blocks each get it. */
+/** One shard's share of a quarter of the node's memory limit. It applies separately to unsettled deliveries and to unpacked blocks. */
 export function shardShareBytes({ memory, cluster }: Node): number {
   return Math.floor(memory.limitBytes / 4 / (cluster.view.topic(SHARD_TOPIC)?.partitions.length ?? 1));
 }

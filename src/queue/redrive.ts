@@ -157,7 +157,7 @@ export class Redrive {
   }
 }
 
-/** Prepares a dead letter's return. `deadLetterQueue` exempts it from deduplication, which would drop it. */
+/** The message to republish. It always gets a `deadLetterQueue`, which keeps deduplication from dropping it as a repeat of itself. */
 function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
   return { ...message, deadLetterQueue: deadLetterQueue ?? source };
 }

@@ -18,7 +18,9 @@ import { WaitingLetters } from './waiting-letters.js';
 
 const IDLE_MS = 1000;
 const NOTICE_BYTES = 256 * 1024;
-/** Sent topology notices are removed in bulk, at this count or age, so as not to delay the client's next write. */
+/**
+ * Notices that the topology has received are cleared in bulk, at this count or age, so that clearing does not delay a client's next write.
+ */
 const SENT_NOTICES = { count: 32, ms: 10_000 };
 /** A transaction that stays open this long counts as abandoned, even if its session is alive. */
 const TRANSACTION_MS = 60_000;
@@ -102,7 +104,7 @@ export class ShardDuties {
       try {
         const running = this.#shard.handle.local;
         const found = running?.isLeading ? find(running.machine) : [];
-        // Await only a promise: yielding on a ready result could miss a signal.
+        // Do not await a result that is already there, since a signal could be missed during the extra microtask.
         const items = Array.isArray(found) ? found : await found;
         await (items.length > 0
           ? work(items, running!)
@@ -129,7 +131,7 @@ export class ShardDuties {
     return Math.abs(this.#options.node.environment.now() - this.#forgotAt) >= FORGET.everyMs && this.#knownVersion >= 3;
   }
 
-  /** Drops expired producers. A queue does so itself only when new ones arrive, which the memory alarm prevents. */
+  /** Drops expired producer sequences. A queue does so itself only when a new producer publishes, which the memory alarm prevents. */
   async #forgetProducers({ queues, archive }: ShardState): Promise<void> {
     const { environment } = this.#options.node;
     const now = environment.now();

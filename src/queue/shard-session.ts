@@ -35,7 +35,7 @@ const SETTLE_DELIVERIES = 20_000;
 /** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
 const LAZY_MS = 20;
-/** Delayed messages are read out of order, and each read checks a whole record batch, so their batches are small. */
+/** The most commands in a batch with delayed messages. Those are read out of order, and each read checks a whole batch. */
 const DELAYED_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
@@ -187,7 +187,7 @@ export class ShardSession {
     return this.#commands.submitIfNeeded(command, ask) as Promise<AnswerOf<Name>>;
   }
 
-  /** Submits a command without waiting. A failure shows at the end of the session, or in a later command. */
+  /** Submits a command without awaiting it. A failure is noticed when the session ends, or by a later command. */
   send<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): void {
     this.submit(command, body).catch(() => {});
   }

@@ -105,7 +105,7 @@ export class Shards {
   /** Declares a queue on its shard. @param known the topology's queue with the same name, if any */
   async declare(queue: NewQueue, known: Queue | undefined): Promise<Declared> {
     const [name, settings, owner, adjustment] = queue;
-    // Without a shard count, a shard that knows of added shards returns an existing queue but creates none.
+    // This form of `declare` omits the shard count. If shards were added, it finds an existing queue but cannot create one.
     const declareOn = ({ session }: Shard): Promise<Declared | null> =>
       session.submit<'declare'>(['declare', ...queue]);
     let declared =
@@ -120,7 +120,7 @@ export class Shards {
       declared = await (holder !== undefined || homes.length === 1
         ? declareOn(holder ?? home)
         : home.session.submit<'declare'>(['declare', name, settings, owner, adjustment, count]));
-      // If a shard had the queue, it was deleted in between. Otherwise our shard count is stale.
+      // Null means that the located queue was deleted meanwhile or, if none was located, that this node's shard count is stale.
       if (declared === null && holder === undefined) await this.#catchUp(count);
     }
     return declared;

@@ -16,7 +16,7 @@ export class WaitingCopies {
   #bytes = 0;
   /** How many deliveries share each copied message. */
   readonly #copies = new Map<Buffer, number>();
-  /** The number of copies per consumer, ordered by when it last released one or got its first. */
+  /** How many copied messages each consumer holds. The consumer that has been stalled longest comes first. */
   readonly #holders = new Map<CopyHolder, number>();
 
   /** Returns the engine's single instance. */

@@ -21,7 +21,7 @@ const REST = 5;
 
 /** One pass over the dead letters that were waiting in a queue when the pass began. */
 interface Pass {
-  /** The topology's change count. */
+  /** The topology's change count when the pass began. */
   readonly changes: number;
   readonly began: number;
   /** The number of the last dead letter checked so far, and of the last one that the pass will check. */

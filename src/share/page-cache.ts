@@ -30,7 +30,7 @@ export class PageCache {
     if (kept?.isolation !== isolation || offset < kept.from || offset < partition.start) return undefined;
     if (this.#environment.monotonic() - kept.at >= KEEP_MS) return undefined;
     const { page, from } = kept;
-    // Refresh a large page on every hit, so that all its consumers share one copy.
+    // Restart a large page's cache lifetime on every hit, so that all its consumers share one copy.
     if (isLarge(page) && page.records.at(-1)!.offset >= offset) return this.keep(partition, isolation, from, page);
     return (page.records.at(-records)?.offset ?? -1) >= offset ? page : undefined;
   }

@@ -11,9 +11,9 @@ import {
 } from './share-state.js';
 
 /**
- * Memory estimates. New partitions are refused first, then new records of partitions with many runs, and last
- * settlements that split a run, so consumers that keep up survive a flood. `apply` depends on these values: a change
- * needs a new version.
+ * Memory estimates and limits. As memory fills, new partitions are refused first, then acquisitions in partitions with many runs (ranges of
+ * records in one state), and last settlements that split a run. So consumers that keep up are the last to be affected. `apply` depends on
+ * these values: changing one needs a new machine version.
  */
 const RUN_BYTES = 160;
 const SHARE_BYTES = 512;
@@ -32,7 +32,7 @@ export interface Position {
 }
 
 export type ShareCommand =
-  /** `open` continues any state under `formerIds`, since a topic gets a new id when a backup is restored. */
+  /** `open` takes over any state stored under the topic's `formerIds`, since a topic gets a new id when a backup is restored. */
   | { readonly type: 'open'; readonly group: string; readonly at: Position; readonly formerIds: readonly string[] }
   | { readonly type: 'acquire'; readonly key: ShareKey; readonly stretch: Stretch; readonly claim: Claim }
   | {
@@ -41,7 +41,7 @@ export type ShareCommand =
       readonly holder: string;
       readonly settlements: readonly Settlement[];
     }
-  /** `abandon` has no effect in another epoch, in which the same holder may have acquired through another node. */
+  /** `abandon` is ignored if the leader epoch has changed, since the same holder may have acquired records through the new leader. */
   | {
       readonly type: 'abandon';
       readonly key: ShareKey;
@@ -88,9 +88,9 @@ type Part =
   | (Omit<Share, 'state'> & StoredShare & { readonly expiresAt: number | null });
 
 export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswer, Part> {
-  /** The shares by group, then by `nameOf`. */
+  /** Each group's delivery state per partition (a share), by group and then by `nameOf`. */
   readonly #groups = new Map<string, Map<string, Share>>();
-  /** Shares with a finite `expiresAt`. */
+  /** The shares in which a record's lock may expire. */
   readonly #expiring = new Set<Share>();
   /** No record's lock expires before this time. */
   #wakeAt = Number.POSITIVE_INFINITY;

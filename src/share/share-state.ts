@@ -168,7 +168,7 @@ export class ShareState {
           records[i]![2],
         ];
         const allowed = key === NO_KEY ? left : blocked.has(key) ? 0 : claim.onePerKey ? 1 : left;
-        // A record's last of several attempts is made alone, so that a poison record takes no others with it.
+        // A record's last allowed delivery is made on its own, so that a poison record does not cause others to be dropped with it.
         const isLast = maxDeliveries > 2 && run.deliveries + 1 >= maxDeliveries;
         const count = Math.min(left, allowed, !isLast ? last - first + 1 : granted.length === 0 ? 1 : 0);
         if (claim.onePerKey) blocked.add(key);

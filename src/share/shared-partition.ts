@@ -50,7 +50,7 @@ export interface AcquireOptions {
   readonly maxDeliveries?: number;
   /** The isolation level of the read. Default 'read_committed'. */
   readonly isolation?: Isolation;
-  /** The leader epoch, if only the partition's leader acquires. Records from another epoch are released first. */
+  /** The leader epoch, for protocols in which only the partition's leader acquires. Records held since another epoch are released first. */
   readonly epoch?: number;
   /** No two records with the same order key are given out together. Default false. */
   readonly onePerKey?: boolean;
@@ -72,7 +72,7 @@ export interface Received {
 }
 
 export interface Acquisition<Read> {
-  /** What the reader returned. */
+  /** The result of the `reader` function passed to `acquire`. */
   readonly read: Read;
   readonly granted: readonly Delivery[];
   readonly until: number;
@@ -104,7 +104,7 @@ export class SharedPartition {
   #epoch: number | null = null;
   /** Whether the state listed available records that the log did not have. */
   #isStuck = false;
-  /** The remote log's end according to long polls, and the offset of the pending poll. */
+  /** The log end that long polls of a remote leader have reported. `#pollingAt` is the offset of the pending poll. */
   #remoteEnd = 0;
   #pollingAt: number | undefined;
   readonly #watchers = new Set<() => void>();
@@ -289,7 +289,7 @@ export class SharedPartition {
       }
       const { view } = sighting;
       if (epoch !== undefined && epoch !== view.epoch) {
-        // Epochs decrease only after a restore. Otherwise this node is deposed, and must not release held records.
+        // A lower epoch is valid only after a restore. Otherwise this node is a deposed leader, and must not release held records.
         if (epoch < view.epoch && !(await this.#leadsIn(epoch))) return undefined;
         ({ sighting } = await this.#submit({ type: 'fence', key, epoch }));
         continue;
@@ -363,7 +363,8 @@ export class SharedPartition {
   async #submit(command: ShareCommand): Promise<ShareAnswer> {
     const answer = await this.#shard.submit(command);
     if (answer.sighting !== undefined) this.#note(answer.sighting);
-    // A settlement's response carries no state. Without a local replica to supply it, drop the cached state.
+    // The response to a settlement does not include the group's delivery state, so the cached copy is now stale. Drop it, unless a local
+    // replica will supply a newer one.
     else if (this.#shard.local === undefined) this.#note(undefined);
     return answer;
   }

@@ -29,7 +29,7 @@ export class Shares {
   readonly #host: ShareHost;
   readonly #shards: ShareShard[];
   readonly #cleanups: (() => void)[];
-  /** Partitions used since the last sweep, and in the period before. */
+  /** Cached partitions: those used since the last sweep, and in `#older` those used in the period before. */
   #recent = new Map<string, SharedPartition>();
   #older = new Map<string, SharedPartition>();
   #creating: Promise<unknown> | undefined;
@@ -67,7 +67,7 @@ export class Shares {
     return shared;
   }
 
-  /** Long-polls after empty acquisitions. Resolves when an acquisition may succeed, after `maxWaitMs`, or on abort. */
+  /** Waits after an acquisition found nothing. Resolves when another may succeed, after `maxWaitMs`, or on abort. */
   async wait(partitions: readonly SharedPartition[], maxWaitMs: number, signal?: AbortSignal): Promise<void> {
     const { environment } = this.#node;
     if (signal?.aborted) return;
@@ -121,7 +121,7 @@ export class Shares {
     await this.#shardOf(group).submit({ type: 'delete', group: this.#idOf(group), topic: topic ?? null });
   }
 
-  /** For `Node.addGroupStore`. A group's offset is its first unfinished record. */
+  /** The adapter for `Node.addGroupStore`. It reports a group's first unfinished record as its committed offset. */
   store(isInUse?: (group: string) => Promise<boolean>): GroupStore {
     const protocol = this.#protocol;
     const offsetsOf = (rows: readonly ShareProgress[]): GroupOffset[] =>

@@ -144,8 +144,8 @@ export class Admin {
   }
 
   /**
-   * Changes settings of a topic; resolves when that is committed. Only `flush`, `segmentBytes` and `indexIntervalBytes` make
-   * the nodes hand over the topic's leaderships and reopen its logs.
+   * Changes settings of a topic; resolves when that is committed. Changing `flush`, `segmentBytes` or `indexIntervalBytes` also makes the
+   * nodes transfer the topic's leaderships and reopen its logs.
    * @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, TIMEOUT, CLOSED
    */
   alterTopic(name: string, changes: TopicChanges): Promise<void> {
@@ -206,7 +206,7 @@ export class Admin {
   }
 
   /**
-   * Moves the start of a partition's log up to `beforeOffset`, on all replicas; what lies below is deleted.
+   * Deletes a partition's records below `beforeOffset` on all replicas, by advancing the log start.
    * @returns the new log start
    * @throws VarveError OFFSET_OUT_OF_RANGE above the high watermark; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
    */
@@ -327,10 +327,10 @@ export class Admin {
   }
 
   /**
-   * Hands the leadership of a partition to another of its voters, without the gap of an election.
-   * @returns the node that leads now: the one asked for, unless somebody else was elected at the same moment
-   * @throws VarveError INVALID_ARGUMENT for a node that is no voter, CHANGE_FAILED when it did not take over in time;
-   *   TIMEOUT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED
+   * Transfers the leadership of a partition to another of its voters, without the downtime of an election.
+   * @returns the new leader: the requested node, unless another one was elected at the same moment
+   * @throws VarveError INVALID_ARGUMENT if the node is not a voter, CHANGE_FAILED if it did not take over in time; TIMEOUT, UNKNOWN_TOPIC,
+   *   UNKNOWN_PARTITION, CLOSED
    */
   async transferLeadership(topic: string, partition: number, node: number): Promise<number> {
     const request: TransferLeadershipHeader = [checkTopic(topic), checkPartition(partition), checkNode(node)];
@@ -443,7 +443,7 @@ export class Admin {
     return changeAccess(this.#cluster, changes);
   }
 
-  /** The clients of all listeners but HTTP, on all nodes that are up. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED */
+  /** Lists the client connections of all live nodes, except HTTP ones. @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED */
   listConnections(): Promise<ConnectionDescription[]> {
     return listConnections(this.#cluster);
   }

@@ -53,7 +53,7 @@ export interface BalancePlan {
 
 /** Options of `Admin.planBalance`. */
 export interface BalancePlanOptions {
-  /** Nodes that get no replicas, such as drained ones or those that are down. Partitions that they have are not changed. */
+  /** Nodes that get no new replicas, such as drained or stopped ones. Partitions with a replica on such a node are left unchanged. */
   readonly exclude?: readonly number[];
 }
 

@@ -33,7 +33,7 @@ export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
 export const MAX_PARALLEL = 64;
 /** The most plans in one run. The run replans if replicas changed meanwhile, as when an interrupted run's copies finish. */
 const PLANS = 3;
-/** After an abort, moves get this long for their leaders to start the copy, which the leaders then finish alone. */
+/** After an abort, started moves get this long to reach the copying stage, which their leaders then finish without this client. */
 const ABORT_GRACE_MS = 1000;
 const TRANSFER_ATTEMPTS = 3;
 

@@ -19,8 +19,8 @@ export interface GroupPartition extends TopicPartition {
   /** The high watermark; null after an `error`. */
   readonly end: number | null;
   /**
-   * Records after the committed offset, or after the log start if that is higher or there is no commit; null after an `error`.
-   * It is 0 when all records are consumed. Beyond the first 16 KiB it counts offsets, so it may be too high.
+   * The number of records after the committed offset, or after the log start if that is higher or nothing is committed; null after an
+   * `error`. It is 0 when all are consumed. Only the first 16 KiB are read; the rest is estimated from offsets, so it may be too high.
    */
   readonly lag: number | null;
   /** Why the lag is unknown: the partition has no leader, or the committed offset is beyond its end. */

@@ -19,7 +19,7 @@ const WRONG: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * @returns why the node could not be checked: it may start later, or be reachable only for its peers
+ * @returns undefined if the check passed; otherwise why it was impossible: the node may start later, or be reachable only by its peers
  * @throws VarveError one of `WRONG`; TIMEOUT, CLOSED
  */
 export async function checkNewNode(

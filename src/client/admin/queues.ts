@@ -24,7 +24,7 @@ export interface CreateQueueOptions {
   readonly maxBytes?: number | undefined;
   /** What the queue does when it reaches a limit. Default 'drop-head'. */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
-  /** The highest distinct priority. */
+  /** The highest message priority that the queue distinguishes; higher ones are treated as this one. */
   readonly maxPriority?: number | undefined;
   /** A message is dead-lettered when this many deliveries have failed. */
   readonly maxDeliveries?: number | undefined;

@@ -49,7 +49,7 @@ const PAUSE_MAX_MS = 250;
 const OBSTACLE_MAX_MS = 10_000;
 
 export type Configuration = PartitionStatus['membership']['configuration'];
-/** A node and the data directory that it has. */
+/** A replica's identity: its node id and data directory id. */
 type Member = Configuration['voters'][number];
 
 export function moveReplicas(
@@ -214,7 +214,7 @@ export async function inAllPartitions(
   return changed;
 }
 
-/** How often the leader's status is requested at most. Each attempt takes up to 250 ms. */
+/** The most attempts to get the leader's status. Each takes up to 250 ms. */
 const LEADER_ATTEMPTS = 100;
 
 /** Any replica answers DescribeReplica, so retry until the answer is the leader's. */

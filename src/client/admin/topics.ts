@@ -63,7 +63,7 @@ type NodeDirectory = Pick<NodeDescription, 'id' | 'directory'>;
 /** The nodes of a cluster, and who leads its controller. */
 export interface ClusterDescription {
   readonly clusterId: string;
-  /** Node that leads the controller's log; 0: nobody at present. */
+  /** The id of the node that leads the controller's log; 0 if there is no leader at present. */
   readonly controller: number;
   /** The feature level in effect on all nodes. */
   readonly featureLevel: number;

@@ -11,14 +11,14 @@ import type { PartitionReader } from './partition-reader.js';
 /** Each commit also resends this many unchanged offsets, round-robin, to detect a takeover of idle partitions or a deleted group. */
 const REPEATED_PARTITIONS = 8;
 
-/** Why a partition is read: it was named, it belongs to the topic, or it was added to the topic while that was being read. */
+/** Why a partition is read: it was assigned explicitly, it was in the topic from the start, or it was added to the topic later. */
 export type Origin = 'named' | 'topic' | 'added';
 
 export class GroupOffsets {
   readonly #committed: CommittedPositions;
   #readers: readonly PartitionReader[] = [];
   #byName = new Map<string, PartitionReader>();
-  /** Readers whose position may not be the committed one, each with the number of its latest change. */
+  /** Readers whose position may differ from the committed offset, each with the value of `#changes` when it last moved. */
   readonly #moved = new Map<PartitionReader, number>();
   #changes = 0;
   /** For each reader, the offset that was last fetched from the group or sent in a commit. */

@@ -45,9 +45,7 @@ export interface PartResult {
 }
 
 export interface ProduceTransport {
-  /**
-   * Node that leads a partition; 0 when that is unknown at present. Called once per partition and tick: must be cheap.
-   */
+  /** The node id of a partition's leader; 0 if unknown. Called once per partition and tick, so it must be cheap. */
   leaderOf(topic: string, partition: number): number;
   /** Explains why a partition has no leader, for the error message of its records. */
   whyNoLeader?(topic: string, partition: number): string;
@@ -198,7 +196,7 @@ export class Accumulator {
     if (lingerMs > 0 && this.#lingerTimer === undefined) this.#startLingerTimer(lingerMs);
   }
 
-  /** Counts records that wait outside the accumulator, such as for their topic's partition count, against the buffer. */
+  /** Counts bytes against the buffer limit for records that wait outside the accumulator, for example for their topic's metadata. */
   reserve(bytes: number): void {
     this.#bufferedBytes += bytes;
   }
@@ -359,7 +357,7 @@ export class Accumulator {
           queue.failUnsent(reason);
         }
       }
-      // Draining with no records left would request an id needlessly.
+      // Schedule a drain only if records are waiting, since it may request a producer id again.
       if (this.#listed.some((queue) => queue.hasUnsent)) this.#scheduleDrain();
     };
     this.#transport.initProducerId!().then((id) => {

@@ -49,7 +49,7 @@ export class BatchNumbers {
     return isKnown ? REMEMBERED_BATCHES : 1;
   }
 
-  /** The ordinal of the next idempotent batch, which increases by one for each. */
+  /** The index that the partition's next idempotent batch will get. Unlike sequence numbers, it counts batches, not records. */
   get nextOrdinal(): number {
     return this.#nextOrdinal;
   }

@@ -52,7 +52,7 @@ export interface BatchSettings {
   readonly maxBatchBytesOf: (topic: string) => number;
 }
 
-/** The smallest initial size of a batch's buffer. It otherwise starts at a power of two that fits the previous batch. */
+/** The smallest initial size of a batch's buffer. Above this, a buffer starts at the power of two that fits the previous batch. */
 const INITIAL_BYTES_MIN = 1024;
 /** Extra room in a batch's buffer. The builder reserves more than a record needs, so a full batch would otherwise double its buffer. */
 const BUILDER_SLACK_BYTES = 256;
@@ -187,8 +187,8 @@ export class PartitionQueue {
   }
 
   /**
-   * Targets the topic with this id. Batches that a deleted topic of the same name may have stored are not retried, or their
-   * records would reappear.
+   * Sets the id of the topic to send to. If the topic was recreated, batches that the deleted topic may have stored are failed, since a
+   * retry would bring their records back.
    */
   sendTo(topicId: string | undefined): void {
     const before = this.#topicId;
@@ -345,7 +345,7 @@ export class PartitionQueue {
     );
   }
 
-  /** Records that a part may be in the log, so earlier refused parts can no longer be retried in order. */
+  /** Marks a part as possibly appended. Earlier refused parts then fail, since retrying them would break the order. */
   #land(part: SentPart): void {
     this.lastRefusal = undefined;
     if (part.sequence > this.#landedSequence) this.#landedSequence = part.sequence;

@@ -342,8 +342,7 @@ export class Producer {
       try {
         await this.#cluster.refresh(name);
         const { partitions } = await this.#cluster.topic(name);
-        // Compare for equality, since a recreated topic may have fewer partitions. Leave the queues alone during
-        // `#load`.
+        // A recreated topic may have fewer partitions, so any difference counts. Leave the queues alone during `#load`.
         if (partitions.length === topic.queues.length || topic.loading !== undefined) return;
         topic.queues = partitions.map((_, partition) => this.#accumulator.queue(name, partition));
       } catch (error) {

@@ -1,14 +1,14 @@
 /**
- * How many produce requests may be in flight to one node. A node's work grows with the batches in a request more than with their
- * bytes. So when requests of many batches only queue up there, most of them are held back here, where their batches keep filling.
+ * Limits the produce requests in flight to one node. A node's work depends more on the number of batches than on their bytes. So when
+ * requests with many batches queue up at the node, the producer holds most of them back, and their batches keep filling.
  *
- * Queueing shows as latency well above the lowest seen, as in TCP Vegas. A node that is merely far away keeps the whole window, and
- * the default window grows with the distance.
+ * Queueing is detected as latency well above the lowest seen, as in TCP Vegas. A node that is merely far away keeps the whole window, and
+ * the default window grows with its latency.
  */
 /** No further request is sent to a congested node once this many batches are in flight to it. */
 const CONGESTED_BATCHES = 32;
 const QUEUEING = { factor: 2, ms: 5 };
-/** A node counts as distant if its lowest latency is at least this. The default windows would then leave a link of 1 Gbit/s idle at times. */
+/** A node counts as distant if its lowest latency is at least this. From there on, the default windows cannot fill a 1 Gbit/s link. */
 const DISTANT_MS = 4;
 /** The window grows by one request per this much of a node's lowest latency, which fills about 4 Gbit/s. */
 const MS_PER_REQUEST = 2;

@@ -23,11 +23,12 @@ export interface Envelope {
   readonly exchange: string;
   readonly routingKey: string;
   /**
+   * The broker's own data about the message:
    * - `CC`, `BCC`: further routing keys.
-   * - `died`: the `x-death` header is the broker's, not the publisher's.
-   * - `copies`: into how many messages dead-lettering has multiplied this one, since a client last rejected it.
+   * - `died`: the `x-death` header was written by the broker, not the publisher.
+   * - `copies`: how many copies dead-lettering has made of the message since a client last rejected it.
    * - `delayed-by`: the exchanges that route the message when its delay ends.
-   * - `sender`: the principal whose right on the exchange is checked again then.
+   * - `sender`: the principal whose permission on the exchange is checked again then.
    */
   readonly annotations: Table;
   readonly properties: Buffer;
@@ -62,7 +63,7 @@ function headerOf({ exchange, routingKey, annotations, properties }: Envelope): 
   return writeTable(writer, annotations).bytes(properties).take();
 }
 
-/** A message of another protocol looks as if it had been published to its queue through the default exchange. */
+/** Converts a stored message to its AMQP form. One from another protocol appears as published through the default exchange. */
 export function toEnvelope(message: Message, queueName: string): Envelope {
   const { protocol, header, body } = message;
   if (protocol !== PROTOCOL || header === undefined) {

@@ -91,10 +91,7 @@ export class Exchanges {
   #routes = new Map<Exchange, Map<string, Route>>();
   #routeSize = 0;
   #bindingBytes = 0;
-  /**
-   * Predeclared exchanges without bindings, oldest first. The next field counts the bindings from and to each of the other predeclared
-   * exchanges.
-   */
+  /** Predeclared exchanges without bindings, oldest first. For the others, `#bindingCounts` counts the bindings from and to them. */
   readonly #unbound = new Set<Exchange>();
   readonly #bindingCounts = new WeakMap<Exchange, number>();
   /** The highest binding `position` that this node has seen or assigned. */
@@ -258,7 +255,7 @@ export class Exchanges {
       if (exchange.name === '') {
         for (const key of keys) {
           const queue = this.#topology.queue(qualify(exchange.vhost, textOf(key)));
-          // As an alternate exchange, skip streams on pre-existing topics, whose ACLs were not checked.
+          // If the default exchange is reached as an alternate exchange, skip streams on pre-existing topics: their ACLs were not checked.
           if (queue !== undefined && (exchange === from[0] || !isAdopted(queue))) queues.add(queue);
           yield 1;
         }

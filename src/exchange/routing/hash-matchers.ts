@@ -78,7 +78,7 @@ interface Buckets<B> {
   readonly end: number;
 }
 
-/** Each destination has as many buckets as its first binding's weight. Keys move only to a newly added one. */
+/** The consistent-hash exchange. A destination has as many buckets as its first binding's weight. Adding one moves keys only to it. */
 export class ConsistentHash<B extends Pattern> extends Tabulated<B, Buckets<B>> implements Matcher<B> {
   readonly usesProperties: boolean;
   readonly #hashed: Hashed;

@@ -1,4 +1,4 @@
-/** The AMQP arguments that mean the same as the settings of a queue that the console, the command line or a JMS client created. */
+/** Converts between queue settings and AMQP arguments, for queues that the console, the command line or a JMS client created. */
 import type { Queue, QueueSettings } from '../../queue/main.js';
 import { Field, type Table } from '../format/field-table.js';
 import { vhostOfQueue } from './descriptions.js';
@@ -42,8 +42,8 @@ export function impliedSettings(vhost: string, args: Table): QueueSettings {
 }
 
 /**
- * The declaration that a repeated declaration is compared with. The repeated one may omit the arguments of a queue that was not declared
- * over AMQP.
+ * The declaration that a redeclaration must match. If the queue was not declared over AMQP, only the arguments that the redeclaration gives
+ * are compared.
  */
 export function currentDeclaration(queue: Queue, received: QueueDeclaration): QueueDeclaration {
   const current = declarationOf(queue);

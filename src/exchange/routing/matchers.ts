@@ -109,7 +109,7 @@ export function headersMode(args: Table): string {
   throw new AmqpError('PRECONDITION_FAILED', detail);
 }
 
-/** An invalid `x-match` can be stored if the exchange had another type when the binding was checked. */
+/** Builds a headers binding's condition. An invalid `x-match`, stored while the exchange had another type, matches nothing. */
 function conditionOf(binding: Pattern): Condition {
   const args = decodeTable(binding.arguments);
   const mode = args.has('x-match') ? (args.get('x-match')!.text ?? '') : 'all';
@@ -192,7 +192,7 @@ class Topic<B extends Pattern> implements Matcher<B> {
   }
 }
 
-/** Adds a node and those that follow it by `#`, which may match no word. */
+/** Adds a trie node and its chain of `#` children, since `#` may match zero words. */
 function enter<B>(nodes: Set<TrieNode<B>>, first: TrieNode<B> | undefined): void {
   for (let node = first; node !== undefined && !nodes.has(node); node = node.children.get('#')) nodes.add(node);
 }

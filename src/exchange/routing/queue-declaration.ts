@@ -35,9 +35,9 @@ export interface QueueDeclaration {
 /** The queue's `settings.metadata`. It is stored, so it must stay readable. */
 interface Metadata {
   readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array; readonly node: number };
-  /** Marks a stream whose topic existed before it. */
+  /** Marks a stream that uses a pre-existing topic. */
   readonly isAdopted?: true;
-  /** Marks a stream whose declarer had no rights on the topic of its name. */
+  /** Marks a stream that got a topic with a hashed name, because its declarer had no rights on the topic named after the stream. */
   readonly hasPrivateTopic?: true;
   /** Set if the queue's declarer was allowed to produce to the topic of the stream that `x-dead-letter-routing-key` names. */
   readonly mayDeadLetterToTopic?: true;

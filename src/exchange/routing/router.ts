@@ -177,7 +177,7 @@ export class Router {
     };
   }
 
-  /** Whether the queue's dead-letter routing key was set by a policy, or by a client with the right on the topic. */
+  /** Whether the queue may dead-letter to the topic that its routing key names: a policy set the key, or a client with write access did. */
   #mayNameTopic(queue: Queue): boolean {
     const declared = this.engine.topology.queueById(queue.id) ?? queue;
     return this.#hasKeyOfPolicy(queue) || hasMark(declared, 'mayDeadLetterToTopic');

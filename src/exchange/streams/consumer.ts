@@ -9,7 +9,7 @@ import { EMPTY } from '../../brokers/shared/bytes.js';
 import type { Entry, Page, Pages } from './pages.js';
 import type { Subscription } from './subscription.js';
 
-/** Limits the pages that a node's consumers keep while waiting for their clients. Pages beyond it are read again. */
+/** The memory limit for pages that a node's consumers keep while waiting for their clients. Pages beyond it are dropped and read again. */
 const KEPT_BYTES_MAX = 64 * 2 ** 20;
 const DELIVERY_STEPS = 4;
 const SETTLED = Promise.resolve(true);
@@ -21,7 +21,7 @@ const SENT: Message = { body: EMPTY };
  */
 const UNSETTLED = { timesFree: 8, min: 16 };
 
-/** A delivery's message is valid only during `onDelivery`. */
+/** Options of a stream consumer. Unlike in a queue, a delivery's message is valid only during `onDelivery`. */
 export interface StreamConsumeOptions extends ConsumeOptions {
   /** Called when the stream cannot be read any further. The consumer still has to be cancelled. */
   readonly onError: (error: unknown) => void;

@@ -47,7 +47,7 @@ export class Pages {
   readonly #isUserGenuine: (record: TopicRecord) => boolean;
   readonly #pacer: Pacer;
   readonly #reads = new Map<number, Promise<Page>>();
-  /** Remote reads queue separately from local ones, so that a slow object store does not delay local reads. */
+  /** The tails of the two read queues. Remote reads have their own, so that a slow object store does not delay local reads. */
   readonly #lastTurn = { local: Promise.resolve(), remote: Promise.resolve() };
   /** The latest last stable offset that this node knows of. */
   #end = 0;
@@ -105,8 +105,8 @@ export class Pages {
   }
 
   /**
-   * Reads records that already exist. A node without a replica does not know where the local log starts, so a read in the local lane
-   * never waits for the object store: it comes back empty, and is repeated in the remote lane.
+   * Reads records that already exist. A node without a replica cannot tell which offsets are only in the object store, so it first tries a
+   * local read that does not wait. If that comes back empty, the read is repeated in the remote queue.
    */
   async #catchUp(offset: number): Promise<Page> {
     if (offset >= (this.partition.tier?.local.offset ?? 0)) {

@@ -26,7 +26,7 @@ export const USER_SIGNATURE = 'amqp.user-signature';
 const PREFIX = 'amqp.';
 const EXCHANGE = 'amqp.exchange';
 const FIELDS = 'amqp.fields';
-/** A content header is one frame, of at most 128 KiB. The rest of it is for the other properties. */
+/** The size limit of a message's headers. They share one frame of at most 128 KiB with the other properties. */
 const HEADERS_BYTES_MAX = 124 * 1024;
 const VOID = new Field(Buffer.from('V'));
 

@@ -46,7 +46,7 @@ export function firstRetention(router: Router, stream: Queue): RecordedRetention
     : { ...wanted, properties: { ...wanted.properties, [INHERITED_PROPERTY]: inherited } };
 }
 
-/** The settings and the property that a stream's own topic should have. */
+/** The retention settings that a stream's own topic should have, and the topic property that records them. */
 function wantedRetention(router: Router, stream: Queue): RecordedRetention {
   const retention = retentionOf(argumentsInForce(stream, router.access));
   return { ...retention, properties: { [APPLIED_PROPERTY]: JSON.stringify(retention) } };

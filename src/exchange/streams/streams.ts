@@ -70,7 +70,7 @@ export class Streams {
   readonly #writers = new WeakMap<Queue, StreamWriter>();
   readonly #pages = new WeakMap<Partition, Pages>();
   readonly #readers: Readers;
-  /** Partitions being read, by connection address. */
+  /** How many stream partitions each connection is reading, by connection address. */
   readonly #reads = new Map<string, number>();
   readonly #throttled: (() => void)[] = [];
   #unconfirmedBytes = 0;
@@ -173,7 +173,7 @@ export class Streams {
     return topic === undefined ? 0 : this.#count(topic, timeoutMs);
   }
 
-  /** Like `engine.delete`, but also for streams. A stream's own topic goes first, so a retry finishes the job. */
+  /** Like `engine.delete`, but also for streams. A stream's own topic is deleted before its queue, so that a retry can finish the job. */
   async delete(queue: Queue, conditions: { ifUnused?: boolean; ifEmpty?: boolean } = {}): Promise<number> {
     const { engine } = this.#router;
     if (!isStream(queue)) return engine.delete(queue, conditions);
@@ -276,7 +276,10 @@ export class Streams {
     until.addEventListener('abort', () => add(-partitions));
   }
 
-  /** Messages in transit to a deleted stream's own topic are dropped, so they never reach a new stream of that name. */
+  /**
+   * Routes a message from a stream's queue to its topic. If the stream was deleted with its topic, the message is dropped, so that it never
+   * reaches a new stream of that name.
+   */
   async #forward({ queue, message }: DeadLetter): Promise<DeadLetterRoute> {
     const { topology } = this.#router.engine;
     const dropped = { queues: [], message };

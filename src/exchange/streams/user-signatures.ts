@@ -26,7 +26,7 @@ export function signed(topology: Topology, stream: Queue, record: StreamRecord):
   return { ...record, headers: [...record.headers, { key: USER_SIGNATURE, value: signatureOf(secret.value, record) }] };
 }
 
-/** @param stream undefined if it has been deleted */
+/** Whether a record's `user-id` can be trusted: it is validly signed, or predates signing. @param stream undefined if deleted */
 export function isUserGenuine(
   topology: Topology,
   stream: Queue | undefined,

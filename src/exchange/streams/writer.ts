@@ -93,7 +93,7 @@ export class StreamWriter {
     }
   }
 
-  /** Refuse an invalid record here: the topic would refuse its whole batch. */
+  /** Returns the stream's topic, after checking that it accepts the record. Otherwise the topic would refuse the record's whole batch. */
   #topicFor({ key }: StreamRecord, bytes: number): TopicView {
     const topic = this.#topic;
     const refuse = (why: string): AmqpError => {

@@ -13,7 +13,7 @@ export class FilterScans {
     this.#environment = environment;
   }
 
-  /** Trims `rows` to this filter's share of the waiting limit, and calls `check`. */
+  /** Truncates `rows` to one filter's share of the messages that may wait in memory (`WAITING`), and calls `check`. */
   async page<T>(rows: unknown[], check: () => Promise<T>): Promise<T> {
     rows.splice(Math.max(WAITING.min, WAITING.total / ++this.#scans));
     try {

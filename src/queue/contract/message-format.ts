@@ -27,7 +27,7 @@ export const BODY_BYTES_CEILING = 128 * 1024 * 1024;
 export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
 const MAX_HEAD_BYTES = 1024 * 1024;
 export const LIMITS: MessageLimits = { headBytes: MAX_HEAD_BYTES, bodyBytes: MAX_BODY_BYTES };
-/** A higher metadata limit for dead letters: annotations add to them, and no publisher could be told of an error. */
+/** A higher metadata limit for dead letters, since dead-lettering adds metadata and there is no publisher to report an error to. */
 export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
 const VERSION = 1;
 const PREFIX_BYTES = 5;

@@ -35,7 +35,7 @@ export interface Message {
   readonly producer?: string | undefined;
   /** A sequence number that rises with each message of the `producer`; gaps are allowed. */
   readonly sequence?: number | undefined;
-  /** Set if the `producer` never reuses sequences, even after a restart. Its latest are then remembered for a day. */
+  /** Set if the `producer` never reuses sequences, even after a restart. Its latest sequences are then remembered for a day. */
   readonly isProducerUnique?: boolean | undefined;
   /** The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. */
   readonly group?: string | undefined;
@@ -80,8 +80,8 @@ export interface QueueSettings {
   /** Where dead letters go: to the named queue, or wherever the named router sends them. Default: they are dropped. */
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
   /**
-   * Only the oldest consumer gets messages. The next takes over once it is cancelled and has no unsettled messages. A
-   * consumer with `single` takes over from those of a lower priority, once they have none.
+   * Only the oldest consumer gets messages. The next takes over once the active one is cancelled and has no unsettled messages. A consumer
+   * with `single` also takes over from those of a lower priority, once they have no unsettled messages.
    */
   readonly singleActiveConsumer?: boolean | undefined;
   /**
@@ -401,11 +401,14 @@ export interface QueueEngine {
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
   /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */
   browse(queue: Queue): AsyncIterable<QueuedMessage>;
-  /** As `publish` to one queue with `tickets`, without deduplication or refusal. @returns its ticket: 1, 2, … in each queue */
+  /** Publishes to one queue with `tickets`, without deduplication or refusal. @returns the message's ticket: 1, 2, … in each queue */
   deposit(queue: Queue, message: Message): Promise<number>;
   /** Reads the message with this ticket, whether it is delayed, ready or held. */
   find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined>;
-  /** Commits a half message to the `deadLetter` target, or drops it. @returns false if gone or in a transaction */
+  /**
+   * Commits a half (transactional) message to the queue's `deadLetter` target, or drops it.
+   * @returns false if the message is gone, or is part of a prepared transaction
+   */
   decide(queue: Queue, ticket: number, decision: 'commit' | 'rollback'): Promise<boolean>;
   /** The older name of `decide`: 'reject' commits, and 'ack' rolls back. */
   settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;

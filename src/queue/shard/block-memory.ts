@@ -8,7 +8,7 @@ import { lowestOffset, type MessageRef, packRefs, unpackRefs } from './message-r
 
 /** Estimated sizes in 64-bit V8 of a block without its messages, and of an unpacked message reference. */
 const BYTES = { block: 220, object: 180 };
-/** The minimum limit on unpacked references, so that a few busy queues need not unpack a block for each message. */
+/** At least this many message references may stay unpacked, so that a few busy queues need not unpack a block for each message. */
 const MIN_OBJECTS = 512;
 
 /** Consecutive messages of a list. */

@@ -18,7 +18,7 @@ export interface Source {
   queue: Queue;
   /** The queue's dead letters. Each one's `seq` is its number in the outbox. */
   readonly letters: MessageList;
-  /** The batch of dead letters being appended to partitions. Set from `seal` until they have left the outbox. */
+  /** The batch of dead letters being appended to partitions. Set from the `seal` command until they have left the outbox. */
   round: Round | undefined;
 }
 

@@ -11,20 +11,20 @@ import type { ShardState } from './shard-state.js';
 
 /** The estimated size of a command without its body. */
 const COMMAND_BYTES = 48;
-/** Up to `count` log size samples are taken every `bytes`, which keeps the estimates useful on a small disk. */
+/** The log's size is sampled once per `bytes` written, up to `count` times, which keeps the estimates useful on a small disk. */
 const FINE_MARKS = { bytes: 1024 * 1024, count: 1024 };
 /** Blocks counted in one turn of the event loop. */
 const SLICE_BLOCKS = 128;
 /** The limits of one round of copying old messages forward. */
 const COPY = { pieces: 4096, bytes: 8 * 1024 * 1024 };
-/** Blocks count as scattered if less than this share of their pieces is older than all other blocks. */
+/** The blocks of a copy round count as scattered if less than this share of their pieces lies before every other block in the log. */
 const SCATTERED_SHARE = 1 / 8;
 
 /** One round of copying. */
 export interface CopyRound {
   /** The offsets of the message pieces, in order. */
   readonly offsets: number[];
-  /** The argument of `relocate`, if the round copies whole blocks. */
+  /** The `upTo` argument for the `relocate` command; set if the round copies whole blocks. */
   readonly upTo?: number | undefined;
 }
 
@@ -144,7 +144,7 @@ export function oldestPieces(state: ShardState, maxBytes: number, mayTakeBlocks 
   };
   const blocks = [...state.lists()].flatMap((list) => list.blocks.map((block) => ({ block, lowest: lowestOf(block) })));
   let end = Infinity;
-  /** The first blocks that fit into a round whole. */
+  /** The longest prefix of the blocks that fits into one round: its piece count, and the lowest offset of its last block. */
   let whole = { pieces: 0, upTo: 0 };
   for (const { block, lowest } of blocks.sort((a, b) => a.lowest - b.lowest)) {
     if (sizes.size >= COPY.pieces && lowest > blocks[0]!.lowest) {

@@ -126,7 +126,7 @@ export class Producers {
     recent.set(producer, run);
   }
 
-  /** Archives a producer's sequence range. Archive rows are freed oldest first, so none may get a long lifetime. */
+  /** Archives a producer's sequence range. Its lifetime is capped, since rows are freed oldest first and it would block later ones. */
   #archive(producer: string, { from = 0, sequence, until }: LastRun, now: number): void {
     this.#host.archive.add(this.#queue, producer, { from, sequence, until: Math.min(until, now + FORGET_MS) });
   }

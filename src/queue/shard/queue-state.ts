@@ -99,7 +99,7 @@ export interface QueueHost extends ProducersHost {
   deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void;
 }
 
-/** A queue's scalar state. The times are lower bounds, or Infinity. */
+/** A queue's counters and timestamps. The times are lower bounds, or Infinity. */
 export interface QueueCounters {
   readonly ownerSession: number | undefined;
   /** The number of the notice that announced the queue to the topology. */

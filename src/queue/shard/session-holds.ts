@@ -10,7 +10,7 @@ import type { MessageRef } from './message-ref.js';
 import type { HoldQuota } from './shard-commands.js';
 
 const DELIVERY_BYTES = 1024;
-/** Messages with more metadata than this are not kept decoded: see stored-message.ts. */
+/** The most metadata counted per delivery, since a message with more is not kept decoded: see stored-message.ts. */
 const HEAD_BYTES = 1024;
 export const TIMES_FREE = 8;
 const RESERVE = 1 / 8;

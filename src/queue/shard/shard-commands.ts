@@ -76,8 +76,8 @@ export interface ShardCommands {
     shards?: number,
   ): Declared | null;
   /**
-   * Whether this shard has the queue. Also stops senders that know fewer shards from creating queues here (shards.ts).
-   * Needs feature level 5.
+   * Returns whether this shard has the queue. From then on, a sender that knows fewer than `shards` shards cannot create queues here (see
+   * shards.ts). Needs feature level 5.
    */
   locate(name: string, shards: number): boolean;
   /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
@@ -115,13 +115,13 @@ export interface ShardCommands {
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
   flow(consumer: number, prefetch: number, limit: number): void;
   /**
-   * Cancels a consumer, and requeues its deliveries after `lastSeen` uncounted. @returns the notice number if that
-   * deleted the queue, or 0
+   * Cancels a consumer, and requeues its deliveries after `lastSeen` without counting them as failed.
+   * @returns the notice number if that deleted the queue, or 0
    */
   cancel(consumer: number, lastSeen: number): number;
   /**
-   * Pauses a consumer: deliveries after `lastSeen` are requeued uncounted, and it gets none until `resume`. Both commands return the
-   * number of the shard's last delivery.
+   * Pauses a consumer until `resume`, and requeues its deliveries after `lastSeen` without counting them as failed. Both commands return
+   * the number of the shard's last delivery.
    */
   yield(consumer: number, lastSeen: number): number;
   resume(consumer: number): number;
@@ -144,7 +144,7 @@ export interface ShardCommands {
   /** Records that the topology has applied this shard's notices up to this number. */
   noticed(number: number): void;
   /**
-   * Opens a round of dead letters for partitions: see dead-letters.ts.
+   * Fixes which dead letters are appended to partitions together (a round), so that a retry sends the same batches: see dead-letters.ts.
    * @returns the open round; null unless it has exactly the letters from `first` to `proposed.last`
    */
   seal(queue: number, first: number, proposed: Round): Round | null;

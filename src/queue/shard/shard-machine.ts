@@ -22,7 +22,7 @@ import { Signal } from '../contract/waiting.js';
 /** The limits of one page of the delivery feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
 const PEEK_BYTES = 32 * 1024 * 1024;
-/** The number of filter-scan signals, which all queues share. */
+/** The size of the pool of signals that wake filtered consumers. Several queues share one signal. */
 const QUEUE_SIGNALS = 61;
 
 export type ShardPart = StatePart | readonly ['space', SpaceSnapshot];

@@ -264,7 +264,7 @@ export class ShardState implements QueueHost {
     this.#now = now;
     this.version = version;
     this.work = 0;
-    // Only pause the consumers, so that a single active one is not replaced before its messages are back in order.
+    // Pause the consumers instead of removing them, so that no standby consumer takes over before the messages are requeued in order.
     for (const consumer of session.consumers.values()) consumer.hasYielded = true;
     this.ending.set(id, 0);
     this.#removeSession(id);

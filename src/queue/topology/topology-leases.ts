@@ -25,7 +25,7 @@ const PAGE_BYTES = 1024 * 1024;
 /** Identifies a topology change: by version number, or by the shard's notice that caused it. */
 export type Milestone = number | readonly [shard: number, notice: number];
 
-/** How long the sender has not heard from each node, together with the leader epoch that it knew at the time. */
+/** The leader epoch that the sender knows, and the time since the sender last heard from each node. */
 type Silences = readonly [epoch: number, (readonly [node: number, ms: number])[]];
 
 export type TopologyRequest =
@@ -36,7 +36,7 @@ export type TopologyRequest =
 export interface TopologyPage {
   /** The leader's topology version. */
   readonly version: number;
-  /** The changes after the polled version, or a page of the full topology. Undefined: fetch all of it, from 0. */
+  /** The changes after the polled version, or a page of the full topology. If undefined, the node must fetch the full topology. */
   readonly changes: TopologyChange[] | undefined;
 }
 
@@ -73,7 +73,7 @@ export class TopologyLeases {
     this.#lifetime = lifetime;
   }
 
-  /** How long this node has not heard from each other node. Sent with its polls. */
+  /** The time since this node last heard from each node, which it sends with its polls. */
   get silences(): Silences {
     const silentMs = (id: number): number =>
       Math.floor(Math.min(this.#channel.silentMs(id), this.#now - (this.#polledAt.get(id) ?? -Infinity)));
