@@ -65,7 +65,7 @@ test('native code changes files through posix_file alone, so that a trace misses
 
 /** Checks the tables as scripts/mutants.mjs does, so that a stale mutant is noticed without running them all. */
 test.each(readdirSync(join(root, 'test/mutants')))(
-  'each mutant of %s fits the present sources, and the tests named with it exist',
+  'each mutant in %s applies to the current source, and the test files that should kill it exist',
   async (what) => {
     type Mutant = {
       name: string;

@@ -198,7 +198,7 @@ describe('without a cluster', () => {
     expect(chunkKeysOf(await findBackup(store, undefined))).toHaveLength(4);
   });
 
-  test('the record of a killed backup protects its chunks for a week', async () => {
+  test('pruning keeps the chunks of a killed, unfinished backup for a week', async () => {
     const { root, store } = newStore();
     const sink = (await storeTarget(store, 'c', new Set(), undefined)).sinkOf(LOG);
     sink.begin(0, 1);
@@ -225,7 +225,7 @@ describe('without a cluster', () => {
     expect(listed.slice(1)).toEqual([`${MANIFESTS}c`]);
   });
 
-  test('a backup that changes its base, since the first was pruned, keeps its chunks beside two prunings', async () => {
+  test('an incremental backup whose base is pruned switches to another, and two concurrent prunings keep its chunks', async () => {
     advancingClock();
     const store = new TwinObjectStore(systemEnvironment);
     /** A view of the store in which each listing of the manifests waits until the test lets it continue. */

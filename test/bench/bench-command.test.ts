@@ -221,7 +221,7 @@ describe('a bad flag', () => {
     [['peers', '--svg', 'chart.svg'], /--svg needs --faults/],
     [['peers', '--window', '0'], /--window: invalid value "0": expected an integer, 1/],
     [['--frobnicate'], /unknown option '--frobnicate'/],
-  ])('%j is refused with a sentence, exit code 2, and nothing left behind', async (args, message) => {
+  ])('%j is refused with an error message and exit code 2, and leaves no files behind', async (args, message) => {
     const { code, stderr } = await varve([...args, '--dir', join(folder, 'data')]);
     expect(code).toBe(2);
     expect(stderr).toMatch(message);

@@ -52,7 +52,7 @@ describe('a build compared with itself', () => {
     expect(comparisons.filter(({ all }) => all.verdict !== 'not distinguishable').length).toBeLessThanOrEqual(4);
   });
 
-  test('has its ratio of 1 within most intervals', () => {
+  test('has confidence intervals that contain the true ratio of 1 in over 90 of 100 cells', () => {
     const cells = comparisons.flatMap((comparison) => comparison.cells);
     const covered = cells.filter(({ interval }) => interval.low <= 1 && 1 <= interval.high).length / cells.length;
     expect(covered).toBeGreaterThan(0.9);

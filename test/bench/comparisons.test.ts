@@ -34,7 +34,7 @@ test('--rounds is the exact number of rounds', () => {
 });
 
 test.each([1, 1.1, 1.4])(
-  'measuring until the interval is narrow keeps its coverage, at a true ratio of %d',
+  'measuring until the confidence interval is narrow still gives intervals that contain the true ratio of %d',
   (truth) => {
     const random = randomFrom(1);
     // A standard deviation of 10 %, and a stall that halves the rate in one measurement of twenty.
@@ -50,7 +50,7 @@ test.each([1, 1.1, 1.4])(
   },
 );
 
-test('confidence intervals from the pooled variance of two rounds keep their coverage', () => {
+test('confidence intervals from the pooled variance of two rounds contain the true ratio as often as stated', () => {
   const plan = planFrom({ preset: 'start', environment: 'cloud' });
   const random = randomFrom(1);
   const comparisons = Array.from({ length: 100 }, () => {

@@ -158,7 +158,7 @@ test('latencies at a fixed rate are not labelled as those of the maximum rate', 
   expect(paced).not.toContain('at the maximum rate');
 });
 
-describe.each(['start', 'default'] as const)('no two places of a %s report disagree', (preset) => {
+describe.each(['start', 'default'] as const)('the report of the %s preset is consistent', (preset) => {
   const result = cannedResult(preset);
   const { document } = parseHTML(resultPage(result));
   const rowsOf = (label: string): string[][] =>
@@ -174,34 +174,37 @@ describe.each(['start', 'default'] as const)('no two places of a %s report disag
     ...{ lz4: 'all sync 256k lz4', zstd: 'all sync 256k zstd' },
   });
 
-  test.each([...environments.entries()])('on throughput and latency (%i, %s)', (i, environment) => {
-    const throughput = (label: string): string[] => picture.get(label)![1 + 3 * i]!.split(/[ ×]/);
-    const p50 = (label: string, column: number): string => picture.get(label)![column + 3 * i]!.split('/')[0]!;
-    const details = rowsOf(`Throughput: ${environment}, records of 1 KiB`);
-    for (const [label, setting] of SETTINGS) {
-      const [rate, factor] = throughput(label);
-      const row = details.find((cells) => cells.slice(0, 4).join(' ') === setting)!;
-      expect([row[4], row[6]]).toEqual([rate, factor]);
-      const quotient = Number.parseFloat(rate!) / Number.parseFloat(throughput('reference')[0]!);
-      expect(Math.abs(quotient - Number(factor))).toBeLessThan(0.015);
-    }
-    const decisions = new Map(rowsOf(`Comparisons: ${environment}`).map(([label, , , factor]) => [label, factor]));
-    expect(decisions.get('16 KiB batches')).toBe(throughput('16 KiB batches')[1]);
-    expect(Number(decisions.get('acks=1'))).toBeCloseTo(Number(p50('acks=1', 2)) / Number(p50('reference', 2)), 1);
-    const answers = [...document.querySelectorAll('.answers p')]
-      .map((one) => one.textContent)
-      .filter((text) => text.startsWith(environment));
-    expect(result.advice).toEqual(expect.arrayContaining(answers));
-    const claims = [...answers.join().matchAll(/([\d.]+)×.*? with ([^,;]+)/g)];
-    expect(claims).toHaveLength(2);
-    for (const [, factor, label] of claims) expect(factor).toBe(throughput(label!)[1]);
-    expect(answers[0]).toContain(
-      `${p50('reference', 2)} ms, against ${p50('flush=async', 2)} ms with flush=async and ${p50('acks=1', 2)} ms`,
-    );
-    expect(answers[1]).toContain(`from ${p50('reference', 3)} to ${p50('5 ms linger', 3)} ms`);
-  });
+  test.each([...environments.entries()])(
+    'throughput and latency agree between the summary, the tables and the conclusions (%i, %s)',
+    (i, environment) => {
+      const throughput = (label: string): string[] => picture.get(label)![1 + 3 * i]!.split(/[ ×]/);
+      const p50 = (label: string, column: number): string => picture.get(label)![column + 3 * i]!.split('/')[0]!;
+      const details = rowsOf(`Throughput: ${environment}, records of 1 KiB`);
+      for (const [label, setting] of SETTINGS) {
+        const [rate, factor] = throughput(label);
+        const row = details.find((cells) => cells.slice(0, 4).join(' ') === setting)!;
+        expect([row[4], row[6]]).toEqual([rate, factor]);
+        const quotient = Number.parseFloat(rate!) / Number.parseFloat(throughput('reference')[0]!);
+        expect(Math.abs(quotient - Number(factor))).toBeLessThan(0.015);
+      }
+      const decisions = new Map(rowsOf(`Comparisons: ${environment}`).map(([label, , , factor]) => [label, factor]));
+      expect(decisions.get('16 KiB batches')).toBe(throughput('16 KiB batches')[1]);
+      expect(Number(decisions.get('acks=1'))).toBeCloseTo(Number(p50('acks=1', 2)) / Number(p50('reference', 2)), 1);
+      const answers = [...document.querySelectorAll('.answers p')]
+        .map((one) => one.textContent)
+        .filter((text) => text.startsWith(environment));
+      expect(result.advice).toEqual(expect.arrayContaining(answers));
+      const claims = [...answers.join().matchAll(/([\d.]+)×.*? with ([^,;]+)/g)];
+      expect(claims).toHaveLength(2);
+      for (const [, factor, label] of claims) expect(factor).toBe(throughput(label!)[1]);
+      expect(answers[0]).toContain(
+        `${p50('reference', 2)} ms, against ${p50('flush=async', 2)} ms with flush=async and ${p50('acks=1', 2)} ms`,
+      );
+      expect(answers[1]).toContain(`from ${p50('reference', 3)} to ${p50('5 ms linger', 3)} ms`);
+    },
+  );
 
-  test('on loss, which is the worst of all faults', () => {
+  test('the summary and the loss table both show the worst loss of all faults', () => {
     const numbers = (cells: string[]): number[] => cells.map((text) => Number(text.replace(/\D/g, '')));
     for (const [label, setting] of SETTINGS.slice(0, 4)) {
       const faults = [...result.survival, ...result.lossByBatching].filter(({ settings }) =>
@@ -213,7 +216,7 @@ describe.each(['start', 'default'] as const)('no two places of a %s report disag
     }
   });
 
-  test.each([resultText, resultMarkdown])('between the page and %o', (render) => {
+  test.each([resultText, resultMarkdown])('the output of %o has the same summary and advice as the page', (render) => {
     const words = (text: string): string => text.replace(/[\s|]+/g, ' ');
     const text = words(render(result));
     for (const line of [...[...picture].map((row) => row.flat().join(' ')), ...result.advice])

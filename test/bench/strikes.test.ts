@@ -30,12 +30,15 @@ test('faults that can cause a loss are injected first, and are never dropped to 
   );
 });
 
-test.each(['start', 'quick'])('the preset %s always exposes every setting that can lose records', (preset) => {
-  const required = strikesOf(planFrom({ preset })).filter(({ isRequired }) => isRequired);
-  const exposed = required.flatMap(({ fault, cells }) => cells.filter((cell) => exposes(fault, cell)).map(cellName));
-  const others = required.flatMap(({ cells }) => cells.map(cellName)).filter((name) => !exposed.includes(name));
-  expect(new Set(others)).toEqual(new Set(['acks=all sync 256k none 1k']));
-});
+test.each(['start', 'quick'])(
+  'the preset %s tests every setting that can lose records with a fault that can cause the loss',
+  (preset) => {
+    const required = strikesOf(planFrom({ preset })).filter(({ isRequired }) => isRequired);
+    const exposed = required.flatMap(({ fault, cells }) => cells.filter((cell) => exposes(fault, cell)).map(cellName));
+    const others = required.flatMap(({ cells }) => cells.map(cellName)).filter((name) => !exposed.includes(name));
+    expect(new Set(others)).toEqual(new Set(['acks=all sync 256k none 1k']));
+  },
+);
 
 test('faults are injected for one variation of batch size, linger or compression at a time', () => {
   const atMax = (flags: object) =>

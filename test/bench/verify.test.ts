@@ -150,7 +150,7 @@ describe('records without an acknowledgement', () => {
     expect(findFault(found, 'all')).toBeUndefined();
   });
 
-  test('under acks: 0, which gives no offsets, a missing record is counted and is no fault', () => {
+  test('under acks 0, which gives no offsets, a missing record is counted but not reported as a fault', () => {
     const source = new RecordSource(TEMPLATES, '0badcafe');
     const ledger = new Ledger(1);
     ledger.acknowledge(0, ledger.send(0), -1);

@@ -165,7 +165,7 @@ topics:
   });
 });
 
-test('only close matches are suggested', () => {
+test('a misspelled key gets a suggestion only if a known key is similar, and otherwise the list of known keys', () => {
   expect(didYouMean('partion', ['partitions', 'flush'])).toBe('; did you mean "partitions"?');
   expect(didYouMean('colour', ['partitions', 'flush'])).toBe('; known are partitions, flush');
 });

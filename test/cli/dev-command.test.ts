@@ -33,7 +33,7 @@ test('--all and listener flags without a port use the standard ports, and a flag
   expect(plan).toMatchObject({ queues: [{ name: '0042' }], users: [{ name: '007', password: '1.10' }] });
 });
 
-test("a JSON file is RabbitMQ's definitions, which turn AMQP on, or has Varve's own form", () => {
+test("a JSON configuration is read either as RabbitMQ definitions, which enable AMQP, or in Varve's own format", () => {
   const definitions = file('definitions.json', '{"queues":[{"name":"q","auto_delete":true}]}');
   expect(devSettings({ config: definitions }, false)).toMatchObject({
     firstPorts: { amqp: 5672 },
@@ -99,26 +99,29 @@ test('a command run by varve dev finds what was declared, its exit code is passe
 test.each([
   [{ password: 'p@ss' }, /^amqp:\/\/app:p%40ss@[\d.:]+\/shop\n$/, false],
   [{ password_hash: Buffer.alloc(36).toString('base64') }, /^amqp:\/\/guest:guest@[\d.:]+\n$/, true],
-])('with a user of definitions who has %j, the AMQP URL is %s and works', async (secret, url, isExplained) => {
-  const definitions = {
-    vhosts: [{ name: 'shop' }],
-    users: [
-      { name: 'monitor', password: 'm' },
-      { name: 'app', ...secret },
-    ],
-    permissions: [{ user: 'app', vhost: 'shop', configure: '.*', write: '.*', read: '.*' }],
-  };
-  const program = `
+])(
+  'if the definitions give a user the credentials %j, the AMQP URL matches %s and works',
+  async (secret, url, isExplained) => {
+    const definitions = {
+      vhosts: [{ name: 'shop' }],
+      users: [
+        { name: 'monitor', password: 'm' },
+        { name: 'app', ...secret },
+      ],
+      permissions: [{ user: 'app', vhost: 'shop', configure: '.*', write: '.*', read: '.*' }],
+    };
+    const program = `
     await (await (await import('amqplib')).connect(process.env.AMQP_URL)).close();
     console.log(process.env.AMQP_URL);`;
-  const { stdout, stderr } = await varveProcess(
-    ...['dev', '--nodes', '1', '--port', '0', '--amqp', '0', '--no-http'],
-    ...['--config', file('definitions.json', JSON.stringify(definitions))],
-    ...['--', process.execPath, '--input-type=module', '-e', program],
-  );
-  expect(stdout).toMatch(url);
-  expect(stderr.includes('the AMQP URL names guest')).toBe(isExplained);
-});
+    const { stdout, stderr } = await varveProcess(
+      ...['dev', '--nodes', '1', '--port', '0', '--amqp', '0', '--no-http'],
+      ...['--config', file('definitions.json', JSON.stringify(definitions))],
+      ...['--', process.execPath, '--input-type=module', '-e', program],
+    );
+    expect(stdout).toMatch(url);
+    expect(stderr.includes('the AMQP URL names guest')).toBe(isExplained);
+  },
+);
 
 test('the nodes end when varve dev is killed', async () => {
   const { child, line } = await startVarve(

@@ -18,7 +18,7 @@ async function outdatedClient() {
   return { cluster, client, names };
 }
 
-test('a client with more topics than requests in flight still learns new leaders after one topic is deleted', async () => {
+test('a client with thousands of topics still learns new leaders after one of the topics is deleted', async () => {
   const { cluster, client, names } = await outdatedClient();
   cluster.topics.delete('t4997');
   await Promise.all(names.slice(0, 100).map((name) => client.refresh(name)));

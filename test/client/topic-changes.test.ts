@@ -50,7 +50,7 @@ test('a consumer that seeks to the start of a deleted topic commits in the recre
  * Regression: requests identified a topic only by name, so produce, fetch and delete requests meant for a deleted topic were
  * applied to a recreated one.
  */
-describe('late request of a deleted topic', () => {
+describe('a delayed request for a deleted topic', () => {
   async function create(cluster: TestCluster): Promise<string> {
     const topicId = randomUUID().replaceAll('-', '');
     await cluster.command({ type: 'create-topic', name: 'orders', topicId, partitions: 1, replicas: 0, settings: {} });
@@ -205,7 +205,7 @@ test('a producer does not look for partitions of topics that were deleted', asyn
  * Regression: a producer learned of new partitions during a leader lookup, but a record for one of them failed with a TypeError
  * until the next periodic refresh.
  */
-describe('record for a partition that was added', () => {
+describe('records for a newly added partition', () => {
   test('a record for a new partition is accepted as soon as the producer knows the partition', async () => {
     const cluster = await FakeCluster.open(2);
     onTestFinished(() => cluster.close());

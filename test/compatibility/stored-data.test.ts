@@ -36,105 +36,114 @@ test.each(
     { how: 'killed', name: 'embedded-killed', rebooted: false, recovery: { clean: false, pageCacheSurvived: true } },
     { how: 'killed before a reboot', name: 'embedded-killed', rebooted: true, recovery: { pageCacheSurvived: false } },
   ]),
-)('an embedded store of $release that was $how', async ({ name, rebooted, recovery }) => {
-  const { folder, expected } = unpack(name, 'store', rebooted);
-  let embedded = await openEmbedded(varve, join(folder, 'store'));
-  onTestFinished(() => embedded.close());
-  const { logs, produce } = embedded;
-  expect(logs.codecs.recovery).toMatchObject(recovery);
-  // Compaction progress is stored only in checkpoints, so after a crash it restarts from an earlier offset.
-  if (!recovery.clean) expected.logs.compacted.compaction[0] = expect.any(Number);
-  expect(await readEmbedded(embedded)).toEqual(expected);
-  for (const log of Object.values(logs)) {
-    expect(await log.verify({ active: true }), log.topic).toMatchObject({ damaged: [], resealed: [] });
-  }
+)(
+  'an embedded store of $release that was $how opens with all its data, and accepts new writes',
+  async ({ name, rebooted, recovery }) => {
+    const { folder, expected } = unpack(name, 'store', rebooted);
+    let embedded = await openEmbedded(varve, join(folder, 'store'));
+    onTestFinished(() => embedded.close());
+    const { logs, produce } = embedded;
+    expect(logs.codecs.recovery).toMatchObject(recovery);
+    // Compaction progress is stored only in checkpoints, so after a crash it restarts from an earlier offset.
+    if (!recovery.clean) expected.logs.compacted.compaction[0] = expect.any(Number);
+    expect(await readEmbedded(embedded)).toEqual(expected);
+    for (const log of Object.values(logs)) {
+      expect(await log.verify({ active: true }), log.topic).toMatchObject({ damaged: [], resealed: [] });
+    }
 
-  // The producer state: each of the last five batches is a duplicate, and gaps, old epochs and old coordinators are refused.
-  const idempotent = (baseSequence: number) =>
-    produce(logs.producers, 'idempotent', { producerId: PRODUCERS.idempotent, baseSequence });
-  const stored = expected.logs.producers.records.filter(({ value }) => value === 'idempotent');
-  for (let i = 1; i <= 5; i++) expect(idempotent(i)).toMatchObject({ baseOffset: stored[i].offset, duplicate: true });
-  expect(() => idempotent(7)).toThrow(withCode('OUT_OF_ORDER_SEQUENCE'));
-  expect(() => produce(logs.producers, 'late', { producerId: PRODUCERS.fenced, baseSequence: 1 })).toThrow(
-    withCode('PRODUCER_FENCED'),
-  );
-  expect(() => logs.producers.appendMarker(PRODUCERS.committed, 0, 'commit', 6)).toThrow(
-    withCode('COORDINATOR_FENCED'),
-  );
+    // The producer state: each of the last five batches is a duplicate, and gaps, old epochs and old coordinators are refused.
+    const idempotent = (baseSequence: number) =>
+      produce(logs.producers, 'idempotent', { producerId: PRODUCERS.idempotent, baseSequence });
+    const stored = expected.logs.producers.records.filter(({ value }) => value === 'idempotent');
+    for (let i = 1; i <= 5; i++) expect(idempotent(i)).toMatchObject({ baseOffset: stored[i].offset, duplicate: true });
+    expect(() => idempotent(7)).toThrow(withCode('OUT_OF_ORDER_SEQUENCE'));
+    expect(() => produce(logs.producers, 'late', { producerId: PRODUCERS.fenced, baseSequence: 1 })).toThrow(
+      withCode('PRODUCER_FENCED'),
+    );
+    expect(() => logs.producers.appendMarker(PRODUCERS.committed, 0, 'commit', 6)).toThrow(
+      withCode('COORDINATOR_FENCED'),
+    );
 
-  const readCommitted = async () => (await readRecords(logs.producers, 'read_committed')).map(({ value }) => value);
-  expect(await readCommitted()).not.toContain('open');
-  logs.producers.appendMarker(PRODUCERS.open, 0, 'commit', 7);
-  await logs.producers.flush();
-  expect(await readCommitted()).toContain('open');
-  expect(await readCommitted()).not.toContain('aborted');
+    const readCommitted = async () => (await readRecords(logs.producers, 'read_committed')).map(({ value }) => value);
+    expect(await readCommitted()).not.toContain('open');
+    logs.producers.appendMarker(PRODUCERS.open, 0, 'commit', 7);
+    await logs.producers.flush();
+    expect(await readCommitted()).toContain('open');
+    expect(await readCommitted()).not.toContain('aborted');
 
-  await writeRound(embedded, 2);
-  const written = await readEmbedded(embedded);
-  for (const topic of ['codecs', 'async', 'none', 'producers']) {
-    const { records, end } = expected.logs[topic];
-    expect(written.logs[topic].records.slice(0, records.length), topic).toEqual(records);
-    expect(written.logs[topic].end, topic).toBeGreaterThan(end);
-  }
-  const isSuperseded = ({ key }) => ['a', 'b', 'c'].includes(key);
-  const survivors = expected.logs.compacted.records.filter((record) => !isSuperseded(record));
-  expect(written.logs.compacted.records.slice(0, survivors.length)).toEqual(survivors);
-  expect(written.ledger.slice(0, -2)).toEqual(expected.ledger);
+    await writeRound(embedded, 2);
+    const written = await readEmbedded(embedded);
+    for (const topic of ['codecs', 'async', 'none', 'producers']) {
+      const { records, end } = expected.logs[topic];
+      expect(written.logs[topic].records.slice(0, records.length), topic).toEqual(records);
+      expect(written.logs[topic].end, topic).toBeGreaterThan(end);
+    }
+    const isSuperseded = ({ key }) => ['a', 'b', 'c'].includes(key);
+    const survivors = expected.logs.compacted.records.filter((record) => !isSuperseded(record));
+    expect(written.logs.compacted.records.slice(0, survivors.length)).toEqual(survivors);
+    expect(written.ledger.slice(0, -2)).toEqual(expected.ledger);
 
-  await embedded.close();
-  embedded = await openEmbedded(varve, join(folder, 'store'));
-  expect(await readEmbedded(embedded)).toEqual(written);
-});
+    await embedded.close();
+    embedded = await openEmbedded(varve, join(folder, 'store'));
+    expect(await readEmbedded(embedded)).toEqual(written);
+  },
+);
 
 test.each(
   ofEachRelease([
     { how: 'closed cleanly', name: 'cluster-clean', clean: true },
     { how: 'killed', name: 'cluster-killed', clean: false },
   ]),
-)('three nodes of $release that were $how', async ({ name, clean }) => {
-  const { folder, expected } = unpack(name, 'node-1');
-  const cluster = await startCluster(varve, folder, await freePorts(3));
-  onTestFinished(() => cluster.close());
-  const { admin, brokers, nodes } = cluster;
-  for (const node of nodes) expect(node.status().controller.recovery.clean).toBe(clean);
-  expect(await readCluster(cluster)).toEqual(expected);
+)(
+  'three nodes of $release that were $how restart with all their data, and every replica can lead',
+  async ({ name, clean }) => {
+    const { folder, expected } = unpack(name, 'node-1');
+    const cluster = await startCluster(varve, folder, await freePorts(3));
+    onTestFinished(() => cluster.close());
+    const { admin, brokers, nodes } = cluster;
+    for (const node of nodes) expect(node.status().controller.recovery.clean).toBe(clean);
+    expect(await readCluster(cluster)).toEqual(expected);
 
-  // Every replica leads in turn, serves all records, and takes one more. Each producer is new: had it been given a producer id
-  // that the release gave out, its record would be dropped as a duplicate.
-  const checkReplicas = async (topic: string, partition: number, { members, start, records }) => {
-    const all = [...records];
-    for (const { node } of members) {
-      await lead(admin, topic, partition, node);
-      const [offset] = await produce(cluster, topic, [{ partition, key: `node ${node}`, value: 'new' }]);
-      all.push(expect.objectContaining({ offset, key: `node ${node}`, value: 'new' }));
-      expect(await readPartition(cluster, topic, partition), `${topic}-${partition}`).toEqual({ start, records: all });
-    }
-  };
-  const { ledger: _ledger, ...topics } = expected.topics;
-  await Promise.all(
-    Object.entries(topics).flatMap(([topic, { partitions }]) =>
-      partitions.map((each, i) => checkReplicas(topic, i, each)),
-    ),
-  );
-
-  for (const { topic, partition, offset } of expected.groups['group-1']) {
-    const consumer = new varve.Consumer({ brokers, topic, partition, name: 'group-1' });
-    const { value: first } = await consumer[Symbol.asyncIterator]().next();
-    await consumer.commit();
-    await consumer.close();
-    const next = topics[topic].partitions[partition].records.find((record) => record.offset >= offset);
-    expect(first).toMatchObject(next ? { offset: next.offset } : { value: Buffer.from('new') });
-    expect(await admin.committedPositions('group-1')).toContainEqual(
-      expect.objectContaining({ partition, offset: first.offset + 1 }),
+    // Every replica leads in turn, serves all records, and takes one more. Each producer is new: had it been given a producer id
+    // that the release gave out, its record would be dropped as a duplicate.
+    const checkReplicas = async (topic: string, partition: number, { members, start, records }) => {
+      const all = [...records];
+      for (const { node } of members) {
+        await lead(admin, topic, partition, node);
+        const [offset] = await produce(cluster, topic, [{ partition, key: `node ${node}`, value: 'new' }]);
+        all.push(expect.objectContaining({ offset, key: `node ${node}`, value: 'new' }));
+        expect(await readPartition(cluster, topic, partition), `${topic}-${partition}`).toEqual({
+          start,
+          records: all,
+        });
+      }
+    };
+    const { ledger: _ledger, ...topics } = expected.topics;
+    await Promise.all(
+      Object.entries(topics).flatMap(([topic, { partitions }]) =>
+        partitions.map((each, i) => checkReplicas(topic, i, each)),
+      ),
     );
-  }
 
-  await onLeadingLedger(cluster, (ledger) => writeLedger(ledger, 2));
-  for (const ledger of cluster.ledgers) {
-    await vi.waitFor(() => expect(ledger.machine.entries).toHaveLength(expected.ledger.length + 2), 30_000);
-  }
-  await admin.createTopic('deleted');
-  await admin.waitForLeader('deleted', 0);
-  expect((await readPartition(cluster, 'deleted', 0)).records).toEqual([]);
-  expect(cluster.errors).toEqual([]);
-});
+    for (const { topic, partition, offset } of expected.groups['group-1']) {
+      const consumer = new varve.Consumer({ brokers, topic, partition, name: 'group-1' });
+      const { value: first } = await consumer[Symbol.asyncIterator]().next();
+      await consumer.commit();
+      await consumer.close();
+      const next = topics[topic].partitions[partition].records.find((record) => record.offset >= offset);
+      expect(first).toMatchObject(next ? { offset: next.offset } : { value: Buffer.from('new') });
+      expect(await admin.committedPositions('group-1')).toContainEqual(
+        expect.objectContaining({ partition, offset: first.offset + 1 }),
+      );
+    }
+
+    await onLeadingLedger(cluster, (ledger) => writeLedger(ledger, 2));
+    for (const ledger of cluster.ledgers) {
+      await vi.waitFor(() => expect(ledger.machine.entries).toHaveLength(expected.ledger.length + 2), 30_000);
+    }
+    await admin.createTopic('deleted');
+    await admin.waitForLeader('deleted', 0);
+    expect((await readPartition(cluster, 'deleted', 0)).records).toEqual([]);
+    expect(cluster.errors).toEqual([]);
+  },
+);

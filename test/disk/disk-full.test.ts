@@ -32,39 +32,45 @@ test.skipIf(noSmallDisk)(
   },
 );
 
-test.skipIf(noSmallDisk)('a journal that cannot make its first file waits for space, and says so', async () => {
-  const root = await smallDisk(DISK_BYTES);
-  const disk = await openTestDisk(root);
-  await disk.makeDirectory('journal');
-  await leave(root, 16 * KIB);
-  const spaces: JournalSpace[] = [];
-  const { journal, durable, failures } = await openTestJournal(disk, {
-    fileBytes: 64 * KIB,
-    onSpace: (space) => {
-      spaces.push(space);
-      // The journal keeps retrying the file, so it notices the freed space.
-      if (space === 'waiting') disk.dropFile('ballast');
-    },
-  });
-  const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
-  await durable(journal.append(log, 2, 0, 0, Buffer.alloc(10), 'sync'));
-  expect(failures).toEqual([]);
-  expect(spaces.filter((space) => space !== 'lacking')).toEqual(['waiting', 'enough']);
-  await disk.close();
-});
+test.skipIf(noSmallDisk)(
+  'a journal that cannot create its first file waits for space, and reports the wait',
+  async () => {
+    const root = await smallDisk(DISK_BYTES);
+    const disk = await openTestDisk(root);
+    await disk.makeDirectory('journal');
+    await leave(root, 16 * KIB);
+    const spaces: JournalSpace[] = [];
+    const { journal, durable, failures } = await openTestJournal(disk, {
+      fileBytes: 64 * KIB,
+      onSpace: (space) => {
+        spaces.push(space);
+        // The journal keeps retrying the file, so it notices the freed space.
+        if (space === 'waiting') disk.dropFile('ballast');
+      },
+    });
+    const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
+    await durable(journal.append(log, 2, 0, 0, Buffer.alloc(10), 'sync'));
+    expect(failures).toEqual([]);
+    expect(spaces.filter((space) => space !== 'lacking')).toEqual(['waiting', 'enough']);
+    await disk.close();
+  },
+);
 
-test.skipIf(noSmallDisk)('a journal without its first file ends with DISK_FULL when nobody waits', async () => {
-  const root = await smallDisk(DISK_BYTES);
-  const disk = await openTestDisk(root);
-  await disk.makeDirectory('journal');
-  await leave(root, 16 * KIB);
-  const { failed } = await openTestJournal(disk, { fileBytes: 64 * KIB });
-  const closing = disk.close();
-  expect(await failed()).toEqual(withCode('DISK_FULL'));
-  await expect(closing).rejects.toThrow(withCode('DISK_FULL'));
-});
+test.skipIf(noSmallDisk)(
+  'a journal that lacks space for its first file fails with DISK_FULL when the disk is closed',
+  async () => {
+    const root = await smallDisk(DISK_BYTES);
+    const disk = await openTestDisk(root);
+    await disk.makeDirectory('journal');
+    await leave(root, 16 * KIB);
+    const { failed } = await openTestJournal(disk, { fileBytes: 64 * KIB });
+    const closing = disk.close();
+    expect(await failed()).toEqual(withCode('DISK_FULL'));
+    await expect(closing).rejects.toThrow(withCode('DISK_FULL'));
+  },
+);
 
-test.skipIf(noSmallDisk)('a journal that cannot make its next file waits for space, and loses nothing', async () => {
+test.skipIf(noSmallDisk)('a journal that cannot create its next file waits for space, and loses nothing', async () => {
   const root = await smallDisk(DISK_BYTES);
   const disk = await openTestDisk(root);
   const { journal, durable, failures } = await openTestJournal(disk, { fileBytes: 64 * KIB });
@@ -109,36 +115,42 @@ test.skipIf(noSmallDisk)(
   },
 );
 
-test.skipIf(noSmallDisk)('a record longer than a whole file waits for space, and says so', async () => {
-  const root = await smallDisk(DISK_BYTES);
-  const disk = await openTestDisk(root);
-  const spaces: JournalSpace[] = [];
-  const { journal, durable, failures } = await openTestJournal(disk, {
-    fileBytes: 64 * KIB,
-    maxGroupBytes: 4096 * KIB,
-    onSpace: (space) => {
-      spaces.push(space);
-      if (space === 'waiting') disk.dropFile('ballast');
-    },
-  });
-  const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
-  await journal.flush();
-  await leave(root, 16 * KIB);
-  await durable(journal.append(log, 2, 0, 1, Buffer.alloc(1024 * KIB), 'sync'));
-  expect(failures).toEqual([]);
-  expect(spaces).toContain('waiting');
-  await disk.close();
-});
+test.skipIf(noSmallDisk)(
+  'a record larger than a journal file waits for space, and the journal reports the wait',
+  async () => {
+    const root = await smallDisk(DISK_BYTES);
+    const disk = await openTestDisk(root);
+    const spaces: JournalSpace[] = [];
+    const { journal, durable, failures } = await openTestJournal(disk, {
+      fileBytes: 64 * KIB,
+      maxGroupBytes: 4096 * KIB,
+      onSpace: (space) => {
+        spaces.push(space);
+        if (space === 'waiting') disk.dropFile('ballast');
+      },
+    });
+    const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
+    await journal.flush();
+    await leave(root, 16 * KIB);
+    await durable(journal.append(log, 2, 0, 1, Buffer.alloc(1024 * KIB), 'sync'));
+    expect(failures).toEqual([]);
+    expect(spaces).toContain('waiting');
+    await disk.close();
+  },
+);
 
-test.skipIf(noSmallDisk)('a record longer than a whole file ends with DISK_FULL when nobody waits', async () => {
-  const root = await smallDisk(DISK_BYTES);
-  const disk = await openTestDisk(root);
-  const { journal, failed } = await openTestJournal(disk, { fileBytes: 64 * KIB, maxGroupBytes: 4096 * KIB });
-  const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
-  await journal.flush();
-  await leave(root, 16 * KIB);
-  journal.append(log, 2, 0, 1, Buffer.alloc(1024 * KIB), 'sync');
-  const closing = disk.close();
-  expect(await failed()).toEqual(withCode('DISK_FULL'));
-  await expect(closing).rejects.toThrow(withCode('DISK_FULL'));
-});
+test.skipIf(noSmallDisk)(
+  'a record larger than a journal file that lacks space fails with DISK_FULL when the disk is closed',
+  async () => {
+    const root = await smallDisk(DISK_BYTES);
+    const disk = await openTestDisk(root);
+    const { journal, failed } = await openTestJournal(disk, { fileBytes: 64 * KIB, maxGroupBytes: 4096 * KIB });
+    const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
+    await journal.flush();
+    await leave(root, 16 * KIB);
+    journal.append(log, 2, 0, 1, Buffer.alloc(1024 * KIB), 'sync');
+    const closing = disk.close();
+    expect(await failed()).toEqual(withCode('DISK_FULL'));
+    await expect(closing).rejects.toThrow(withCode('DISK_FULL'));
+  },
+);

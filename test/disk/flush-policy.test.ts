@@ -55,12 +55,15 @@ test.each([
   ['a volume', 100, 32, 0, VOLUME],
   ['a volume', 100, 256, 1, VOLUME],
   ['a disk with slow fsyncs', 12, 256, 0, SLOW_FSYNC],
-])('on %s, runs of %i × %i KiB settle at a directly flushed fraction of %i', (_, logs, kib, part, device) => {
-  const writer = new Writer(device);
-  writer.run(3000, logs, kib);
-  expect(writer.run(10_000, logs, kib)).toBeCloseTo(part, 1);
-  if (part === 1) expect(writer.switches).toBe(1);
-});
+])(
+  'on %s, with %i logs writing %i KiB each per commit, the fraction that bypasses the journal settles at %i',
+  (_, logs, kib, part, device) => {
+    const writer = new Writer(device);
+    writer.run(3000, logs, kib);
+    expect(writer.run(10_000, logs, kib)).toBeCloseTo(part, 1);
+    if (part === 1) expect(writer.switches).toBe(1);
+  },
+);
 
 test('direct flush also begins when each commit takes seconds', () => {
   expect(new Writer({ ...VOLUME, kibPerMs: 1 }).run(200_000, 1, 4096)).toBeGreaterThan(0.8);

@@ -131,7 +131,7 @@ test.each(WRITERS)('%s: preallocation has no visible effect', async (writer) => 
   expect(segment.view(0, segment.size).equals(Buffer.concat(expected))).toBe(true);
 });
 
-test('touch resolves when the range is in memory, and changes no bytes', async () => {
+test('touch() resolves once the range is loaded into memory, and changes no bytes', async () => {
   const { disk } = await temporaryDisk();
   await disk.writeFile('s.log', 0, Buffer.alloc(5 * MIB, 'abc'));
   const segment = disk.openSegment('s.log', { reserveBytes: 5 * MIB, writable: false });

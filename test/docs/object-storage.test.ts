@@ -48,7 +48,7 @@ test("the guide's commands tier a topic, back it up and restore it", async () =>
   expect(await consume(restored.node(1), 'clicks')).toHaveLength(4);
 });
 
-test("doctor tries the store of a node's file", async () => {
+test("doctor checks the object store in a node's configuration file, and warns if the bucket is missing", async () => {
   const mock = await MockS3.start();
   const file = join(temporaryDirectory(), 'node.yaml');
   const setting = blocksOf(GUIDE, 'yaml')[0].replace('s3://bucket/prod', mock.url);

@@ -31,7 +31,7 @@ test("Raft's own batches do not count as records", async () => {
   expect(await records()).toBe(0);
 });
 
-test("the overview, a node's card and the list count the same partitions", async () => {
+test("the overview's total, its count per node and the partition list agree on the number of partitions", async () => {
   const node = (await startCluster(1, { machines: amqpMachines, topics: [] })).node(1);
   await node.cluster.createTopic('events');
   await openQueues(node);

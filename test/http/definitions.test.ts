@@ -235,7 +235,7 @@ test('importing an export restores every declaration, and changes nothing if the
   await fc.assert(property, { numRuns: RUNS, seed: Number(process.env['PROPERTY_SEED'] ?? 6), endOnFailure: true });
 });
 
-test('a queue from the console accepts a declaration with the same settings or with none, but not with others', async () => {
+test('a queue created in the console can be redeclared over AMQP with the same arguments or none, but not with different ones', async () => {
   await http('/v1/queue/create', { queue: 'failed' });
   await http('/v1/queue/create', {
     queue: 'jobs',

@@ -41,7 +41,7 @@ test.each(['sync', 'async', 'none'] as const)(
  * Regression: a machine that was closed right after an answer still called `lead` again, which repeated effects. It also set its
  * timer, which kept the process alive and wrote to the log.
  */
-test('a machine that is closed right after an answer does not call lead again', async () => {
+test('a state machine that is closed right after a command completes does not run its lead() hook again', async () => {
   const store = await openStore(temporaryDirectory(), { create: true });
   const log = await store.openLog('jobs', 0);
   const done: string[] = [];

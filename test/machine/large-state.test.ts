@@ -144,7 +144,7 @@ test('a state that cannot be encoded is refused with its path; the machine goes 
   expect(running.snapshotError).toBeUndefined();
 });
 
-test('follow is called once each time the replica becomes leader', async () => {
+test('the follow() hook runs once when a leading state machine is closed, even if it is closed twice', async () => {
   const calls: string[] = [];
   const hooks = { lead: () => calls.push('lead'), follow: () => calls.push('follow') };
   const { running } = await start(Object.assign(new Table(), hooks));

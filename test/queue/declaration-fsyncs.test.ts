@@ -6,7 +6,7 @@ import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 
 const FSYNC_MS = 100;
 
-test('the first message to a new queue waits for one fsync, and the shard drops its topology notice later', () =>
+test('the first message to a new queue waits for only one fsync, and the shard later drops its notice of the declaration', () =>
   SimulatedCluster.run(1, async (cluster) => {
     await cluster.sleep(3000);
     for (const { machine } of cluster.nodes) machine.disk = { ...FAST_DISK, syncMinMs: FSYNC_MS, stall: 0 };

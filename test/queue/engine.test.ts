@@ -356,7 +356,7 @@ test('dead letters that cannot be appended hold up only their own queue, and are
   await appended('first', 'passing', 'held');
 });
 
-test('messages go into a partition by ticket or after a delay, once each; one that it refuses is set aside', async () => {
+test('delayed and ticket-released messages are appended into a partition exactly once, and one that it refuses is set aside', async () => {
   await cluster.node(1).cluster.createTopic('target', { maxBatchBytes: 1024 });
   const target = (id: number) => cluster.node(id).partition('target', 0, { forward: true });
   for (const [i, on] of engines.entries()) {

@@ -97,7 +97,7 @@ test('a consumer without a prefetch holds a bounded number of deliveries, and le
     () => 4 * MIB,
   ));
 
-test("a consumer that acknowledges in batches uses the node's free memory, and a warning tells when that ends", () =>
+test("a consumer that acknowledges in batches may use the node's free memory, and a warning is logged once deliveries are held back", () =>
   run(
     async (cluster) => {
       const engine = cluster.engine(1);
@@ -158,7 +158,7 @@ test('a consumer that waits for a whole batch gets it when another queue frees t
     () => MIB,
   ));
 
-test("a prefetch is filled beyond the shard's share, except during the alarm", () =>
+test("a consumer gets its full prefetch even beyond its shard's share of memory, except during the memory alarm", () =>
   run(
     async (cluster) => {
       const engine = cluster.engine(1);

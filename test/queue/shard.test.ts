@@ -297,7 +297,7 @@ test('reclaiming the log copies a lone old message once for all its queues, but 
   expect(driver.reclaim()).toBe(0);
 });
 
-test('a backlog with random delays is copied forward once, in few rounds, and alike on every replica', async () => {
+test('reclaiming the log copies a backlog with random delays once, in few rounds, and identically on every replica', async () => {
   const [machine, shadow] = [new ShardMachine(0, 1 << 20), new ShardMachine(0, 1 << 20)];
   const driver = new Driver([machine, shadow]);
   driver.version = 3;
@@ -328,17 +328,20 @@ test('a backlog with random delays is copied forward once, in few rounds, and al
   expect(isDeepStrictEqual([...shadow.snapshotParts()], [...machine.snapshotParts()])).toBe(true);
 });
 
-test.each([25_000, 45_000])('the expiry of %i messages is spread over entries, and then delivery goes on', (count) => {
-  const machine = new ShardMachine(0, 1 << 30);
-  const driver = new Driver([machine]);
-  const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
-  for (let i = 0; i <= count; i++) driver.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], 1, Buffer.of(1));
-  driver.time += 10;
-  driver.apply(['consume', id, 1, { prefetch: 0, priority: 0, isExclusive: false, limit: 9 }]);
-  if (count > 30_000) expect(machine.state.holds.size).toBe(0);
-  for (; machine.wakeAt() !== undefined; driver.time++) driver.apply(['attach']);
-  expect(Array.from(machine.state.holds.values(), ({ message }) => message.expiresAt)).toEqual([0]);
-});
+test.each([25_000, 45_000])(
+  'expiring %i messages at once is spread over several log entries, and delivery then resumes',
+  (count) => {
+    const machine = new ShardMachine(0, 1 << 30);
+    const driver = new Driver([machine]);
+    const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
+    for (let i = 0; i <= count; i++) driver.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], 1, Buffer.of(1));
+    driver.time += 10;
+    driver.apply(['consume', id, 1, { prefetch: 0, priority: 0, isExclusive: false, limit: 9 }]);
+    if (count > 30_000) expect(machine.state.holds.size).toBe(0);
+    for (; machine.wakeAt() !== undefined; driver.time++) driver.apply(['attach']);
+    expect(Array.from(machine.state.holds.values(), ({ message }) => message.expiresAt)).toEqual([0]);
+  },
+);
 
 test('a message that matches a filter is delivered when the unchecked message before it is dropped', () => {
   const machine = new ShardMachine(0, 1 << 30);
@@ -356,7 +359,7 @@ test('a message that matches a filter is delivered when the unchecked message be
   expect(machine.state.holds.size).toBe(1);
 });
 
-test('a round of dead letters is sealed once, with exactly its messages, and survives a snapshot', async () => {
+test('a range of dead letters keeps the first producer id that it is sealed with, also after a snapshot, and other ranges are refused', async () => {
   const machine = new ShardMachine(0, 1 << 30);
   const driver = new Driver([machine]);
   const { id } = driver.apply(['declare', 'q', { ttlMs: 0, deadLetter: { router: 'r' } }, undefined]).queue;
@@ -410,22 +413,25 @@ test('the archive of sequence numbers is bounded, evicts the oldest first, and s
   }
 });
 
-test.each([1, 2])('shard version %i detects duplicates by its own rules', (version) => {
-  const driver = Object.assign(new Driver([new ShardMachine(0, 1024)]), { version });
-  const send = (producer: string, sequence: number, session = 1) =>
-    driver.apply(['publish', [256], [0, 0, 0, null, 0, 0, '', producer, sequence]], session, Buffer.of(0));
-  const ready = () => driver.machines[0]!.state.queues.get(256)!.ready;
-  driver.apply(['declare', 'q', {}, undefined]);
-  for (let i = 0; i <= 1024; i++) send(`${i}`, 1);
-  send('0', 1);
-  expect(ready()).toBe(version === 1 ? 1026 : 1025);
-  driver.apply(['purge', 256]);
-  // The second piece was lost with its session.
-  send('p', 1);
-  send('p', 3, 2);
-  send('p', 2, 2);
-  expect(ready()).toBe(version === 1 ? 2 : 3);
-});
+test.each([1, 2])(
+  'shard version %i deduplicates by its own rules: only version 2 remembers over 1,024 producers and accepts a late resend',
+  (version) => {
+    const driver = Object.assign(new Driver([new ShardMachine(0, 1024)]), { version });
+    const send = (producer: string, sequence: number, session = 1) =>
+      driver.apply(['publish', [256], [0, 0, 0, null, 0, 0, '', producer, sequence]], session, Buffer.of(0));
+    const ready = () => driver.machines[0]!.state.queues.get(256)!.ready;
+    driver.apply(['declare', 'q', {}, undefined]);
+    for (let i = 0; i <= 1024; i++) send(`${i}`, 1);
+    send('0', 1);
+    expect(ready()).toBe(version === 1 ? 1026 : 1025);
+    driver.apply(['purge', 256]);
+    // The second piece was lost with its session.
+    send('p', 1);
+    send('p', 3, 2);
+    send('p', 2, 2);
+    expect(ready()).toBe(version === 1 ? 2 : 3);
+  },
+);
 
 test("a policy's settings survive a snapshot, and so do the declared ones beneath them", async () => {
   const [machine, restored] = [new ShardMachine(0, 1024), new ShardMachine(0, 1024)];
@@ -484,7 +490,7 @@ test.each([
   [2, [0, 0]],
   [3, [5000, 0]],
 ])(
-  'under version %i, when messages of many queues expire at once, successive entries leave %j',
+  'under version %i, when messages of many queues expire at once, successive log entries leave %j messages',
   async (version, left) => {
     const { driver, countdown } = filled(version, 25, 1000, { ttlMs: 10 });
     driver.time += 10;

@@ -23,7 +23,7 @@ test.each([-3_600_000, 3_600_000])(
     }),
 );
 
-test("when two wrong clocks move the time, a unique producer's repeat is dropped and a reused name's message is stored", () =>
+test("after two wrong clocks shift cluster time, a JMS producer's resend is still dropped, and one under a reusable name is stored", () =>
   SimulatedCluster.run(1, async (cluster) => {
     const { queue } = await cluster.engine(1).declare('repeats');
     const send = async (text: string, sequence: number): Promise<void> => {

@@ -48,7 +48,7 @@ class Leader {
 }
 
 describe('a change of membership', () => {
-  it('of learners alone is one step', () => {
+  it('that affects only learners takes one step, without a joint phase', () => {
     const leader = new Leader();
     expect(leader.request([1, 2, 3], [5, 6])).toBeUndefined();
     leader.commit();

@@ -29,7 +29,7 @@ function play(seed: number, countBy: 'durable' | 'written'): Happened {
 
 describe('a cluster under loss, duplication, reordering, partitions, slow disks and crashes', () => {
   for (const countBy of ['durable', 'written'] as const) {
-    it(`keeps every promise of Raft and recovers when counting by ${countBy}`, () => {
+    it(`keeps Raft's safety properties and recovers, when commits count ${countBy} offsets`, () => {
       if (REPLAY !== undefined) {
         expect(play(Number(REPLAY), countBy).commits).toBeGreaterThan(0);
         return;

@@ -69,7 +69,7 @@ describe('a batch of a producer', () => {
     ['without a sequence', { ...good, sequence: -1 }, 'INVALID_BATCH'],
     ['of a producer below −1', { ...good, producerId: -2 }, 'INVALID_BATCH'],
     ['transactional, of nobody', { ...good, producerId: -1, transactional: true }, 'INVALID_BATCH'],
-  ] as const)('%s is judged by its header', (_, batch, expected) => {
+  ] as const)('is accepted or refused according to the producer fields in its header: %s', (_, batch, expected) => {
     expect(refusal(producedBatch(batch))).toBe(expected);
   });
 

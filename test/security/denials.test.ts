@@ -65,7 +65,7 @@ test('a denial on each port gives a log line and a count, and a filtered listing
   );
 });
 
-test("a flood of denials is one series and a few lines of plain text, and hides no other client's", () => {
+test("a flood of denials gives one metric series and a few escaped log lines, and other clients' denials are still logged", () => {
   let now = 0;
   const events: NodeEvent[] = [];
   const denials = new AccessDenials({ monotonic: () => now }, (event) => events.push(event));

@@ -151,7 +151,7 @@ test.each(['monitoring', 'administrator'])('the tag %s does not reveal a queue t
   expect((await call('/api/connections')).status).toBe(401);
 });
 
-test("Kafka's Read gives no DescribeConfigs, and does not narrow a rule that does", async () => {
+test('a Kafka Read ACL does not grant DescribeConfigs, and does not remove it from a consume rule that does', async () => {
   const open = await simulateCluster(1, { enforceAcls: 'on' });
   const { access, security } = open.node(1);
   const add = (isExact: boolean) => access.change([denial({ may: 'consume', isDeny: false, isExact })]);

@@ -134,11 +134,14 @@ describe('a client that is connected', () => {
     expect(await client.readAll('keyed')).toEqual([]);
   });
 
-  test.each(['../../x', '/etc/passwd', 'events/../events', 'a\0b', '..', ''])('finds no topic %j', async (topic) => {
-    const client = await cluster.client(1);
-    await expect(client.produce(batchOf('x'), { topic })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
-    await expect(client.fetch(0, { topic })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
-  });
+  test.each(['../../x', '/etc/passwd', 'events/../events', 'a\0b', '..', ''])(
+    'gets UNKNOWN_TOPIC for the topic name %j',
+    async (topic) => {
+      const client = await cluster.client(1);
+      await expect(client.produce(batchOf('x'), { topic })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+      await expect(client.fetch(0, { topic })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+    },
+  );
 
   test('has only a limited number of requests processed at a time', async () => {
     const { host, port } = cluster.peers[0]!;

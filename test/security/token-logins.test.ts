@@ -243,7 +243,7 @@ test('a password that looks like a token still works', async () => {
   expect(await client.send(SaslAuthenticate, 2, { authBytes })).toMatchObject({ errorCode: 0, sessionLifetimeMs: 0 });
 });
 
-test("a user who is stored under a token's name ends its connections and deferred writes", async () => {
+test("creating a stored user with a token's user name closes that token's connections and denies its deferred writes", async () => {
   const token = await issuer.token({ ...ops, sub: 'carol' });
   const connection = await connectAmqp(token);
   const closed = new Promise((resolve) => connection.once('close', resolve));

@@ -244,7 +244,7 @@ test('a checkpoint that cannot remove a file has still updated all logs, also la
   await store.close();
 });
 
-test('under pressure, checkpoints capture a subset of the logs, oldest rows first, and a power cut loses nothing', async () => {
+test('under heavy writes, each checkpoint captures only some logs, least recently captured first, and a power cut loses nothing', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, OPTIONS);
   const count = 80;

@@ -52,7 +52,7 @@ test('a deletion right after an append ran out of space signals that space is av
   await reserve.stop();
 });
 
-test('a journal stalled on a full disk gets the reserve, even while that is being allocated', async () => {
+test('the disk reserve is released to a journal that stalls on a full disk, even while the reserve is being allocated', async () => {
   const disk = smallDisk(110, () => {
     reserve.journalSpace = 'waiting';
   });

@@ -222,7 +222,7 @@ describe('reserve left by the previous run', () => {
  * Regression: an append was refused for lack of file descriptors, on a disk with less than 1 GiB free. `whenSpace` then waited
  * for a deletion, although descriptors were available again at once.
  */
-describe('space after a lack of descriptors', () => {
+describe('waiting for space after running out of file descriptors', () => {
   const MIB = 1024 * 1024;
   const OPTIONS = { create: true, journalFileBytes: MIB };
 

@@ -149,7 +149,7 @@ test.skipIf(noSmallDisk).each([MIB, 0])(
 );
 
 test.skipIf(noSmallDisk)(
-  'a journal without space gives up the reserve: what is pending is acknowledged, producers are refused',
+  'a journal without space uses up the disk reserve: pending appends are acknowledged, and new ones are refused',
   async () => {
     const path = await smallDisk(12 * MIB);
     const store = await openStore(path, JOURNALLED);
@@ -196,7 +196,7 @@ test.skipIf(noSmallDisk)(
 );
 
 test.skipIf(noSmallDisk)(
-  'settings that cannot fit the disk are refused with the sizes, and nothing is made',
+  'settings that cannot fit the disk are refused with the sizes, and no files are created',
   async () => {
     const path = await smallDisk(8 * MIB);
     const tooLarge = openStore(path, { create: true, journalFileBytes: 4 * MIB });

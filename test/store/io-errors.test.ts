@@ -163,7 +163,7 @@ describe('close of a failed store', () => {
 // Regression: a failed sync was reported to its caller, but other syncs continued. The directory sync for a prepared journal file
 // was retried (and failed with INVARIANT_BROKEN), other waiters synced the same directory, and the journal kept syncing after a
 // checkpoint's sync had failed.
-describe('failed sync is never retried', () => {
+describe('a failed sync is never retried', () => {
   const KIB = 1024;
   const OPTIONS = { create: true, journalFileBytes: 64 * KIB, checkpointIntervalMs: 3_600_000 };
 
@@ -174,7 +174,7 @@ describe('failed sync is never retried', () => {
     return events.slice(latch).flatMap(({ kind, path, asked }) => (kind === 'sync-begin' && !asked ? [path] : []));
   }
 
-  test('after it failed on the directory of a journal file that is being prepared', async () => {
+  test('no sync follows a failed sync of the journal directory while the next file is prepared', async () => {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
     const log = await store.openLog('t', 0);
@@ -193,7 +193,7 @@ describe('failed sync is never retried', () => {
     expect(syncsAfterLatch(trace.take())).toEqual([]);
   });
 
-  test('after it failed on a checkpoint file, and the journal syncs nothing more either', async () => {
+  test('no sync follows a failed sync of a checkpoint file, not even in the journal', async () => {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
     const logs = [await store.openLog('t', 0), await store.openLog('t', 1)];

@@ -256,7 +256,7 @@ test('a partition that was deleted can be recreated at once, beside the others o
  * A deletion is journalled before it is carried out. A checkpoint in between must include it, because it frees that journal file.
  * Otherwise the deleted files are reported as missing after a crash.
  */
-describe('deletion under a checkpoint', () => {
+describe('a deletion during a checkpoint', () => {
   const MIB = 1024 * 1024;
   const OPTIONS = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000, directFlushBytes: 0 };
   const LOG = { segmentBytes: 2 * MIB };
@@ -334,7 +334,7 @@ describe('deletion under a checkpoint', () => {
  * Regression: opening a new log failed after its first segment was created. Every retry found the segment's name taken, until the
  * store was reopened.
  */
-describe('open log again after a failure', () => {
+describe('reopening a log after a failure', () => {
   const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000 };
 
   async function storeWithFailedOpening() {

@@ -135,7 +135,7 @@ test('formatting again does not modify a crashed directory', async () => {
   await crashed.close();
 });
 
-test('directories with missing parents are made', async () => {
+test('missing parent directories are created', async () => {
   const path = join(temporaryDirectory(), 'a', 'b', 'c');
   await (await openStore(path, { create: true })).close();
   expect(existsSync(join(path, 'meta.json'))).toBe(true);

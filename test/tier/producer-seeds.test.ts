@@ -16,7 +16,7 @@ function producerOf(producerId: number, lastOffset: number): ProducerEntry {
   return { producerId, epoch: 0, timestamp: 0, seenAt: 0, batches, ...noTransaction };
 }
 
-test('every producer with an uploaded batch is seeded, in batches below half a MiB', () => {
+test('the state of every producer with an uploaded batch is carried in log-start control batches, each below half a MiB', () => {
   const producers = Array.from({ length: 6000 }, (_, id) => producerOf(id, id < 3000 ? 10 * id + 4 : LOCAL_START + id));
   const batches = seedHeaders(producers, LOCAL_START).map((header) =>
     encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, [header]),

@@ -27,7 +27,7 @@ async function start(localRetentionBytes: number) {
   return { cluster, partition, append, whenRemote };
 }
 
-test('a remote record that was produced after an advance expires in its own time', async () => {
+test('a remote record that was produced after advanceTime expires only after its full retention time', async () => {
   const { cluster, partition, append, whenRemote } = await start(0);
   await advanceTime(cluster, '50m');
   const offset = await append(Date.now());
@@ -38,7 +38,7 @@ test('a remote record that was produced after an advance expires in its own time
   expect(partition.start).toBeGreaterThan(offset);
 });
 
-test('an expired local record does not take the remote records before it along', async () => {
+test('an expired local record does not cause unexpired remote records before it to be deleted', async () => {
   const { cluster, partition, append, whenRemote } = await start(50_000);
   const [offset] = await Promise.all([append(Date.now()), append(1, 100_000)]);
   await whenRemote(offset);

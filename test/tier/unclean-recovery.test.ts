@@ -11,7 +11,7 @@ async function continueFrom({ cluster }: TieredCluster, id: number): Promise<voi
   await cluster.startNode(id, { peers: cluster.peers.filter((peer) => peer.id === id) });
 }
 
-it('a survivor that has missed a deletion can read all that it has not deleted itself', async () => {
+it('a survivor that was down during a deletion can still read its whole log, including the remote part', async () => {
   const tiered = await TieredCluster.start(3);
   await tiered.transferTo(1);
   await tiered.fill(3);
@@ -22,7 +22,7 @@ it('a survivor that has missed a deletion can read all that it has not deleted i
   await tiered.expectWhole();
 });
 
-it('a survivor keeps the records of an upload that it has recorded, and that the other replicas have not', async () => {
+it('a survivor can still read an uploaded object that only its own log recorded', async () => {
   const tiered = await TieredCluster.start(3);
   const { cluster, store } = tiered;
   await tiered.transferTo(1);

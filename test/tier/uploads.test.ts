@@ -239,7 +239,7 @@ describe('a new replica of a tiered partition', () => {
     expect(moved.producers()).toHaveLength(batches.length);
   });
 
-  it('recognizes the retry of a batch that was uncommitted when the local start moved before', async () => {
+  it('recognizes the retry of a batch that was still uncommitted at an earlier move of the local log start', async () => {
     const settings = { localRetentionBytes: -1, segmentMs: 3_600_000, targetReplicas: 1 };
     const tiered = await TieredCluster.start(1, settings);
     const { partition, replica } = await tiered.leader();

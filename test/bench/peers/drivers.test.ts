@@ -47,7 +47,7 @@ function isRunning(pid: number): boolean {
 }
 
 test.runIf(IS_WANTED).for([varve, ...PEERS])(
-  '$name stores what it acknowledges, fsyncs as its rows say, and leaves no process behind',
+  '$name stores what it acknowledges, fsyncs on as many nodes as each setting claims, and leaves no process behind',
   { timeout: TIMEOUT_MS },
   async (peer, { skip }) => {
     const missing = peer.missing(false);

@@ -47,7 +47,7 @@ test('ratios compare matching rounds, and exceed 1 where Varve has higher throug
   ]);
 });
 
-test("a sustained load has Kafka's client on both systems, and a short one is called a burst", () => {
+test('the table of a sustained load flags a missed rate and idle retention, and calls a run under 30 s a burst', () => {
   const options = { partitions: [3], rates: [500], rounds: 2, seconds: 30 };
   expect([...entriesByWork(rowsNamed(['sustained'], options))].map(([{ rate }, { length }]) => [rate, length])).toEqual(
     [

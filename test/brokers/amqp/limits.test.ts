@@ -274,47 +274,50 @@ test('a binding search that would never end is refused', () => {
   expect(() => runSearch(endless(), () => undefined)).toThrow(/PRECONDITION_FAILED - routing/);
 });
 
-test.each(seeds(2))('extreme counts and repeats stay within the budget (seed %i)', async (seed) => {
-  const { pick, count: some, repeats } = extremes(seed);
-  const { node, engine, raw } = await serve();
-  const client = await raw();
-  const frames = [];
-  const call = (name, values) => frames.push(method(1, name, { ...values, noWait: true }));
-  const types = ['topic', 'headers', 'fanout', 'direct'];
-  const queues = range(some(30)).map((i) => `q${i}`);
-  for (const type of types) call('exchange.declare', { exchange: type, type });
-  for (const source of types)
-    for (const destination of types) call('exchange.bind', { source, destination, routingKey: '#' });
-  for (const queue of queues) {
-    call('queue.declare', { queue });
-    call('queue.bind', { queue, exchange: 'fanout' });
-    call('queue.bind', { queue, exchange: 'topic', routingKey: `${'#.*.'.repeat(some(60))}${queue}` });
-  }
-  const isTransactional = pick([true, false]);
-  frames.push(method(1, isTransactional ? 'tx.select' : 'confirm.select'));
-  const messages = range(some(8));
-  for (const i of messages) {
-    let nested = Field.array(Array(some(10_000)).fill(Field.boolean(true)));
-    for (const _ of range(some(60))) nested = Field.array([nested]);
-    const keys = Field.array([...range(1500), ...repeats(1500, (key) => key)].map((key) => Field.text(`a.b.${key}`)));
-    const flags = Object.fromEntries(repeats(5000, (name) => [`${name}`, Field.boolean(true)]));
-    const properties = encodeProperties({ headers: tableOf({ ...flags, nested, [pick(['CC', 'BCC'])]: keys }) });
-    frames.push(method(1, 'basic.publish', { exchange: 'topic' }), header(1, 1, properties), body(1, `${i}`));
-  }
-  if (isTransactional) frames.push(method(1, 'tx.commit'));
-  for (const id of range(some(500)).map((i) => i + 2))
-    frames.push(method(id, 'channel.open'), method(id, 'basic.publish'), header(id, 16 << 20), body(id, 'x'));
-  client.send(...frames, method(1, 'channel.close'));
-  for (let name = ''; name !== 'channel.close-ok'; ) {
-    ({ name } = await client.nextMethod());
-    expect(name).toMatch(/-ok$|^basic.ack$|blocked$/);
-  }
+test.each(seeds(2))(
+  'extreme numbers of queues, bindings and headers stay within the request budget (seed %i)',
+  async (seed) => {
+    const { pick, count: some, repeats } = extremes(seed);
+    const { node, engine, raw } = await serve();
+    const client = await raw();
+    const frames = [];
+    const call = (name, values) => frames.push(method(1, name, { ...values, noWait: true }));
+    const types = ['topic', 'headers', 'fanout', 'direct'];
+    const queues = range(some(30)).map((i) => `q${i}`);
+    for (const type of types) call('exchange.declare', { exchange: type, type });
+    for (const source of types)
+      for (const destination of types) call('exchange.bind', { source, destination, routingKey: '#' });
+    for (const queue of queues) {
+      call('queue.declare', { queue });
+      call('queue.bind', { queue, exchange: 'fanout' });
+      call('queue.bind', { queue, exchange: 'topic', routingKey: `${'#.*.'.repeat(some(60))}${queue}` });
+    }
+    const isTransactional = pick([true, false]);
+    frames.push(method(1, isTransactional ? 'tx.select' : 'confirm.select'));
+    const messages = range(some(8));
+    for (const i of messages) {
+      let nested = Field.array(Array(some(10_000)).fill(Field.boolean(true)));
+      for (const _ of range(some(60))) nested = Field.array([nested]);
+      const keys = Field.array([...range(1500), ...repeats(1500, (key) => key)].map((key) => Field.text(`a.b.${key}`)));
+      const flags = Object.fromEntries(repeats(5000, (name) => [`${name}`, Field.boolean(true)]));
+      const properties = encodeProperties({ headers: tableOf({ ...flags, nested, [pick(['CC', 'BCC'])]: keys }) });
+      frames.push(method(1, 'basic.publish', { exchange: 'topic' }), header(1, 1, properties), body(1, `${i}`));
+    }
+    if (isTransactional) frames.push(method(1, 'tx.commit'));
+    for (const id of range(some(500)).map((i) => i + 2))
+      frames.push(method(id, 'channel.open'), method(id, 'basic.publish'), header(id, 16 << 20), body(id, 'x'));
+    client.send(...frames, method(1, 'channel.close'));
+    for (let name = ''; name !== 'channel.close-ok'; ) {
+      ({ name } = await client.nextMethod());
+      expect(name).toMatch(/-ok$|^basic.ack$|blocked$/);
+    }
 
-  // Each message is stored once in each queue and in order, though the exchanges form cycles and routing has yielded.
-  const stored = await engine.peek(engine.topology.queue(pick(queues)), 100);
-  expect(stored.map(({ message }) => Number(message.body))).toEqual(messages);
-  client.socket.destroy();
-  const { steps, peakTurnSteps } = await expectWithinBudget(node, 'amqp');
-  expect(steps).toBeGreaterThan(messages.length * Pacer.SLICE_STEPS);
-  expect(peakTurnSteps).toBeLessThan(4 * Pacer.SLICE_STEPS);
-});
+    // Each message is stored once in each queue and in order, though the exchanges form cycles and routing has yielded.
+    const stored = await engine.peek(engine.topology.queue(pick(queues)), 100);
+    expect(stored.map(({ message }) => Number(message.body))).toEqual(messages);
+    client.socket.destroy();
+    const { steps, peakTurnSteps } = await expectWithinBudget(node, 'amqp');
+    expect(steps).toBeGreaterThan(messages.length * Pacer.SLICE_STEPS);
+    expect(peakTurnSteps).toBeLessThan(4 * Pacer.SLICE_STEPS);
+  },
+);

@@ -23,18 +23,21 @@ function matching(matcher, key) {
 test.each([
   ['short', fc.array(fc.constantFrom('a', 'b', '', '*', '#'), { maxLength: 4 })],
   ['long', fc.array(fc.constantFrom('a', 'a', 'b', '*', '#', '#'), { minLength: 7, maxLength: 12 })],
-])('a topic exchange agrees with the plain definition while %s bindings come and go', (_, words) => {
-  const key = words.map((each) => each.join('.'));
-  const property = fc.property(fc.array(fc.tuple(key, fc.boolean())), key, (patterns, routingKey) => {
-    const matcher = MATCHERS.topic();
-    const bindings = patterns.map(([key, stays]) => ({ key, stays, arguments: NO_FIELDS }));
-    for (const binding of bindings) matcher.add(binding);
-    for (const binding of bindings) if (!binding.stays) matcher.remove(binding);
-    const expected = bindings.filter(({ key, stays }) => stays && matches(wordsOf(key), wordsOf(routingKey)));
-    expect(matching(matcher, routingKey)).toEqual(expected.map(({ key }) => key).sort());
-  });
-  fc.assert(property, { seed: 1, numRuns: 1500 });
-});
+])(
+  'a topic exchange matches like a naive reference matcher after %s binding keys are added and removed',
+  (_, words) => {
+    const key = words.map((each) => each.join('.'));
+    const property = fc.property(fc.array(fc.tuple(key, fc.boolean())), key, (patterns, routingKey) => {
+      const matcher = MATCHERS.topic();
+      const bindings = patterns.map(([key, stays]) => ({ key, stays, arguments: NO_FIELDS }));
+      for (const binding of bindings) matcher.add(binding);
+      for (const binding of bindings) if (!binding.stays) matcher.remove(binding);
+      const expected = bindings.filter(({ key, stays }) => stays && matches(wordsOf(key), wordsOf(routingKey)));
+      expect(matching(matcher, routingKey)).toEqual(expected.map(({ key }) => key).sort());
+    });
+    fc.assert(property, { seed: 1, numRuns: 1500 });
+  },
+);
 
 test('a topic pattern that would backtrack for ever is matched in bounded time', () => {
   const matcher = MATCHERS.topic();

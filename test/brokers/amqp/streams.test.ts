@@ -314,7 +314,7 @@ test('the retention of a stream follows its arguments, and its policy while it h
   await until('the topic follows', () => retention() === '7200000 5000000');
 });
 
-test("a policy leaves the retention that a stream got from the cluster's defaults, and later defaults do not apply", async () => {
+test('a stream keeps the default retention from its creation, except where a policy overrides it, even if the defaults change', async () => {
   await node.cluster.alterTopicDefaults({ retentionMs: 60_000, retentionBytes: 7_000_000 });
   onTestFinished(() => node.cluster.alterTopicDefaults({ retentionMs: null, retentionBytes: null }));
   await declare(await open(), 'heir', STREAM);

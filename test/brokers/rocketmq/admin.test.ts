@@ -140,7 +140,7 @@ test('listings show, and admin requests change, only what the ACLs allow', async
   expect(refused.map(({ code }) => code)).toEqual(refused.map(() => 16));
 });
 
-test("a deleted topic's delay queue goes too, also one of an earlier release, but not that of a new topic of its name", async () => {
+test('the delay queue of a deleted topic is deleted, even if an earlier release left it, but a recreated topic keeps its own', async () => {
   const client = new TestClient(listener.port);
   const engine = await openQueues(node);
   const queues = () => [...engine.topology.queues()].filter(({ name }) => name.startsWith('@rocketmq:delayed:'));

@@ -177,7 +177,7 @@ test('a pull outside the offset range of its queue is told where to continue', a
   expect((await client.call(14, { consumerGroup: 'new', topic, queueId: 0 })).code).toBe(22);
 });
 
-test("a pull without a filter uses its heartbeat's, unless that is outdated", async () => {
+test("a pull without a filter uses the filter from the consumer's heartbeat, and is refused if that is missing or outdated", async () => {
   const { client, topic } = await setUp();
   for (const n of [1, 2]) await client.send(topic, `${n}`, { n });
   const pull = (subVersion: number) => client.pull(topic, 0, { sysFlag: 0, expressionType: 'SQL92', subVersion });

@@ -109,7 +109,7 @@ test.each([
   expect(received().subarray(bytes.length).toString()).toBe('bye');
 });
 
-test("a borrowed frame's memory is used again once it is answered, and a kept frame's never", async () => {
+test('the buffer of a frame is reused after its answer if the handler only borrows it, and never if the handler keeps it', async () => {
   const frames: Buffer[] = [];
   const answers: (() => void)[] = [];
   const { client } = await serve({}, (bytes) => {

@@ -193,7 +193,7 @@ test('a Kafka client gets its throttle time at once, and is not closed as idle w
   await produce();
 });
 
-test('a new connection waits for the debt of its quota, but ordinarily for at most 10 s', async () => {
+test('a new connection is throttled for the quota that an earlier one exceeded, ordinarily for at most 10 s', async () => {
   const node = await startNode({ clientId: 'app', produceBytesPerSecond: BODY.length / 8 });
   const connect = await serve(node, DIALECTS.kafka);
   const first = await connect('app');
@@ -226,7 +226,7 @@ test('a Kafka consumer that opens a connection for each fetch gets no more than 
   expect(received).toBeLessThanOrEqual(10);
 });
 
-test("RocketMQ's gRPC clients get their rates", async () => {
+test("RocketMQ's gRPC clients are held to their produce and consume quotas", async () => {
   const node = await startNode({ user: null, produceBytesPerSecond: RATE, consumeBytesPerSecond: RATE / 2 });
   const { listen } = await anyPort();
   await listenWithoutHttp2(node, { listen });

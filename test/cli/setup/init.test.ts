@@ -144,7 +144,7 @@ test("a password that was changed in a host's folder is not undone, and no new h
   expect(contents()).toEqual(before);
 });
 
-test("certificates keep an operator's names when they are renewed, and get those of --names", async () => {
+test('renewed certificates keep the alternative names that an operator added, and --names adds more', async () => {
   const { out, init, read } = folder();
   const namesOf = (name: string) => new X509Certificate(read(`hosts/${name}.pem`)).subjectAltName;
   await init('a', '--cluster-id', 'c');

@@ -59,7 +59,7 @@ test('a node that lost its disk rejoins all its partitions, and its old disk is 
   });
 });
 
-test('when a majority has lost its data directories, every command reports that only those can restore the partition', async () => {
+test('when a majority has lost its data directories, every command reports that only the old directories can restore the partition', async () => {
   const { cluster, admin } = await start();
   await cluster.leader();
   for (const id of [1, 2]) {

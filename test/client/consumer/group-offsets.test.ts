@@ -56,26 +56,29 @@ async function drain(consumer: Consumer): Promise<string[]> {
   return values;
 }
 
-test.each(['after reading', 'before the first poll'])('a commit stores each kind of seek %s', async (when) => {
-  const { send, consumer } = await created();
-  const [, , third] = await send(['a', 'b', 'c']);
-  const targets: [SeekTarget, string][] = [
-    [third!, 'c'],
-    ['latest', ''],
-    ['earliest', 'abc'],
-    [{ time: Date.now() + 3_600_000 }, ''],
-    [{ time: 0 }, 'abc'],
-    [{ offset: third!, epoch: -1 }, 'c'],
-    [{ epoch: 0 }, 'abc'],
-  ];
-  for (const [target, rest] of targets) {
-    const seeker = consumer();
-    if (when === 'after reading') await drain(seeker);
-    seeker.seek(target);
-    await seeker.commit();
-    expect((await drain(consumer())).join(''), JSON.stringify(target)).toBe(rest);
-  }
-});
+test.each(['after reading', 'before the first poll'])(
+  'a commit stores the position of every kind of seek that is made %s',
+  async (when) => {
+    const { send, consumer } = await created();
+    const [, , third] = await send(['a', 'b', 'c']);
+    const targets: [SeekTarget, string][] = [
+      [third!, 'c'],
+      ['latest', ''],
+      ['earliest', 'abc'],
+      [{ time: Date.now() + 3_600_000 }, ''],
+      [{ time: 0 }, 'abc'],
+      [{ offset: third!, epoch: -1 }, 'c'],
+      [{ epoch: 0 }, 'abc'],
+    ];
+    for (const [target, rest] of targets) {
+      const seeker = consumer();
+      if (when === 'after reading') await drain(seeker);
+      seeker.seek(target);
+      await seeker.commit();
+      expect((await drain(consumer())).join(''), JSON.stringify(target)).toBe(rest);
+    }
+  },
+);
 
 test('a commit that must first resolve a seek neither undoes a later commit nor repeats the seek', async () => {
   const { topic, send, consumer, committed } = await created();

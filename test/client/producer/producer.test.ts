@@ -230,7 +230,7 @@ describe('send', () => {
   it.each([
     ['topic', { topic: 'new', partition: 0 }],
     ['partition', { topic: 't', partition: 1 }],
-  ])('a new %s stays known though a node that was not restarted yet has never heard of it', async (_, record) => {
+  ])('keeps sending to a new %s although a node with outdated metadata does not know it', async (_, record) => {
     const cluster = await start(2, { t: 2, new: 1 });
     const p = producer(cluster);
     await p.send(record);
@@ -331,7 +331,7 @@ describe('acks', () => {
     expect(cluster.seen.find(({ type }) => type === FrameType.Produce)!.header[0]).toBe(sent);
   });
 
-  it('0 completes with offset -1 once the request is written, without an answer', async () => {
+  it('with acks 0, a send completes with offset -1 once the request is written, without an answer', async () => {
     const cluster = await start();
     const p = producer(cluster, { acks: 0 });
     const held = holdNextProduce(cluster);
@@ -340,7 +340,7 @@ describe('acks', () => {
     expect([correlationId, header[0]]).toEqual([0, 0]);
   });
 
-  it('0 goes on with the new leader after the old one closed the connection', async () => {
+  it('with acks 0, the producer moves to the new leader after the old one closes the connection', async () => {
     const cluster = await start(2);
     const p = producer(cluster, { acks: 0 });
     await p.send({ topic: 't', value: 'a' });
@@ -399,7 +399,7 @@ describe('a change of leader', () => {
     expect(await sent).toMatchObject({ offset: 0 });
   });
 
-  it('after a lost connection, without idempotence: what was in flight has an unknown outcome, what was not goes to the new leader', async () => {
+  it('with a lost connection and no idempotence fails in-flight records with OUTCOME_UNKNOWN, and sends queued ones to the new leader', async () => {
     const cluster = await start(2);
     const p = producer(cluster, { maxInFlight: 1, idempotence: false });
     await p.send({ topic: 't', value: 'a' });

@@ -48,7 +48,7 @@ test('a follower needs no ticks while node heartbeats cover its leader, and resu
   expect(ticks).toEqual([6, 7, 8]);
 });
 
-test('a follower whose leader gave the group up gets ticks at once', () => {
+test('a follower resumes its Raft ticks at once when a node heartbeat says that its leader gave the group up', () => {
   const { clock, link, ticks } = followerOf2();
   clock.onHeartbeat(link, [1, 0, [['t', 0, 1]], [], []]);
   clock.tick(0);

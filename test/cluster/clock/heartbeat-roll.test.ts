@@ -41,7 +41,7 @@ test("a peer's silence is measured from its last heartbeat, and from the last on
   expect([leader.silentFor(10), leader.unansweredFor(10)]).toEqual([4, 4]);
 });
 
-test('a node that does not follow a group says so once, and the leader is told only for its own term', () => {
+test('a node that does not follow a Raft group says so once, and the leader ignores such a refusal from an earlier term', () => {
   const [leader, follower] = ends();
   leader.speakFor(first);
   leader.speakFor(second);
@@ -62,7 +62,7 @@ test.each([
   ['one that was left out', [2, 0]],
   ['one twice', [0, 0]],
   ['an answer to what was never sent', [1, 5]],
-] as const)('%s breaks the connection', (_, header) => {
+] as const)('a node heartbeat that is out of sequence is a PROTOCOL_ERROR: %s', (_, header) => {
   const [, follower] = ends();
   expect(() => follower.take([...header], 1, inTermOne)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }));
 });

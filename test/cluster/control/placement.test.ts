@@ -18,7 +18,7 @@ import { batchOf, eventually, freePorts, simulateCluster, until, withNewNode } f
  * Regression: moving a partition back to a former node failed if the copy took over ten election timeouts. Such a replica
  * abstains until it has caught up, which was mistaken for a lack of progress.
  */
-describe('large partition that moves back', () => {
+describe('a large partition that moves back to a former node', () => {
   const MIB = 1024 * 1024;
   const ELECTION_MS = 200;
 

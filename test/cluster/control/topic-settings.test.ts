@@ -133,7 +133,7 @@ describe('settings changed while a replica is abstaining', () => {
  * Regression: altering one setting of a configured topic reverted the others to their original values. If the configuration had
  * raised its retention since, records were deleted.
  */
-describe('settings of a configuration that was changed', () => {
+describe('a topic whose configuration file entry has changed', () => {
   const DAY_MS = 24 * 60 * 60_000;
 
   test('altering one setting of a configured topic leaves the others as the configuration has them now', async () => {

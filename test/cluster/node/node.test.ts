@@ -62,7 +62,7 @@ describe('status of thousands of partitions', () => {
  * Regression: a node opened a log, but had no file descriptor to read it. The log stayed open and unused, so every retry failed
  * with "is open already" until the node restarted.
  */
-describe('no file descriptor after a log was opened', () => {
+describe('running out of file descriptors after a log was opened', () => {
   /** Each value takes a segment of its own. */
   const VALUES = ['a', 'b', 'c'].map((letter) => letter.repeat(600_000));
 

@@ -94,7 +94,7 @@ test('copied batches stay unchanged until they are released, and then their memo
   expect(records.map(([{ offset, value }]) => `${offset}:${value}`.trim())).toEqual(['0:a', '1:b', '2:c']);
 });
 
-test('an existing topic keeps every offset when it becomes dense, and cannot go back', async () => {
+test('a topic that is switched to dense offsets keeps its existing offsets, and cannot be switched back', async () => {
   const cluster = await simulateCluster(3);
   let partition = await onLeader(cluster);
   const { baseOffset } = await partition.append(batchOf('old'));
@@ -111,7 +111,7 @@ test('an existing topic keeps every offset when it becomes dense, and cannot go 
   }
 });
 
-test('no control batch is hidden from offsets while a node is below feature level 4, even if it is down', async () => {
+test('dense offsets stay off while any node is below feature level 4, even if that node is down', async () => {
   const mixed = await simulateCluster(3, (id) => ({
     topics: [{ name: 'events', offsets: 'dense' }],
     ...(id === 3 && { featureLevel: 3 }),

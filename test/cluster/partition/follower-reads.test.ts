@@ -55,7 +55,7 @@ test('a RocketMQ pull is served by the local replica', () =>
     expect(await valuesOf(queue.read(0, 0))).toEqual(['a']);
   }));
 
-test('a forwarding handle reads from the leader what the local replica does not know to be committed', () =>
+test('a read with forwarding goes to the leader for records that the local replica does not yet know to be committed', () =>
   SimulatedCluster.run(2, async (cluster) => {
     const { partitionOn, follower, append } = await setUp(cluster);
     await append('b');

@@ -14,7 +14,7 @@ import { batchOf, simulateCluster, until } from '../harness.js';
  * A returning follower catches up on all its partitions at once, which can overload the connection. Excess messages may be
  * dropped, but the connection must survive, or the follower would start over for ever.
  */
-describe('catch up of many partitions', () => {
+describe('catching up on many partitions', () => {
   const MIB = 1024 * 1024;
   const identity = (nodeId: number) => ({
     clusterId: 'test',

@@ -95,7 +95,7 @@ describe('preferred leader that is far behind', () => {
 });
 
 describe('a planned stop', () => {
-  test('hands on a partition that the node is being elected for, and ends when the next leader is known', async () => {
+  test('hands over a partition that the node is being elected for, and finishes once the next leader is known', async () => {
     await SimulatedCluster.run(1, async (cluster) => {
       const replicas = cluster.nodes.map(({ node }) => node!.replica('events', 0));
       await cluster.until(() => replicas.some(({ inSyncReplicas }) => inSyncReplicas.length === 3));

@@ -248,7 +248,7 @@ describe('unclean recovery below a high watermark', () => {
     await expect(admin.electUnclean('events', 0)).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
   });
 
-  test('a replica left out of it stays inactive until recovery is allowed there too; its node keeps running', async () => {
+  test('a replica that was left out of it is fenced until its own node allows unclean recovery, and that node keeps running', async () => {
     const topics = [{ name: 'events', flush: 'none' as const }, { name: 'others' }];
     const cluster = await simulateCluster(3, { topics });
     const client = await cluster.client(await cluster.leader());

@@ -204,7 +204,7 @@ test('a long segment that changes only after its first 4 MiB is compacted correc
   await store.close();
 });
 
-test('views held and reads begun before a swap stay right', async () => {
+test('held views and reads in progress return the original data when compacted segments are swapped in', async () => {
   const store = await openStore(temporaryDirectory(), STORE);
   const log = await store.openLog('t', 0, COMPACT);
   await fill(log, new Map(), 10_000);

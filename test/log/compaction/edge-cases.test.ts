@@ -15,7 +15,7 @@ import { rotByte } from '../replicated-records.js';
 import { openStore } from '../../store/small-store.js';
 
 // Regression: compact() removed records from a log with cleanup 'delete', the default.
-describe('compact of a log that keeps everything', () => {
+describe('compact() and the cleanup policy', () => {
   test("compact() of a log whose cleanup is 'delete' is refused, and removes nothing", async () => {
     const store = await openStore(temporaryDirectory(), { create: true });
     const log = await store.openLog('t', 0);
@@ -217,7 +217,7 @@ describe('compaction right after a repair', () => {
 
 // Regression: a log was deleted while its compaction was writing files. The missing directory was treated as a disk failure,
 // which stopped the whole store.
-describe('deletion under compaction', () => {
+describe('deleting a log during its compaction', () => {
   const CASES = ['.log', '.index', '.timeindex'].flatMap((kind) => [
     { kind, state: 'closed' },
     { kind, state: 'open' },

@@ -23,7 +23,7 @@ async function write(log: Log, records: readonly (readonly [key: string, value: 
 }
 
 test.each(['stays open', 'is killed', 'is closed'] as const)(
-  'a key that was deleted does not come back in a log that was discarded before, if the store %s',
+  'compaction of a log that was discarded and rewritten does not bring back a deleted key, if the store %s',
   async (then) => {
     const path = temporaryDirectory();
     let store = await openStore(path, STORE);

@@ -72,7 +72,7 @@ test('a configuration is in effect once appended, and a truncation brings the on
   await store.close();
 });
 
-test('the log start keeps the configuration that the log begins with', async () => {
+test('deleting records keeps the Raft configuration that is in effect at the new log start', async () => {
   const path = temporaryDirectory();
   const { store, log } = await openAt(path);
   for (const value of ['a', 'b', 'c']) {

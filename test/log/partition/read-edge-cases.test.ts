@@ -137,7 +137,7 @@ test('the batch that holds the log start is prefetched for replication', async (
 
 // An unreadable page of a mapped segment (a shortened file, a lost sector) reads as zeros. Regression: reads did not check for
 // that, so decoding reported a corrupt log and views of zeros were returned as batches.
-describe('page lost under a log', () => {
+describe('a mapped page that becomes unreadable', () => {
   const MIB = 1024 * 1024;
   const LOST = { code: 'DISK_FAILED', message: expect.stringMatching(/t-0.*00000000000000000000.*\.log/) };
 

@@ -82,7 +82,7 @@ test('a replica is acknowledged only once the durable marks of its flush are in 
 test.each([
   ['directory', 0],
   ['segment', 1],
-])('if the fsync of one %s fails, nothing of the run is durable', async (_, flushesBefore) => {
+])('if the fsync of one %s fails, no log in that flush advances its durable offset', async (_, flushesBefore) => {
   const trace = new Trace();
   const { store, logs } = await loaded({ trace });
   if (flushesBefore > 0) {

@@ -192,7 +192,7 @@ describe('retention of an open transaction', () => {
   }
 
   test.each(['commit', 'abort'] as const)(
-    'retention passes an open transaction; its later %s is kept',
+    'retention can delete the start of an open transaction, and a later %s still applies to its remaining records',
     async (result) => {
       const path = temporaryDirectory();
       let store = await openStore(path, OPTIONS);

@@ -224,7 +224,7 @@ test('damage that reaches below the log start is repaired although no replica ha
   await sound.store.close();
 });
 
-test('a batch whose offset rotted behind one that cannot be read is not believed', async () => {
+test('a batch whose offset rotted right after an unreadable batch is counted as damaged, and is repaired too', async () => {
   const [sound, rotten] = await replicas();
   await rotten.store.close();
   const [first] = logFiles(rotten.path);

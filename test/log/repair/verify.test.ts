@@ -99,7 +99,7 @@ test.each([
   ['in the length', 11, ''],
   ['in the epoch', 15, 'epoch'],
   ['in the record count', 60, ''],
-])('one wrong bit %s is found, that batch is refused, and the others are read', async (_where, at, reason) => {
+])('one flipped bit %s is detected, that batch is refused, and the others are read', async (_where, at, reason) => {
   const path = await closedStore();
   const file = files(path, '.log')[1]!;
   const size = batchSizeAt(readFileSync(file), 0);

@@ -69,7 +69,7 @@ test('a segment that rolled just before a crash is read only by recovery, and no
   expect(await seal(await crash(replica))).toBe(0);
 });
 
-test("recovery continues the checkpoint's seal, so a file that was exchanged after a crash is found", async () => {
+test('a segment file that was replaced after a crash fails verification, since recovery resumes the seal checksum from the checkpoint', async () => {
   const [own, other] = [await open(temporaryDirectory()), await open(temporaryDirectory())];
   await appendTo(own.log, 1);
   replicateRecords(other.log, VALUE.toUpperCase());
@@ -96,7 +96,7 @@ test('inspection does not report a seal from before a truncation as corruption',
 test.for([
   ['no marks, as in earlier releases', () => undefined],
   ['marks that end too early', (marks) => marks.slice(0, -1)],
-])('a segment whose checkpoint has %s is read once', async ([, edit]) => {
+])('a segment whose checkpoint has %s is read once to compute its seal', async ([, edit]) => {
   const { store, path } = await nearlyFull();
   await store.close();
   editSealMarks(path, edit);

@@ -149,7 +149,7 @@ describe('wrong epoch at the log start', () => {
   test.each([
     ['in', 3],
     ['behind', 10],
-  ])('a wrong epoch is found when the log starts %s its batch', async (_where, start) => {
+  ])('a corrupted epoch is detected when the log starts %s its batch', async (_where, start) => {
     const path = temporaryDirectory();
     let store = await openStore(path, OPTIONS);
     let log = await store.openLog('t', 0, { segmentBytes: MIB });

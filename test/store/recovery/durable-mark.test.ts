@@ -139,7 +139,7 @@ test('a checkpoint appends only the new index entries, once they span a megabyte
   expect(appended.map(([, position, bytes]) => [position / 8, bytes.length / 8])).toEqual([[499, 250]]);
 });
 
-test('a segment that was truncated below the mark is not scanned either', async () => {
+test('recovery does not scan a segment that was truncated below the durable mark', async () => {
   const subject = await filled();
   subject.append(10);
   await subject.store.checkpoint();
@@ -149,7 +149,7 @@ test('a segment that was truncated below the mark is not scanned either', async 
   expect(subject.io.segmentBytesRead).toBeLessThan(64 * KIB);
 });
 
-test('index files that do not match the mark are rebuilt, also during appends', async () => {
+test('index files that do not match the mark in the checkpoint are rebuilt, even while records are appended', async () => {
   const subject = await filled();
   // The first timestamp becomes 0, which leaves the file consistent in itself.
   await subject.disk.writeFile(`${subject.stem}.timeindex`, 0, Buffer.alloc(8));

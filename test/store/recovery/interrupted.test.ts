@@ -19,7 +19,7 @@ import { replicateRecords } from '../../log/replicated-records.js';
 // The journal merges consecutive appends of a log into one record. Regression: a checkpoint between two merged appends put its
 // durable mark inside a record, and replay reported CORRUPT_JOURNAL for an intact store.
 test.each(['sync', 'async', 'none'] as const)(
-  'a checkpoint taken between joined appends opens after a crash (flush %s)',
+  'a store opens after a crash although a checkpoint fell between appends that share one journal record (flush %s)',
   async (flush) => {
     for (let round = 0; round < 4; round++) {
       const directory = `${temporaryDirectory()}/store`;

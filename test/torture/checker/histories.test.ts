@@ -20,12 +20,15 @@ test('every anomaly has an example history, and every history has an expected re
   expect(files.map((file) => file.slice(0, -'.jsonl'.length)).sort()).toEqual(expected.sort());
 });
 
-test.each(Object.entries(anomalies))('the %s example gives just that anomaly and its lines', async (name, lines) => {
-  const verdict = await checkHistoryFile(`${folder}${name}.jsonl`);
-  expect(verdict.counts).toEqual({ [name]: 1 });
-  expect(verdict.anomalies[0]!.lines).toEqual(lines);
-  expect(verdict.clean).toBe(false);
-});
+test.each(Object.entries(anomalies))(
+  'the example history for %s reports only that anomaly, with the expected line numbers',
+  async (name, lines) => {
+    const verdict = await checkHistoryFile(`${folder}${name}.jsonl`);
+    expect(verdict.counts).toEqual({ [name]: 1 });
+    expect(verdict.anomalies[0]!.lines).toEqual(lines);
+    expect(verdict.clean).toBe(false);
+  },
+);
 
 test.each(Object.keys(anomalies))('%s: a similar but valid history passes', async (name) => {
   const verdict = await checkHistoryFile(`${folder}${name}.near.jsonl`);
@@ -38,7 +41,7 @@ test.each(Object.entries(others))('the history %s gives exactly the expected ano
   expect(Object.keys(verdict.counts)).toEqual(expected);
 });
 
-test('the reference explains every anomaly', () => {
+test('the error-code reference page has a table row for every kind of anomaly', () => {
   const page = readFileSync(
     fileURLToPath(new URL('../../../docs/reference/generated/error-codes.md', import.meta.url)),
     'utf8',

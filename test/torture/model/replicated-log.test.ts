@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest';
 import { EMPTY, History } from './history.js';
 
-describe('the model permits', () => {
+describe('the model accepts as valid', () => {
   it('an election, replication and a commit', () => {
     const { model } = new History().committed().did({ node: 2, did: 'commit', end: 1 });
     expect(model.committedEnd).toBe(1);
@@ -22,7 +22,7 @@ describe('the model permits', () => {
     history.did({ node: 1, did: 'decide', term: 2, vote: 0 }, { node: 1, did: 'truncate', to: 1 }).append(1, 1, 2);
   });
 
-  it('a commit of unsynced records where the flush mode counts them', () => {
+  it('a commit of unsynced records, if the flush mode counts written records as replicated', () => {
     const history = new History('written').elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     history.did({ node: 2, did: 'acknowledge', term: 1, leader: 1, written: 1, durable: 0 });
     history.did({ node: 1, did: 'commit', end: 1 });
@@ -118,7 +118,7 @@ describe('a replica that may have lost unflushed data', () => {
     history.refuses({ node: 2, did: 'start', ...EMPTY, term: 1, vote: 1, end: 1, lastEpoch: 1 }, /the power failed/);
   });
 
-  it('does not include a replica whose log was durable when the power failed', () => {
+  it('is not suspected of a loss, and may campaign, if its whole log was durable at the power cut', () => {
     const history = new History('written').elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     history.did({ node: 2, did: 'durable', end: 1 }).powerCut(2, { term: 1, vote: 1, end: 1, lastEpoch: 1 });
     history.did({ node: 2, did: 'decide', term: 2, vote: 2 });
@@ -156,7 +156,7 @@ describe('a replica that may have lost unflushed data', () => {
     history.refuses({ node: 1, did: 'commit', end: 2 }, /no majority has acknowledged it/);
   });
 
-  it('recovers with the log end that a leader reported after it saw this incarnation, and not with less', () => {
+  it('stops abstaining only once it reaches the log end that a leader reported after seeing it restart', () => {
     const history = abstaining();
     history.refuses({ node: 1, did: 'report', peer: 2, end: 1 }, /it has not seen this incarnation/);
     history.did({ node: 1, did: 'meet', peer: 2 });

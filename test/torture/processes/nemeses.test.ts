@@ -42,7 +42,7 @@ async function strike(
   return told;
 }
 
-test('a pause lasts until the node resumes, and its acknowledgements at that point may be lost', async () => {
+test('a pause is recorded in the history as lasting until the node has resumed', async () => {
   const did: string[] = [];
   const { faults } = await strike('pause', [2], did);
   expect(did).toEqual(['pause 2', 'resume 2']);

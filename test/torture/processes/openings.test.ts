@@ -8,7 +8,7 @@ import { temporaryDirectory } from '../../temporary-directory.js';
 const line = (logEnd: number, msg = 'recovered'): string =>
   `${JSON.stringify({ level: 30, partition: 't-0', logEnd, msg })}\n`;
 
-test('only complete lines count, and a line cut short by a kill hides no other', () => {
+test("log openings are parsed only from complete lines of a node's output, and a line cut short by a kill does not hide the next", () => {
   const file = join(temporaryDirectory(), 'node-1.log');
   const openings = new Openings(file);
   const endsAfter = (text: string): number[] => {

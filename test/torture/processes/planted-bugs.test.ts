@@ -39,7 +39,7 @@ async function finds(mutant: string, level: Level, nemesis: NemesisName, isStuck
 const TEN_RUNS_MS = 30 * 60_000;
 
 test.skipIf(notAsked)(
-  'kill -9 finds a leader that counts itself as a majority',
+  'a kill -9 run detects a leader that counts itself as a majority',
   async () => {
     await finds('leader-alone', 'kill', 'kill-leader');
   },
@@ -47,7 +47,7 @@ test.skipIf(notAsked)(
 );
 
 test.skipIf(notAsked)(
-  'kill -9 finds a partition that accepts no more writes afterwards',
+  'a kill -9 run detects a partition that accepts no more writes afterwards',
   async () => {
     await finds('shut-partition', 'kill', 'kill-all', true);
   },
@@ -55,7 +55,7 @@ test.skipIf(notAsked)(
 );
 
 test.skipIf(notAsked)(
-  'Kafka clients find a listener that shows them aborted records',
+  'a run with Kafka clients detects a listener that shows them aborted records',
   async () => {
     await finds('kafka-shows-aborted', 'kafka', 'kill');
   },
@@ -63,13 +63,13 @@ test.skipIf(notAsked)(
 );
 
 test.skipIf(notAsked).each(['amqp-hides-redelivery', 'amqp-confirms-early'])(
-  'RabbitMQ clients find %s',
+  'a run with RabbitMQ clients detects the planted bug %s',
   (mutant) => finds(mutant, 'amqp', 'kill-leader'),
   TEN_RUNS_MS,
 );
 
 test.skipIf(notAsked)(
-  'kill -9 finds a node that restarts with missing records, although its peers restore them',
+  'a kill -9 run detects a node that restarts with missing records, although its peers restore them',
   async () => {
     const folder = temporaryDirectory();
     const program = join(folder, 'program.mjs');

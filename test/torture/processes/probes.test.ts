@@ -48,7 +48,7 @@ describe('waits', () => {
   });
 
   test.each([[[1, 2, 3]], [[1, 2, 3, 4, 5]]])(
-    'in a cluster of the nodes %j, waits count once all but one have recovered',
+    'in a cluster of the nodes %j, client waits are measured again once all nodes but one have recovered',
     async (ids) => {
       const { clock, waits, trip } = healthy(ids);
       waits.asked(1, true);
@@ -61,7 +61,7 @@ describe('waits', () => {
     },
   );
 
-  test('a held message must come back within the limit after the session timeout', () => {
+  test('the check fails if a held message is redelivered later than the session timeout plus the wait limit', () => {
     const { waits } = healthy();
     waits.redelivered(10_000);
     waits.check(5000);

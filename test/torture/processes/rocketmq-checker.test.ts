@@ -19,7 +19,7 @@ test.each([
   ['reordered', 'delivered ordered1-1'],
   ['early', 'delivered delayed-0 1'],
   ['duplicated', 'stored delayed-0, stored delayed-0'],
-])('the anomaly %s is found in the events: %s', (anomaly, events) => {
+])('the anomaly %s is detected in the events: %s', (anomaly, events) => {
   expect(() => check(events)).toThrow(new RegExp(`^${anomaly}:`));
 });
 

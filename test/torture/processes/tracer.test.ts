@@ -56,7 +56,7 @@ test.skipIf(reason !== undefined)(
 );
 
 test.skipIf(reason !== undefined)(
-  'a process that is already being traced is not slowed, and that is reported',
+  'slowSyncs returns false for a process that another tracer is already attached to',
   async () => {
     const node = nodeProcess();
     const other = trace(node.pid as number, ['fsync'], 'delay_enter=0');

@@ -63,7 +63,7 @@ test('traps cover every crash point of recovery', async () => {
 });
 
 test.skipIf(notAsked)(
-  'nodes under load are killed at every named point, and the checker is told what each kill left',
+  'nodes under load are killed at every named crash point, and the history records their log ends after each restart',
   async () => {
     const folder = temporaryDirectory();
     // Try each crash point twice, since a node may miss it once.

@@ -38,7 +38,7 @@ function loneNode(): LoneNode {
 }
 
 test.each(['write', 'sync'])(
-  'a failed %s of the founding file is a failed disk, and no reason to stop',
+  'a failed %s of the founding file is reported as a disk failure, and the node keeps running',
   async (failing) => {
     const { node, events, runTo } = loneNode();
     node.faults = ({ operation, path }) => (operation === failing && path.startsWith('founding') ? 'EIO' : undefined);

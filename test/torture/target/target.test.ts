@@ -33,9 +33,12 @@ test.concurrent.each([
   await expect(tortureTarget(TOY, { ...SHORT, setting })).rejects.toThrow(message);
 });
 
-test.concurrent.each(['swaps-openly', 'doubles-openly'])('the promises of %s permit what it does', async (setting) => {
-  expect(await tortureTarget(TOY, { ...SHORT, setting })).toMatchObject({ lost: 0, happened: { kills: 1 } });
-});
+test.concurrent.each(['swaps-openly', 'doubles-openly'])(
+  'a torture run passes for the broker setting %s, whose declared guarantees allow its anomalies',
+  async (setting) => {
+    expect(await tortureTarget(TOY, { ...SHORT, setting })).toMatchObject({ lost: 0, happened: { kills: 1 } });
+  },
+);
 
 test('a loss is saved with its timeline, and the replay command fails again', async () => {
   const { report } = await tortureTarget(TOY, { ...SHORT, setting: 'forgets' }).catch((error) => error);

@@ -8,7 +8,7 @@ import { batchOf, fetchFrom, produce } from '../support/records.js';
 const racks = ['a', 'b', 'c'];
 const kafka = simulateKafka({ nodes: 3, racks, node: { electionMs: 3000 } });
 
-test("a consumer is sent to its rack's follower, which serves it and nobody else", async () => {
+test('a consumer is redirected to the follower in its rack, which serves it but not other consumers', async () => {
   const { name } = await kafka.createTopic();
   const first = await kafka.leaderOf(name);
   const second = (first % 3) + 1;

@@ -43,7 +43,7 @@ async function sweepTwice() {
   await sweeper.sweep();
 }
 
-test("a partition's hanging transaction is aborted, and neither a live one nor another coordinator's", async () => {
+test('a hanging transaction in a partition is aborted, while a live one and one of another coordinator stay open', async () => {
   const { name } = await kafka.createTopic();
   const partition = kafka.nodes[0].partition(name, 0);
   const [hanging, live] = [await initialized('hanging'), await initialized('live')];
@@ -63,7 +63,7 @@ test("a partition's hanging transaction is aborted, and neither a live one nor a
   expect(records.map(({ value }) => String(value))).toEqual(['foreign', 'live']);
 });
 
-test("a group's hanging offsets are dropped", async () => {
+test('offsets that a hanging transaction left pending in a group are dropped', async () => {
   const { name: topic, topicId } = await kafka.createTopic();
   const { producer } = await initialized('offsets');
   const group = await coordinatorOf(GROUP_TOPIC, 'billing');

@@ -61,7 +61,7 @@ class Coordinator {
 }
 
 test.each([false, true])(
-  'retiring an id does not change the answer to a repeated commit (version 2: %s)',
+  'retiring a transactional id does not change the answer to a repeated commit (transaction version 2: %s)',
   async (bumpsEpoch) => {
     const it = new Coordinator();
     const commits = SERIES.map((id, i) => it.run(id, i === 9 || i === 20 ? 'abort' : 'commit', bumpsEpoch));
@@ -75,22 +75,25 @@ test.each([false, true])(
   },
 );
 
-test.each([false, true])('the producer of a retired id can continue (version 2: %s)', async (bumpsEpoch) => {
-  const it = new Coordinator();
-  const commits = SERIES.map((id) => it.run(id, 'commit', bumpsEpoch));
-  await it.retire();
-  const producer = { transactionalId: SERIES[5], producerId: 5, producerEpoch: Number(bumpsEpoch), participants: [] };
-  const add = (changes = {}) => it.apply({ type: 'add', ...producer, ...changes });
-  expect(it.ids).not.toContain(SERIES[5]);
-  expect(it.machine.additionOf({ type: 'add', ...producer }).isNew).toBe(false);
-  expect([add({ producerId: 999 }), add({ producerEpoch: bumpsEpoch ? 0 : 2 })]).toEqual([UNKNOWN, UNKNOWN]);
-  expect(add()).toMatchObject({ producerId: 5, coordinatorEpoch: 1 });
-  expect(it.machine.describe(SERIES[5])).toMatchObject({ state: 'Ongoing', deadline: 100 });
-  it.apply({ type: 'marked', ...producer, ...commits[5](producer) });
-  await it.retire(1);
-  expect(it.machine.describe(SERIES[5])).toMatchObject({ state: 'CompleteCommit', coordinatorEpoch: 2 });
-  if (bumpsEpoch) expect(commits[6]({ producerEpoch: 1, result: 'abort' })).toMatchObject({ producerEpoch: 2 });
-});
+test.each([false, true])(
+  'the producer of a retired transactional id can continue (transaction version 2: %s)',
+  async (bumpsEpoch) => {
+    const it = new Coordinator();
+    const commits = SERIES.map((id) => it.run(id, 'commit', bumpsEpoch));
+    await it.retire();
+    const producer = { transactionalId: SERIES[5], producerId: 5, producerEpoch: Number(bumpsEpoch), participants: [] };
+    const add = (changes = {}) => it.apply({ type: 'add', ...producer, ...changes });
+    expect(it.ids).not.toContain(SERIES[5]);
+    expect(it.machine.additionOf({ type: 'add', ...producer }).isNew).toBe(false);
+    expect([add({ producerId: 999 }), add({ producerEpoch: bumpsEpoch ? 0 : 2 })]).toEqual([UNKNOWN, UNKNOWN]);
+    expect(add()).toMatchObject({ producerId: 5, coordinatorEpoch: 1 });
+    expect(it.machine.describe(SERIES[5])).toMatchObject({ state: 'Ongoing', deadline: 100 });
+    it.apply({ type: 'marked', ...producer, ...commits[5](producer) });
+    await it.retire(1);
+    expect(it.machine.describe(SERIES[5])).toMatchObject({ state: 'CompleteCommit', coordinatorEpoch: 2 });
+    if (bumpsEpoch) expect(commits[6]({ producerEpoch: 1, result: 'abort' })).toMatchObject({ producerEpoch: 2 });
+  },
+);
 
 test('a new instance of a retired transactional id gets a higher epoch, and fences the old instance for good', async () => {
   const it = new Coordinator();

@@ -90,7 +90,7 @@ test('a transaction is aborted at its timeout, counted from its first partition;
   expect([it.end(epoch(0), 'abort', true), it.init(epoch(0))]).toMatchObject([epoch(1), epoch(1)]);
 });
 
-test('markers are repeated, with a higher coordinator epoch, until the newest round reports them', () => {
+test('unconfirmed markers are resent with a higher coordinator epoch, and only the latest attempt can complete the transaction', () => {
   const it = coordinator();
   it.add(epoch(0));
   it.end(epoch(0), 'commit');
