@@ -71,11 +71,11 @@ const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** Estimated duration of one fault test, mostly the restart and the election. */
 const STRIKE_SECONDS = 6.5;
-/** How often a fault is injected at most, if it is expected to lose records but has not yet. */
+/** The most attempts at a fault that is expected to lose records; it is repeated until it does. */
 const STRIKE_ATTEMPTS = 3;
-/** Rounds and curves leave at most this fraction of a time budget to the fault tests. */
+/** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
-/** When fault tests run first, the optional ones leave this fraction of the time budget to the rounds. */
+/** The fraction of the time budget that is reserved for the rounds when fault tests run first. Required fault tests may use it. */
 const ROUNDS_BUDGET_SHARE = 0.7;
 /** The initial estimate of the extra rounds' duration after each round, for the progress line. */
 const EXTRA_ROUNDS_SECONDS = 20;
@@ -179,7 +179,7 @@ class Run {
     const afterRound = async (round: number, readings: readonly YardstickReading[]): Promise<boolean> => {
       const roundSeconds = this.#elapsed - began;
       const left = rounds - round - 1;
-      // Run the light loads after the minimum rounds. Two give a confidence interval and warm up the nodes' JIT.
+      // Run the light loads after the minimum number of rounds. Two rounds give a confidence interval and warm up the nodes' JIT.
       const roundsMin = this.#isShort ? Math.min(2, rounds) : 1;
       if (round + 1 === roundsMin) await this.#lightLoads(progress);
       // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.

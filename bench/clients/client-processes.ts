@@ -155,7 +155,7 @@ function ratePart({ rate, producers }: LoadShape, part: number): Pick<LoadShape,
   return rate === undefined ? {} : { rate: { ...rate, perSecond: (rate.perSecond * part) / producers } };
 }
 
-/** The processes start within milliseconds of each other, so steps are summed by index. */
+/** Sums the processes' timelines step by step, which is valid because they start within milliseconds of each other. */
 function together(timelines: readonly TimelineFigures[]): TimelineFigures {
   const [first] = timelines as [TimelineFigures];
   const steps = Math.min(...timelines.map(({ records }) => records.length));

@@ -8,7 +8,7 @@ import type { RecordSource } from '../payload/record-source.js';
 import type { CellSettings } from '../plan/plan.js';
 import type { TargetProducer } from '../load/target.js';
 
-/** The ledger of sent records covers all producers, and is final once they are drained. */
+/** The producers of one load, in one or several processes. `ledger` covers all of them, and is final once they are drained. */
 export interface Clients
   extends Pick<Load, 'ledger' | 'errors' | 'firstError' | 'inFlight' | 'warmUp' | 'measure' | 'drain' | 'close'> {
   /** Resource usage of the child processes. */

@@ -4,7 +4,7 @@
  * Machine speed varies over time, so each round's throughput is divided by the baseline's in the same round.
  *
  * P-values come from the variance of both runs and are corrected for multiple comparisons (Holm 1979): a build compared with
- * itself shows a different cell at most 5% of the time.
+ * itself reports a significant difference at most 5% of the time.
  *
  * That covers noise between rounds, but not between runs, such as file placement on disk. So differences within a tolerance never
  * fail a run.
@@ -27,7 +27,7 @@ export interface ComparedCell extends Estimate {
 
 export interface Comparison {
   readonly cells: readonly ComparedCell[];
-  /** The change common to all cells. */
+  /** The throughput change that is common to all cells. */
   readonly all: { readonly ratio: number; readonly verdict: Verdict };
   /** Cells that only one of the runs has. */
   readonly unmatched: readonly string[];

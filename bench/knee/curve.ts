@@ -6,7 +6,7 @@ import type { MeasuredCell } from '../round/round.js';
 /** The loads at which a curve is measured, as fractions of the closed-loop throughput. */
 export const CURVE_LOADS = [0.1, 0.3, 0.5, 0.7, 0.85];
 
-/** Settings that get a curve: the default, and those that do not wait for a majority or for an fsync. */
+/** Settings that get a latency curve: the default, and those that do not wait for a majority or for an fsync. */
 const CURVES: readonly Pick<CellSettings, 'acks' | 'flush'>[] = [
   { acks: 'all', flush: 'sync' },
   { acks: 1, flush: 'sync' },

@@ -16,7 +16,7 @@ export interface Knee {
   readonly isOpen: boolean;
 }
 
-/** The search stops at this relative difference. */
+/** The search stops once the lowest failing rate is within this fraction of the highest passing one. */
 const PRECISION = 0.05;
 const CONFIRMATIONS = 2;
 /** The lowest rate tried, as a fraction of the highest. */

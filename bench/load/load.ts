@@ -6,8 +6,8 @@
  * if they must. Latency counts from the moment a record was *due*, in either loop, until its callback: a stall's effect on later
  * records is counted too (no coordinated omission). Records still unsent at the end count with their wait so far.
  *
- * Only what completes inside the measured time counts for throughput; only its latency is recorded. Everything that was sent,
- * also while warming up, is in the ledger and gets verified.
+ * Throughput counts only records that complete inside the measured time. Latency also counts those that were due by its end and
+ * complete later. Everything that was sent, also while warming up, is in the ledger and gets verified.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import hdr from 'hdr-histogram-js';

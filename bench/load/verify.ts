@@ -1,8 +1,8 @@
 /**
  * Compares what is in the log with what was sent: every record, every byte, in the order of the log.
  *
- * A record is known by (run, producer, sequence), and its bytes follow from these (record-source.ts), so the comparison
- * with what it must be is exact: stronger than a hash, and as cheap.
+ * A record is identified by (run, producer, sequence), which determine its bytes (record-source.ts). So each record is compared
+ * byte for byte, which is stronger than a hash and as cheap.
  */
 import { forEachRecord } from '../../src/record/decode.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, isControlAt, lastOffsetAt } from '../../src/record/record-batch.js';
@@ -185,7 +185,7 @@ export class Verifier {
     this.#nextOffset = Math.max(this.#nextOffset, to);
   }
 
-  /** Returns each run's result. Faults of the log itself are included in all of them. */
+  /** Returns each run's result. Undecodable batches, offset gaps and unknown records belong to no run, so they count in all. */
   finish(): Verification[] {
     return this.#runs.map((run) => ({
       lost: run.countLost(),

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { quantile } from '../../harness/statistics.js';
 
 const TIMERS = 41;
-/** The tolerated timer delay. Late timers cause bursts, which up to here add about a tenth to the latency. */
+/** The tolerated timer delay. Late timers make the load bursty; a delay up to this adds about a tenth to the latency. */
 const LATE_MS = 2;
 
 /** How late a 1 ms timer fires. */

@@ -91,7 +91,7 @@ async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): 
   return results;
 }
 
-/** The part of the appended bytes that the nodes flushed directly during `work`. */
+/** The fraction of the bytes appended during `work` that the nodes flushed directly, bypassing the journal. */
 async function directPart(cluster: BenchCluster, work: () => Promise<unknown>): Promise<number> {
   const totals = async (): Promise<{ direct: number; all: number }> => {
     const journals = await Promise.all(cluster.nodeIds.map(async (id) => (await cluster.status(id)).journal));
@@ -103,7 +103,7 @@ async function directPart(cluster: BenchCluster, work: () => Promise<unknown>): 
   return (after.direct - before.direct) / (after.all - before.all);
 }
 
-/** Compares the first cluster with the better of the other two. @returns the highest median */
+/** Compares the default flush policy (the first cluster) with the better of the two fixed ones. @returns the highest median */
 async function comparePolicies(
   clusters: readonly BenchCluster[],
   rounds: number,
@@ -163,7 +163,7 @@ async function volume(workspace: Workspace, { rounds, seconds, partitions: count
   await cluster.stop();
 }
 
-/** The leader sends each record to two followers. */
+/** Measures how much of an emulated link the leader uses. It sends each record twice, once to each follower. */
 async function link(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
   const linkMbps = 1000;
   for (const roundTripMs of [1, 30]) {

@@ -15,9 +15,9 @@ import { GroupCluster, TOPIC } from './group-cluster.js';
 
 const VALUE = Buffer.alloc(100, 'x');
 const IDLE_MS = 10_000;
-/** Records per round of `cost`. */
+/** Records per round of the `cost` measurement. */
 const RECORDS = 100_000;
-/** Time between two records of one partition in `pauses`. */
+/** Time between two records of one partition in the `pauses` measurement. */
 const INTERVAL_MS = 20;
 /** The wait after a fault, long enough for a restarted node to get its leaderships back. */
 const CALM_MS = 3000;

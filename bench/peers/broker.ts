@@ -49,7 +49,7 @@ export interface Broker {
   readonly driver: () => DriverPackage;
   /** @see Contender.warmUpFactor */
   readonly warmUpFactor: number;
-  /** The path that `start` needs, or undefined if the server is not installed. */
+  /** The server's path, to pass to `start`; undefined if the server is not installed. */
   find(): string | undefined;
   /** Starts the servers. They need not be ready when it resolves. */
   start(path: string, context: PeerContext): Promise<readonly Deployment[]>;
@@ -57,7 +57,7 @@ export interface Broker {
   external(address: string): Deployment;
 }
 
-/** A topic of a system with a load driver. */
+/** A topic that is written and read through a load driver process. */
 export interface DriverLog extends EmptyLog {
   /** @param shape the fields of the load driver's `start` request */
   start(shape: Fields, source: RecordSource): Promise<RunningLoad>;

@@ -15,7 +15,7 @@ import type { Figures, PeersPlan } from './result.js';
 
 /** A topic is written for no longer than this, so that a warm-up does not fill the disk. */
 const SLICE_SECONDS = 4;
-/** Some systems update their record count only periodically. */
+/** How long to wait for acknowledged records to be counted as stored. Some systems update their count only periodically. */
 const STORED_MS = 20_000;
 const STORED_POLL_MS = 20;
 

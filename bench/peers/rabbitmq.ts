@@ -22,7 +22,7 @@ import { placeData, startServer } from './server.js';
 const NODES = 3;
 const SERVER = condaPackage('rabbitmq', '4.2.5', 'rabbitmq-server');
 const CLIENTS = ['com.rabbitmq:amqp-client:5.38.0', 'com.rabbitmq:stream-client:1.13.2'];
-/** RabbitMQ's advice for machines that are shared with other processes. */
+/** Erlang flags that turn off busy waiting, as RabbitMQ advises for machines that are shared with other processes. */
 const NO_BUSY_WAITING = '+sbwt none +sbwtdcpu none +sbwtdio none';
 
 interface Ports {

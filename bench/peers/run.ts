@@ -106,7 +106,7 @@ export class PeersRun {
       say(`starting ${peer.name}…`);
       await this.#start(peer);
     }
-    // Configurations that are compared with each other run consecutively.
+    // Sort by acknowledgement guarantee, so that configurations that are compared with each other run consecutively.
     const classes = Object.keys(ACK_CLASSES) as AckClass[];
     this.#entrants.sort((a, b) => classes.indexOf(a.contender.ack) - classes.indexOf(b.contender.ack));
   }

@@ -16,7 +16,7 @@ import { breaksPromise, leavesServersWhole, type RowResult } from './strike-resu
 import { STRIKE_SYSTEMS, type StrikeRow } from './strike-systems.js';
 
 export interface StrikeJob {
-  /** An index of STRIKE_SYSTEMS. */
+  /** The system to test, as an index into STRIKE_SYSTEMS. */
   readonly system: number;
   readonly folder: string;
   readonly keep: boolean;

@@ -60,7 +60,7 @@ export function strikesTable({ rows }: StrikesResult): TextTable {
   };
 }
 
-/** For each system, its fastest setting that lost nothing. */
+/** Returns one sentence per system, which names its fastest setting that lost no records. */
 export function strikesAdvice({ rows }: StrikesResult): string[] {
   return [...new Set(rows.map(({ title }) => title))].map((title) => {
     const struck = rows.filter((row) => row.title === title && counted(row.strikes).length > 0);

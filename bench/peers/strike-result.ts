@@ -68,7 +68,7 @@ export interface Audit {
 }
 
 export interface StrikeTimes {
-  /** When the disks were synced. Later records are at risk. */
+  /** When the disks were last synced before the fault. Only records acknowledged after that can be lost. */
   readonly loadedFrom: number;
   readonly struckAt: number;
   /** When the killed servers had exited. */

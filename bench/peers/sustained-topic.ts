@@ -12,7 +12,7 @@ const REPLICAS = 3;
 const WARM_UP_SECONDS = 1;
 /** The retention time is longer than either system delays writing a segment, so that nothing is deleted before it has reached the device. */
 const RETAINED_SECONDS = 10;
-/** Records per second for which the retention of a closed loop is sized. */
+/** The rate, in records per second, that is assumed when sizing the retention of a load without a fixed rate. */
 const FULL_RATE = 64_000;
 const SEGMENT_BYTES = { min: 8 * MIB, max: 256 * MIB };
 

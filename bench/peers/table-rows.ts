@@ -158,7 +158,7 @@ export function columnsOf({ work, call }: TableRow): Column[] {
   );
 }
 
-/** Kafka's own defaults, which make the small requests that most applications send. */
+/** The default settings of Kafka's producer, which give the small requests that most applications send. */
 const CLIENT_DEFAULTS = { 'batch.size': 16_384, 'linger.ms': 5, 'max.in.flight.requests.per.connection': 5 };
 
 /** Options for the driver's `create`. */
@@ -172,7 +172,7 @@ export function optionsOf({ partitions, sustained, rate }: Work, setup: Setup): 
   };
 }
 
-/** One measurement of each round: a setup together with a client call. */
+/** One thing that is measured in every round: a system's setup, together with the client method that drives it. */
 export interface Entry {
   readonly name: string;
   readonly setup: Setup;

@@ -13,7 +13,7 @@ import { rabbitmq } from './rabbitmq.js';
 import { rocketmq } from './rocketmq.js';
 
 const GROWTH_MS = 100;
-/** The young generation of Varve's client, about as large as in the Java client's 512 MiB heap. */
+/** V8 flags that make the young heap generation of Varve's client about as large as in the Java client's 512 MiB heap. */
 const YOUNG_GENERATION = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 
 interface VarveBroker extends Pick<Broker, 'name' | 'driver' | 'warmUpFactor'> {
@@ -100,7 +100,7 @@ export const varveClient = varveBroker({
     build: () => {},
     command: () => [process.execPath, ...YOUNG_GENERATION, compiled('bench/peers/varve-driver.js')],
   }),
-  // The warm-up is a third of Kafka's. With large batches, a node's code runs so seldom that V8 takes half a minute to optimize it.
+  // A third of Kafka's warm-up in `--table`. With large batches, a node's code runs so seldom that V8 takes 30 s to optimize it.
   warmUpFactor: 6,
   launch: {},
   row: { name: 'Varve', ack: 'majority-disk', settings: '' },

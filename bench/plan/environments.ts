@@ -27,7 +27,7 @@ export function environmentLabel(name: EnvironmentName = 'local'): string {
   return name === 'local' ? name : `${name} (emulated)`;
 }
 
-/** Applies the flags to the emulated environment, or else to the local one. @throws VarveError INVALID_CONFIG */
+/** Applies the disk and network limit flags to the emulated environment, or else to the local one. @throws VarveError INVALID_CONFIG */
 export function withLimits(environments: readonly BenchEnvironment[], flags: LimitFlags): readonly BenchEnvironment[] {
   const limit = (name: keyof Limits, flag: string, text: string | undefined, parse: (text: string) => number) =>
     text === undefined ? {} : { [name]: text.trim() === '0' ? 0 : named(flag, () => parse(text)) };

@@ -1,4 +1,4 @@
-/** What each setting may lose in each fault: docs/reference/durability.md as a function. Measured losses are checked against it. */
+/** What each setting may lose in each fault, as docs/reference/durability.md states it. Measured losses are checked against this. */
 import type { Acks } from '../../src/client/options.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { resolveStoreOptions } from '../../src/log/resolved-options.js';
@@ -28,7 +28,7 @@ export function promiseOf(fault: Fault, acks: Acks, flush: FlushMode): LossPromi
   };
 }
 
-/** The weakest guarantee over all faults, whichever of them a run injected. */
+/** A setting's weakest guarantee over all kinds of fault, including those that a run did not inject. */
 export function weakestPromise({ acks, flush }: Pick<CellSettings, 'acks' | 'flush'>): LossPromise {
   const promises = FAULT_NAMES.map((fault) => promiseOf(fault, acks, flush));
   return promises.find(({ mayLose }) => mayLose !== 'nothing') ?? (promises[0] as LossPromise);

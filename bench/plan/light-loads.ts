@@ -5,7 +5,7 @@ const RECORDS_PER_SECOND = 5000;
 const BYTES_PER_SECOND = 5 * 2 ** 20;
 /** The moderate load's share of the maximum rate. */
 const MODERATE_SHARE = 0.5;
-/** The default of Kafka's Java client and of librdkafka. */
+/** The default linger time of Kafka's Java client and of librdkafka. */
 const LINGER_MS = 5;
 
 export interface LightLoad {

@@ -171,7 +171,10 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
   },
 };
 
-/** An idempotent producer has five batches per partition in flight. Without batching, a larger window would only take long to drain. */
+/**
+ * The records in flight per producer. It is capped for unbatched records with acks=all: an idempotent producer sends only five batches per
+ * partition at a time, so a larger window would only take long to drain.
+ */
 export function windowOf({ window }: BenchPlan, { acks, batch, partitions = 1 }: CellSettings): number {
   return acks === 'all' && batch === 'record' ? Math.min(window, BASE.window * partitions) : window;
 }

@@ -3,7 +3,7 @@ export interface Variant {
   readonly partitions?: number;
   /** The replication factor. */
   readonly replicas?: number;
-  /** Connections of the client process. */
+  /** The number of producers, each with its own connection. */
   readonly producers?: number;
   /** How long a batch waits for more records. */
   readonly lingerMs?: number;

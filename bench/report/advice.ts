@@ -1,7 +1,7 @@
 /**
  * Derives the report's three recommendations. A verdict departs from the reference setting only for a clear gain in throughput or
- * in bytes, so that repeated runs agree. Speed never outweighs a guarantee: the answer on acks and flush is the safe setting,
- * with its price.
+ * in bytes, so that repeated runs agree. Speed never outweighs a guarantee: for acks and flush it recommends the safe setting,
+ * and states what that costs.
  */
 import { bytes, milliseconds, ratio } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';

@@ -11,7 +11,7 @@ import { lostText, type TextTable, VIOLATED } from './loss-tables.js';
 
 export interface OverviewRow {
   readonly label: string;
-  /** The setting guarantees no loss, whatever this run observed. */
+  /** Whether the setting guarantees that nothing is lost, regardless of what this run observed. */
   readonly isSafe: boolean;
   readonly lost: string;
 }

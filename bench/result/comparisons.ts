@@ -43,7 +43,7 @@ export interface Decision extends Omit<PairedRatio, 'verdict'> {
   readonly verdict: 'higher' | 'lower' | 'same' | 'undecided';
 }
 
-/** The inherited ratio and verdict refer to throughput. */
+/** Compares one setting with the reference setting. The inherited ratio and verdict refer to throughput. */
 export interface SettingComparison extends PairedRatio {
   /** The comparison that decides on this setting. Absent in the results of earlier releases. */
   readonly decision?: Decision;

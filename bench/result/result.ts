@@ -101,7 +101,7 @@ export interface CellRound extends RoundFigures {
   /** Uncompressed size of the batches ÷ their stored size. */
   readonly compressionRatio: number;
   readonly verified: Verification;
-  /** records/s ÷ the baseline's in the same round, which is never emulated. Absent in a run without 'local'. */
+  /** Throughput ÷ that of the local baseline in the same round. Absent if the run has no 'local' environment. */
   readonly ratioToFloor?: number;
   /** In an open loop, the number of records by which the load generator fell behind its schedule. */
   readonly behindRecords?: number;
@@ -178,7 +178,7 @@ export interface KillResult {
   readonly acks: CellSettings['acks'];
   readonly flush: CellSettings['flush'];
   readonly recordBytes: number;
-  /** Records acknowledged before the leader was killed, and in all. */
+  /** Records acknowledged before the leader was killed. `acknowledged` counts those of the whole test. */
   readonly acknowledgedBeforeKill: number;
   readonly acknowledged: number;
   readonly inFlightAtKill: number;
@@ -210,7 +210,7 @@ export interface StrikeFigures {
 export interface SurvivalResult {
   readonly fault: Fault;
   readonly settings: CellSettings;
-  /** Records acknowledged before the fault, and in all. */
+  /** Records acknowledged before the fault. `acknowledged` counts those of the whole test. */
   readonly acknowledgedBeforeKill: number;
   readonly acknowledged: number;
   readonly inFlightAtKill: number;
@@ -283,7 +283,7 @@ export interface BenchResult {
   readonly survival: readonly SurvivalResult[];
   /** Fault results of one setting at its maximum rate, and of the same with another batch size, linger time and codec. */
   readonly lossByBatching: readonly SurvivalResult[];
-  /** How power was cut; both absent when no power cut was requested. */
+  /** How power was cut. This and `powerCutSimulated` are absent if no power cut was requested. */
   readonly powerCut?: string;
   readonly powerCutSimulated?: boolean;
   /** Payload figures for each record size. */

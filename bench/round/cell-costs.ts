@@ -146,7 +146,7 @@ export function costsPerRecord(
   const records = after.logEnd - before.logEnd;
   const ofNodes = (pick: (node: NodeStatus) => number): number =>
     (sum(after.nodes.map(pick)) - sum(before.nodes.map(pick))) / records;
-  // Inbound connections cover all traffic exactly once. Older builds, in `bench ab`, do not report their traffic.
+  // Counting only accepted connections covers all traffic exactly once. Older builds, in `bench ab`, do not report their traffic.
   const networkBytes = ofNodes(({ traffic }) => traffic?.bytesIn + traffic?.bytesOut);
   return {
     clientCpuUs: sum(processes.map(({ role, cpuUsPerRecord }) => (role === 'client' ? cpuUsPerRecord : 0))),

@@ -6,7 +6,7 @@ import { Progress } from '../../harness/report/progress.js';
 import type { Workspace } from '../machine/workspace.js';
 import { readYardstick, syncDisks, type YardstickReading } from '../machine/yardstick.js';
 
-/** Long enough for the JIT to compile most of the write path. */
+/** The default warm-up before the first round, long enough for the JIT to compile most of the write path. */
 export const FIRST_LOAD_SECONDS = 8;
 const WARM_UP_SECONDS = 0.5;
 /** Estimated setup and teardown time of a step, in addition to its load time. */

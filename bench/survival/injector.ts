@@ -38,7 +38,7 @@ export interface Blow {
 export async function inject(target: FaultTarget, fault: Fault, load: StruckLoad): Promise<Blow> {
   const { servers, power } = target;
   const kind = faultKind(fault);
-  // Preparing a power cut is slow, so a fault on all nodes, which needs no leader lookup, prepares during the load.
+  // Preparing a power cut is slow, so do it during the load if all nodes are hit. A leader fault must first find the leader.
   const indexes = kind.nodes === 'all' ? [...servers.keys()] : [await load.loaded.then(load.leader)];
   const struck = indexes.map((i) => servers[i]!);
   const isolation = kind.cutOffMs === undefined ? undefined : target.isolate(indexes[0]!);

@@ -561,7 +561,7 @@ TEST_CASE("repeated flush requests do not postpone the first one") {
   const uint64_t last_of_file = fixture.append(log, bytes_of("none"), FlushMode::none);
   const uint64_t flushed = fixture.append(log, bytes_of("none"), FlushMode::none);
   CHECK(fixture.journal->request_flush() == flushed);
-  // Rolling syncs the full file. The thread then holds the next group, and waits for the next file.
+  // Switching files syncs the full one. The journal thread then holds the next group, and waits for the next file.
   fixture.await_durable(last_of_file);
   const uint64_t later = fixture.append(log, bytes_of("none"), FlushMode::none);
   fixture.journal->request_flush();

@@ -109,7 +109,7 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
     giveUp();
     if (isPolling) void consumer.close();
   };
-  // `write` handles errors. Without a listener they would crash the process.
+  // `write` handles stdout's errors. This listener only keeps them from crashing the process.
   process.stdout.on('error', () => {});
   process.once('SIGINT', interrupt);
   process.once('SIGTERM', interrupt);
@@ -186,7 +186,7 @@ function isBehind(consumer: Consumer, ends: ReadonlyMap<number, number>): boolea
 /** @returns false if the reader has closed the pipe */
 function write(bytes: Buffer): Promise<boolean> {
   return new Promise((resolve, reject) => {
-    // For a file, process.stdout ignores short writes.
+    // Write to a file directly, because process.stdout would ignore a short write and lose output.
     if (!(process.stdout instanceof Socket)) {
       try {
         writeFileSync(1, bytes);

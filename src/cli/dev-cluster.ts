@@ -154,7 +154,7 @@ export class DevCluster {
     const child = spawn(process.execPath, [this.#program, 'node', ...this.#flagsOf(id)], {
       stdio: ['pipe', 'ignore', log, 'ipc'],
       env: { ...process.env, VARVE_DISK: process.env['VARVE_DISK'] || 'auto', [DEV_NODE_VARIABLE]: '1' },
-      // Ctrl-C must not reach the nodes: a command may need them while it cleans up. On Windows, a hidden console does that.
+      // Keep Ctrl-C from the nodes, since the child command may need them while it cleans up. On Windows, `windowsHide` does that.
       detached: process.platform !== 'win32',
       windowsHide: true,
     });

@@ -82,7 +82,7 @@ Examples:
     .action(dev);
 }
 
-/** Passed to the nodes as text, but validated here, so that a mistake gives one error instead of three failed processes. */
+/** Collects `--topic` values. They are validated here, so that a mistake gives one error instead of three failed nodes. */
 function topics(text: string, previous: readonly string[] = []): string[] {
   argument(topicSpec)(text);
   return [...previous, text];

@@ -147,7 +147,7 @@ function freeze(): void {
   }
 }
 
-/** Waits until the node's metadata lists all nodes and leaders. @returns warnings */
+/** Waits until the node's metadata lists all nodes and leaders. @returns a warning for each declared topic that was deleted */
 async function formed(node: Node, brokers: readonly string[]): Promise<string[]> {
   const { cluster, options } = node;
   await cluster.sync({ timeoutMs: FORMING_MS });

@@ -98,9 +98,9 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
 }
 
 /**
- * How much garbage may gather before V8 collects the whole heap, as a percentage of what lives in it. The live heap of a
- * node is small (10 MB), its garbage is mostly network buffers, and by default 10 MB of those are enough for a full
- * collection of some 10 ms: at 50 MB/s eleven a second. At 1000 % it is one a second, for about 90 MB of memory.
+ * How much garbage may accumulate before a full garbage collection, as a percentage of the live heap. A node's live heap is small (10 MB)
+ * and its garbage is mostly network buffers. By default 10 MB of those trigger a full collection of about 10 ms, eleven times a second at
+ * 50 MB/s. At 1000 % there is one a second, at a cost of about 90 MB of memory.
  */
 export const HEAP_GROWING_PERCENT = 1000;
 
@@ -122,7 +122,7 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
 /**
  * Starts the node, then its brokers and its metrics port.
  * @returns the brokers' listeners and the metrics port, by name
- * @throws VarveError after closing the node, whose directory would otherwise look as after a crash
+ * @throws VarveError if any of them cannot start. A started node is closed first, so that its next start needs no crash recovery.
  */
 async function start(
   options: NodeOptions,

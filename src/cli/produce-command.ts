@@ -43,7 +43,7 @@ interface ProduceFlags extends BrokerFlags {
   readonly compression: Compression;
 }
 
-/** The length limit of a JSON line, which may spell one byte with six characters. */
+/** The length limit of a JSON line, in which an escape such as \u0000 takes six characters for one byte. */
 const JSON_LINE_BYTES_MAX = 6 * MAX_STORED_BATCH_BYTES;
 
 export function produceCommand(): Command {
@@ -196,7 +196,7 @@ class LineWriter {
     return record;
   }
 
-  /** A copied record without a key stays in its partition if the topic has it, which keeps its order. */
+  /** Chooses a record's partition. A keyless record stays in the partition that its line names, if that exists, to keep its order. */
   #place({ partition: source, ...record }: LineRecord, { partitions }: TopicMetadata): ProducerRecord {
     const { keepPartition = false } = this.#flags;
     if (keepPartition && source === undefined) {

@@ -431,7 +431,7 @@ export function tlsOptions({ certFile, keyFile, caFile }: Partial<Readonly<Recor
 }
 
 /**
- * Merges the settings of the file and the flags (a flag wins); both map a setting's key to the value that was read.
+ * Builds the node's settings from `values`, the parsed values of the file and the flags by setting key.
  * @param own the program's own brokers besides Varve's
  * @throws VarveError INVALID_CONFIG that names what is missing
  */

@@ -23,7 +23,7 @@ export const BUILT_IN_EXCHANGES: readonly string[] = [
   'amq.match',
 ];
 
-/** A routing key, which may be empty. */
+/** Reads an AMQP short string, such as a routing key. It may be empty. */
 export function shortText(given: Given): string {
   const text = given.text();
   if (Buffer.byteLength(text) <= SHORT_STRING_BYTES_MAX) return text;
@@ -127,7 +127,7 @@ function reserved(name: string): string {
   return `${quoted(name)} begins with "amq.", which is reserved`;
 }
 
-/** The reply text without the name of its code. */
+/** An AMQP error's text without its prefix, such as "PRECONDITION_FAILED - ". */
 export function detailOf(error: AmqpError): string {
   return error.message.replace(/^\w+ - /, '');
 }

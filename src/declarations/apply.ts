@@ -19,7 +19,7 @@ export type ApplyEach = <Item extends { readonly where: string }>(
   action: (item: Item) => Promise<unknown>,
 ) => Promise<void>;
 
-/** The options that the named listener needs for the plan. */
+/** The users and virtual hosts of the plan, as options for the named listener. */
 export function listenerOptionsFor(
   plan: Plan,
   listener: string,

@@ -30,7 +30,7 @@ const FORMS: Readonly<Record<string, (hosts: readonly string[], login: Login | u
   http: ([host]) => `http://${host}`,
 };
 
-/** Kafka's and Varve's own clients take bootstrap servers with commas between them. */
+/** A listener's URL for clients. For Kafka's and Varve's own clients, it is a comma-separated list of bootstrap servers. */
 export function clientUrl(listener: string, addresses: readonly HostAndPort[], login?: Login): string {
   const hosts = addresses.map(formatAddress);
   return FORMS[listener]?.(hosts, login) ?? hosts.join(',');

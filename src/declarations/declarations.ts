@@ -75,9 +75,9 @@ export interface Declarations {
   readonly bindings?: readonly DeclaredBinding[];
   /** AMQP virtual hosts besides `/`. */
   readonly vhosts?: readonly string[];
-  /** Passwords by user name. With users, the clients of every listener must log in. A user of `definitions` gets this password. */
+  /** Passwords by user name. If there are any, all clients must log in. They override the same users' passwords in `definitions`. */
   readonly users?: Readonly<Record<string, string>>;
-  /** RabbitMQ's `definitions.json`, in addition to the rest: its path, or its parsed contents. */
+  /** RabbitMQ's `definitions.json` to import as well: its path, or its parsed contents. */
   readonly definitions?: string | URL | object;
 }
 

@@ -1,6 +1,6 @@
 /**
  * What an export adds to RabbitMQ's definitions, so that an import restores what clients declared. An entry has a key only if it
- * needs it. Exports are kept, so these keys must stay readable.
+ * needs it. Users keep old exports, so later releases must still read these keys.
  *
  *   varve_arguments       the AMQP field table in base64, if JSON would change a value or an import would question an argument
  *   varve_settings        of a queue that was not declared over AMQP: the settings that its arguments cannot express

@@ -75,7 +75,7 @@ export class Given {
   }
 
   get isMapping(): boolean {
-    // Test the tag, because jest gives each test file its own `Object`.
+    // Use `toString` instead of comparing prototypes, because jest gives each test file its own `Object`.
     return Object.prototype.toString.call(this.value) === '[object Object]';
   }
 

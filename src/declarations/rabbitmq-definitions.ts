@@ -70,7 +70,7 @@ export function parseDefinitions(text: string, name: string): unknown {
   }
 }
 
-/** V8 gives no position for an unexpected token, so this bisects for the fewest lines that no further text could make valid. */
+/** Finds the line of a JSON syntax error by bisection, since V8 gives no position for an unexpected token. */
 function firstInvalidLine(text: string): number {
   const lines = text.trimEnd().split('\n');
   let [low, high] = [1, lines.length];

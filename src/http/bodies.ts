@@ -6,7 +6,7 @@ import { HttpError } from './api/failures.js';
 const PARSED_BYTES = { container: 56, value: 8 };
 const [QUOTE, BACKSLASH, BRACE, BRACKET, COMMA] = Buffer.from('"\\{[,');
 
-/** Estimates what a JSON text takes in memory beyond its length, a chunk at a time. */
+/** Estimates, a chunk at a time, how much more memory a JSON text takes once parsed than as text. */
 class Expansion {
   #isInString = false;
   #isEscaped = false;

@@ -72,7 +72,7 @@ export class Logins {
       throw notLoggedIn(`invalid client certificate (${(socket as TLSSocket).authorizationError})`);
     }
     const authorization = c.req.header('authorization');
-    // Tools for RabbitMQ always send a password. Like the brokers' listeners, one without users ignores it.
+    // RabbitMQ's tools always send a password. A listener without users ignores it, as the brokers' listeners do.
     const login =
       authorization !== undefined && this.hasUsers ? await this.#checkHeader(c, authorization) : this.#sessionOf(c);
     if (login !== undefined) return this.#callerFor(c, login);

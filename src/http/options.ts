@@ -15,7 +15,7 @@ export interface HttpOptions extends Omit<ListenerOptions, 'maxConnectionBytes' 
   readonly processes?: NodeProcesses | undefined;
 }
 
-/** The options that all listeners have. @throws VarveError INVALID_CONFIG */
+/** Checks the HTTP-specific options, and returns the rest, which all listeners share. @throws VarveError INVALID_CONFIG */
 export function sharedOptionsOf(options: HttpOptions): ListenerOptions {
   const { allowedHosts = [], processes, ...shared } = options;
   const isHost = (host: unknown): boolean => typeof host === 'string' && /^[\w.-]+$/.test(host);

@@ -14,7 +14,7 @@ import type { HttpEnv } from './api/handler.js';
 const MIB = 2 ** 20;
 const ESTIMATED_BYTES = { messages: 32 * MIB, other: MIB };
 const RETURNS_MESSAGES = /^\/v1\/(?:topic\/(?:records?|export)|queue\/messages?)$|^\/api\/queues\/.+\/get\/?$/;
-/** The copies of a response in memory: one as text, and one as bytes. */
+/** How many copies of a response are in memory at once: one as text, and one as bytes. */
 const COPIES = 2;
 const SLICE_BYTES = 256 * 1024;
 const WAIT_MS = 30_000;

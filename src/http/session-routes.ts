@@ -9,7 +9,7 @@ import { object, text } from './api/parsers.js';
 import { Bodies } from './bodies.js';
 import type { Logins } from './logins.js';
 
-/** A separate budget, so that unauthenticated clients cannot use up that of authenticated requests. */
+/** Size limits of login request bodies. The total is separate, so that unauthenticated clients cannot starve authenticated ones. */
 const LOGIN_BYTES = { each: 8192, all: 32 * 2 ** 20 };
 const LOGIN = object<{ user: string; password: string }>({ user: text(1024), password: text(4096) });
 

@@ -1,4 +1,4 @@
-/** Parses network addresses and broker lists, for flags, files and client options. Errors follow values.ts. */
+/** Parses network addresses and broker lists, for flags, files and client options. Errors have the form that values.ts describes. */
 import { invalidValue, parseList } from './values.js';
 
 export interface HostAndPort {

@@ -85,13 +85,13 @@ const DURATION_UNITS: readonly (readonly [RegExp, number])[] = [
 ];
 
 /**
- * `500ms`, `90s`, `1.5m`, `1h30m`, `7d`, `2 weeks`.
- * @param unit of a number without a unit, of `bounds` and of the result. Milliseconds must come out whole.
+ * Parses a duration: `500ms`, `90s`, `1.5m`, `1h30m`, `7d`, `2 weeks`.
+ * @param unit the unit of a bare number, of `bounds` and of the result. With 'ms', the result must be an integer.
  */
 export function parseDuration(text: string, unit: 'ms' | 's', bounds: Bounds = NON_NEGATIVE): number {
   const duration = withoutGrouping(text);
   const isBare = unit === 'ms' ? INTEGER.test(duration) : duration !== '' && !Number.isNaN(Number(duration));
-  // Fifteen digits drop the noise of binary fractions: 1.1 × 1000 is 1100.0000000000002.
+  // Round to 15 digits to remove floating-point error: 1.1 × 1000 is 1100.0000000000002.
   const value = isBare ? Number(duration) : Number((sumOfParts(duration) / (unit === 's' ? 1000 : 1)).toPrecision(15));
   if (Number.isNaN(value)) {
     const bare = unit === 's' ? 'seconds' : 'milliseconds';

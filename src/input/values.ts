@@ -50,7 +50,7 @@ export function parseList(text: string): string[] {
   return items;
 }
 
-/** A leading `~` or `~/` is the home directory. Shells leave it alone in quotes and in `--flag=~/x`; YAML always does. */
+/** Expands a leading `~` or `~/` to the home directory. Shells do not expand it in quotes or in `--flag=~/x`, and YAML never does. */
 export function parsePath(text: string): string {
   return text.replace(/^~(?=\/|$)/, () => homedir());
 }

@@ -47,7 +47,7 @@ export const isMap = <K, V>(node: unknown): node is YAMLMap<K, V> => yaml().isMa
 export const isScalar = (node: unknown): node is Scalar => yaml().isScalar(node);
 export const isSeq = <T>(node: unknown): node is YAMLSeq<T> => yaml().isSeq(node);
 
-/** The text for `parseYaml`. @throws VarveError INVALID_CONFIG */
+/** Reads a YAML file's text, for `parseYaml`. @throws VarveError INVALID_CONFIG */
 export function readYamlText(path: string): string {
   return readTextFile(path, { maxBytes: MAX_BYTES, allowInvalid: true });
 }

@@ -1,7 +1,7 @@
 /**
  * The result of inspecting a data directory: plain data, printed by `varve inspect`.
  *
- * A finding is `damage` when durable bytes are corrupted or missing, a `note` when it is worth knowing and costs nothing (a torn
+ * A finding is `damage` when durable bytes are corrupted or missing, a `note` when it is worth knowing but harmless (a torn
  * write that recovery cuts, an index that is rebuilt).
  */
 import type { LogPosition, RecoveryReport } from '../log/log.js';
@@ -69,7 +69,7 @@ export interface SegmentInspection {
   readonly base: number;
   readonly tag: number;
   readonly end: number;
-  /** Bytes of whole batches, and of the file. */
+  /** The bytes of the segment's whole batches. `fileBytes` is the size of its file. */
   readonly length: number;
   readonly fileBytes: number;
   /** The segment's state. `sealed`: rolled and checkpointed; `rolled`: rolled since the last checkpoint; `active`: takes the next append. */

@@ -156,7 +156,7 @@ function offsetsText(range: DamagedRange): string {
   return lastOffset === undefined ? `, from offset ${baseOffset} on` : `, offsets ${baseOffset} to ${lastOffset}`;
 }
 
-/** Marks index files that only recovery would write as rebuilt, not as present. */
+/** Reports an index as 'rebuilt' if the dry run of recovery wrote it, and the file on disk is missing or different. */
 async function asStored(
   files: ReadableFiles,
   stored: ReadableFiles,

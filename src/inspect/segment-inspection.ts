@@ -36,7 +36,7 @@ export interface SegmentLook {
   readonly base: number;
   readonly end: number;
   readonly length: number;
-  /** Whether the checkpoint says that the segment's seal is written. */
+  /** Whether the checkpoint says that the segment's `.seal` file is written. */
   readonly sealed: boolean;
   /** The epoch of the batch before this segment; −1 if unknown. */
   readonly epoch: number;

@@ -42,7 +42,7 @@ const counter = (name: string, help: string, value: (figures: NodeFigures) => nu
   samples: ({ figures }) => [[value(figures)]],
 });
 
-/** One series for each partition. */
+/** Defines a gauge with one series for each partition. */
 const ofPartitions = (name: string, help: string, value: (replica: Replica) => number): Definition => ({
   name: `varve_partition_${name}`,
   type: 'gauge',

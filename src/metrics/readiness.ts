@@ -13,7 +13,7 @@ export function readinessOf(figures: NodeFigures): { ready: boolean; reasons: st
 /** The reasons why the node is not ready; empty if it is ready. */
 export function notReadyBecause(figures: LoadActivity['figures']): string[] {
   const { nodeId, diskFailed, store, missingFounders, partitions, replication } = figures;
-  // While an internal log gains replicas, its voters stay ready: they serve even if a new node cannot catch up.
+  // An internal log that is gaining voters delays only the new nodes. Existing voters stay ready even if a new one cannot catch up.
   const growing = replication.internalLogs.filter(({ voters, isGrowing }) => isGrowing && !voters.includes(nodeId));
   const reasons: [boolean, string][] = [
     [diskFailed, 'the disk has failed: the node only serves reads of committed records'],

@@ -89,7 +89,8 @@ export class FileStore implements ObjectStore {
         else if (stats.isDirectory()) folders.push(`${key}/`);
         else if (key.startsWith(prefix)) yield { key, size: stats.size, modifiedMs: stats.mtimeMs };
       }
-      // A deleted object may have a successor, and the pruning of backups must see one of the two. So read the folder again.
+      // An entry vanished during the listing. A new object may have replaced it, and backup pruning must see one of the two, so read the
+      // folder again.
       if (hasLostEntries) folders.push(folder);
     }
   }
@@ -155,7 +156,7 @@ async function moveInto(upload: string, path: string): Promise<void> {
   }
 }
 
-/** Node's recursive mkdir never ends where nothing can be created, as in /proc. @returns the outermost folder that was missing */
+/** Like `mkdir -p`. Node's recursive mkdir hangs where nothing can be created, as in /proc. @returns the outermost missing folder */
 async function makeFolders(path: string): Promise<string | undefined> {
   if (path === dirname(path) || (await unlessMissing(stat(path))) !== undefined) return undefined;
   const outer = await makeFolders(dirname(path));

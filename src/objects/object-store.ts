@@ -1,5 +1,5 @@
 /**
- * The object store interface: what tiered topics and backups ask of S3. It is injected, so that the simulator can fail it.
+ * The object store interface: what tiered topics and backups ask of S3. It is injected, so that the simulator can make it fail.
  *
  * Fault model. Any call may fail or hang. A `put` or `delete` that failed or was aborted may still take effect, even later. An object
  * appears whole or not at all, and reads and listings see a `put` that has returned. Stored bytes may be corrupted: readers check them.

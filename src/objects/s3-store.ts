@@ -69,7 +69,7 @@ export class S3Store implements ObjectStore {
   async get(key: string, options: CallOptions & { position?: number; length?: number } = {}): Promise<Buffer> {
     const { position = 0, length, signal } = options;
     const name = this.#nameOf(key);
-    // HTTP has no empty range.
+    // Request at least one byte, since HTTP cannot express an empty range.
     const last = length === undefined ? '' : position + Math.max(length, 1) - 1;
     const range = position === 0 && length === undefined ? {} : { Range: `bytes=${position}-${last}` };
     const bytes = await this.#call(`read ${key}`, signal, async (sending) => {
@@ -183,7 +183,7 @@ function createClient({ endpoint, region: given }: S3Address, idleTimeoutMs: num
         // Older servers require this checksum.
         if (commandName === 'DeleteObjectsCommand')
           headers['content-md5'] = createHash('md5').update(body!).digest('base64');
-        // The signer would hash the body on the event loop.
+        // Hash the body asynchronously here, or the request signer would do it on the event loop.
         else if (body instanceof Uint8Array)
           headers['x-amz-content-sha256'] = Buffer.from(await subtle.digest('SHA-256', body)).toString('hex');
         return next(args);

@@ -1,4 +1,4 @@
-/** One node with many partitions, first nearly empty and then with a reflinked copy of one written partition in each. */
+/** Measures one node with many partitions: first nearly empty, then each filled with a reflinked copy of one written partition. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
   constants,
@@ -114,7 +114,7 @@ async function produceOnce(cluster: SizedCluster, partitions: number): Promise<v
   await sweep(producer, partitions).finally(() => producer.close());
 }
 
-/** Starts the stopped node, and leaves it running. */
+/** Starts the stopped node, and measures its start-up, CPU, memory and checkpoint costs. Leaves the node running. */
 async function exercise(cluster: SizedCluster, { partitions, rounds, seconds }: Sizes): Promise<Figures> {
   let peakBytes = 0;
   const sampler = setInterval(() => {

@@ -94,7 +94,7 @@ export class SizedCluster {
     return join(this.data, partitionDirectory(topic, partition, topicId));
   }
 
-  /** Replaces the topic's rows in the checkpoint of the stopped node. */
+  /** Rewrites the state of the topic's partitions in the stopped node's checkpoint file. */
   editRows(edit: (row: LogState, partition0: LogState) => LogState): void {
     const file = join(this.data, CHECKPOINT_FILE);
     const checkpoint = decodeCheckpoint(readFileSync(file), file);

@@ -7,7 +7,7 @@ namespace {
 
 // A log counts towards a fixed direct-flush threshold only with this many pending bytes, or a quarter of the threshold if less.
 constexpr uint64_t kShareBytes = uint64_t{24} << 10;
-// An append of at most 1/6 of the per-log minimum above does not count, since direct flush costs a system call per append.
+// Appends of at most 1/6 of the per-log minimum above are not counted, since direct flush costs a system call per append.
 constexpr uint64_t kShortPerShare = 6;
 
 }  // namespace

@@ -34,8 +34,8 @@ class DirectFlush {
   // A threshold value that lets `FlushPolicy` decide.
   static constexpr uint64_t kMeasured = UINT64_MAX;
 
-  // Takes two thresholds for a direct flush: for records that a caller waits for, and for records that only the async bound or
-  // their size forces out. 0 disables direct flush.
+  // Takes the minimum pending bytes for a direct flush: one for records that a caller waits for, and one for records that are written only
+  // because of a time or size limit. 0 disables direct flush.
   DirectFlush(uint64_t awaited_min_bytes, uint64_t relaxed_min_bytes)
       : awaited_min_bytes_(awaited_min_bytes), relaxed_min_bytes_(relaxed_min_bytes) {}
 
@@ -53,7 +53,7 @@ class DirectFlush {
 
   FlushPolicy& policy() { return policy_; }
 
-  // Tracks a journalled record. Call it for every one, in order.
+  // Remembers the epoch and generation of a journalled record's log. Call it for every journalled record, in order.
   void note(const PendingRecord& record, bool log_awaits_marks = false);
   // Adds a durable mark for a directly flushed record. Call it once the record's segment is synced.
   void add_mark(const PendingRecord& record, Clock::time_point now);

@@ -11,24 +11,24 @@ constexpr double kAveragedSamples = 16;
 constexpr uint64_t kSmallGroupBytes = 32 << 10;
 // A segment's fsync costs at least as much as this many bytes: it writes the last page again, and the inode.
 constexpr double kSegmentMinBytes = 24 << 10;
-// It also costs at least this many journal fsyncs, since it commits the file system's metadata and takes CPU time from the appends.
-// That bound is capped, because on a slow device most of an fsync is waiting, which concurrent ones share.
+// A segment's fsync also costs at least this many journal fsyncs, since it commits file system metadata and takes CPU time from the
+// appends. That bound is capped, because on a slow device an fsync mostly waits, and concurrent fsyncs share the wait.
 constexpr double kSegmentMinFsyncs = 3;
 constexpr double kSegmentMinFsyncsCapMs = 1;
 // Only direct flushes measure the cost of a segment's fsync. So that a bad estimate is not permanent, it decays with this half-life per
 // sample.
 constexpr double kHalfLifeMs = 1000;
-// Only journal groups measure a byte's cost, so one direct flush in this many leaves a quarter of its logs to the journal.
+// The per-byte cost is measured on journal writes, so one direct flush in this many leaves a quarter of its logs to the journal.
 constexpr uint64_t kFlushesPerProbe = 32;
 // A direct flush counts as long if writing its bytes takes this many times as long as its fsyncs.
 constexpr double kLongRunFactor = 8;
 
-// Direct flush begins only with a run of this size. Without a backlog, long times come from a busy CPU or from other programs.
+// Direct flush begins only when this many bytes are pending. With fewer, slow syncs come from a busy CPU or from other programs.
 constexpr uint64_t kBacklogBytes = 256 << 10;
 constexpr double kBalanceMaxMs = 200;
 // The time that one direct flush saves or loses is capped at this, and at the time since the previous run.
 constexpr double kRunMaxMs = 25;
-// Direct flush must save this fraction of the elapsed time.
+// Direct flush is used only if it saves at least this fraction of the elapsed time.
 constexpr double kMinSavedPart = 0.01;
 
 }  // namespace

@@ -25,11 +25,11 @@ struct LogShare {
 
 class FlushPolicy {
  public:
-  // Writing and fsyncing `bytes` of the journal took `ms`.
+  // Reports that writing and fsyncing `bytes` of the journal took `ms`.
   void on_journal_sync(uint64_t bytes, double ms);
-  // Fsyncing `segments` together, with `bytes` dirty in all, took `ms`.
+  // Reports that fsyncing `segments` together, with `bytes` dirty in all, took `ms`.
   void on_direct_flush(uint64_t bytes, size_t segments, double ms);
-  // Whether a direct flush of this size spends nearly all of its time on bytes, so that a longer one would gain little.
+  // Whether a direct flush of this size spends nearly all of its time writing data, so that a larger one would gain little.
   bool is_long(uint64_t bytes, size_t segments) const;
   // Leaves in `shares` only the logs that are to be flushed directly.
   void choose(std::vector<LogShare>& shares, bool awaits_marks, double now_ms);

@@ -229,7 +229,7 @@ std::optional<Journal::Clock::time_point> Journal::mark_deadline() const {
   return *oldest + std::chrono::milliseconds(config_.direct_mark_max_ms);
 }
 
-// The caller holds the mutex.
+// Whether the journal thread has something to write or sync now. The caller holds the mutex.
 bool Journal::work_is_due(Clock::time_point now) {
   const auto deadline = async_deadline();
   const bool bound_reached = taken_async_.bytes + queue_async_.bytes >= config_.async_max_bytes;
@@ -602,12 +602,12 @@ void Journal::publish_durable() {
   note_backlog();
 }
 
-// The caller holds the mutex.
+// Updates the flag that `has_backlog` returns. The caller holds the mutex.
 void Journal::note_backlog() {
   has_backlog_.store(counters_.payload_bytes - durable_payload_bytes_ > kBacklogBytes, std::memory_order_relaxed);
 }
 
-// The caller holds the mutex.
+// Adds a finished sync to the statistics. The caller holds the mutex.
 void Journal::count_sync(Clock::time_point began) {
   const std::chrono::duration<double, std::micro> took = Clock::now() - began;
   counters_.syncs++;

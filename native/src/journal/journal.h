@@ -1,7 +1,7 @@
 // The journal's writer: one thread that turns the stream of records of a whole data directory into groups, each one write of
 // whole blocks and (when something in it asks for it) one fdatasync. journal_format.h has the byte layout.
 //
-// Order. Records become durable in the order they were submitted, whatever their flush mode; a ticket counts them.
+// Order. Records become durable in the order they were submitted, whatever their flush mode. Each gets a sequence number, its ticket.
 //
 // When it syncs. A `sync` record or a flush makes it write and sync at once; what is submitted while a sync runs goes into the
 // next group. `async` records wait until the oldest is `async_max_ms` old or `async_max_bytes` of them are pending, by this
@@ -14,7 +14,7 @@
 // marks or other logs of the run need the journal, and otherwise within `direct_mark_max_ms`.
 //
 // Files. A file that is full is synced before the next one is begun, and gets an end block (JournalFileEnd) when groups of the
-// next one are on disk, before those count as durable. So no acknowledged record lies in a file that nothing names.
+// next one are on disk, before those count as durable. So recovery can detect a missing file with acknowledged records.
 //
 // Failure. The first failed write or sync is final: nothing is durable afterwards, nothing is retried.
 #pragma once
@@ -126,7 +126,7 @@ class Journal {
     uint64_t bytes = 0;
   };
 
-  // The caller holds the mutex.
+  // Signals new work to a journal thread that is polling in `linger`. The caller holds the mutex.
   void note_arrival() { arrivals_.fetch_add(1, std::memory_order_relaxed); }
   std::optional<Failure> copy_short(PendingRecord& record);
 

@@ -89,7 +89,7 @@ class JournalFiles {
   bool taking_ = false;
   // True while `lengthen` is waiting for disk space.
   bool lengthening_ = false;
-  // The journal is blocked on the file being prepared.
+  // True while the journal is blocked on the file being prepared, which is then written without pauses.
   std::atomic<bool> urgent_{false};
 };
 

@@ -16,7 +16,7 @@
 
 namespace varve {
 
-// A native object that JavaScript holds as an external. The kind turns a wrong handle into an error instead of a crash.
+// A native object that JavaScript holds as an external. Checking `kind` turns a wrong handle into an error instead of a crash.
 struct Handle {
   enum class Kind : uint32_t { store = 0x56535431, segment = 0x56534731, trace = 0x56545231 };
   explicit Handle(Kind handle_kind) : kind(handle_kind) {}

@@ -1,6 +1,6 @@
-// One open data directory in one environment: its lock, its threads, its journal, and the two ways in which
-// native threads call back. It ends either by close(), or with its environment (process exit without close, a worker
-// thread that is terminated): then threads are joined first, and what was pending and never acknowledged is dropped.
+// One open data directory in one Node.js environment: its lock, its threads, its journal, and the callbacks from those threads. It ends
+// either by close(), or with its environment (the process exits, or a worker thread is terminated). In the second case the threads are
+// joined first, and pending records that were never acknowledged are dropped.
 #pragma once
 
 #include <atomic>

@@ -14,7 +14,7 @@ Trace* trace_argument(Call& call) {
 // makeTrace() → trace
 Napi::Value make_trace(Call& call) { return call.external(new TraceHandle); }
 
-// traceAsk(trace, kind, path) → 0, an errno, or −1: write half
+// traceAsk(trace, kind, path) → the fault to inject: 0 for none, an errno, or −1 for a short write
 Napi::Value ask(Call& call) {
   Trace* trace = trace_argument(call);
   const TraceKind kind = call.enumerator("kind", TraceKind::note);
@@ -67,7 +67,7 @@ Napi::Value to_object(Napi::Env env, const TraceEvent& event) {
   return object;
 }
 
-// traceTake(trace) → the events since the last time
+// traceTake(trace) → the events recorded since the previous call
 Napi::Value take(Call& call) {
   Trace* trace = trace_argument(call);
   if (call.failed()) return {};
@@ -80,7 +80,7 @@ Napi::Value take(Call& call) {
   return result;
 }
 
-// traceSetFault(trace, error, call, repeat, kinds, path): error −1 writes half; call 0: no fault
+// traceSetFault(trace, error, call, repeat, kinds, path): an `error` of −1 injects a short write; a `call` of 0 clears the fault
 Napi::Value set_fault(Call& call) {
   Trace* trace = trace_argument(call);
   TraceFault fault;
@@ -93,7 +93,7 @@ Napi::Value set_fault(Call& call) {
   return {};
 }
 
-// traceCounts(trace) → [calls that could have been made to fail, calls that were]
+// traceCounts(trace) → [calls that were eligible for a fault, calls that got one]
 Napi::Value counts(Call& call) {
   Trace* trace = trace_argument(call);
   if (call.failed()) return {};

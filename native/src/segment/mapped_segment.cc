@@ -241,8 +241,8 @@ void MappedSegment::begin(uint64_t size) {
   context_->grown(size);
 }
 
-// The kernel fills sixteen or more pages around a fault. That helps a growing segment, but wastes 64 KiB on one that holds only a
-// few bytes.
+// Turns the kernel's read-around on or off. Filling sixteen or more pages around a fault helps a growing segment, but wastes 64 KiB on one
+// that holds only a few bytes.
 void MappedSegment::read_around(bool wanted) {
   if (reserved_ > 0) (void)madvise(base_, reserved_, wanted ? MADV_NORMAL : MADV_RANDOM);
 }

@@ -5,12 +5,12 @@
 //   JavaScript |------- MAP_SHARED, read-only -----------|-------- zero pages, read-only ---------------------|00|
 //              0            size_             allocated_                                         reserve_bytes
 //
-// The padding after JavaScript's lets an ArrayBuffer's length be rounded up (src/disk/mapped-buffers.ts).
+// The padding after the read-only mapping lets an ArrayBuffer's length be rounded up (src/disk/mapped-buffers.ts).
 //
 // The file grows by chunks (64 KiB doubling to 16 MiB): space is allocated before anything is stored there, so a full disk
 // is ENOSPC here and never SIGBUS at a store. Beyond the file JavaScript finds readable zeros instead of an inaccessible
 // hole, because Node may copy the whole ArrayBuffer (structuredClone of a view does). A write through a view kills the
-// process: a log that may have been scribbled on is worse than none. Bytes below `size_` are never written again and the
+// process: a crash is safer than a silently corrupted log. Bytes below `size_` are never written again and the
 // file is never shortened while mapped, so views stay what they were.
 //
 // What it costs the kernel: one area of address space for a segment that is written, two more once it is read (vm.max_map_count

@@ -105,7 +105,7 @@ void install() {
   sigaction(SIGBUS, &action, &previous);
 }
 
-// The caller holds the mutex.
+// Returns a free slot, or −1 if all are in use. The caller holds the mutex.
 int take_slot() {
   std::vector<uint32_t>& free = slots().free;
   if (!free.empty()) {

@@ -5,7 +5,7 @@
 // An event is recorded once its effect is complete, and a sync's begin before the system call, so a sync covers every write
 // recorded before it. A concurrent write is recorded after the begin even if it was covered: a trace never overstates durability.
 //
-// It can make calls fail instead of making them. System calls run under the trace's mutex, syncs excepted: a traced store is
+// It can inject a failure in place of a call. System calls run under the trace's mutex, syncs excepted: a traced store is
 // slower, and none of its races over one file name goes unseen.
 //
 // Files have a number that stays through renames. Calls that node:fs makes for the store (src/disk/traced-files.ts) come in

@@ -1,4 +1,4 @@
-/** The brokers that `varve node` and `varve dev` can run. A row gives both commands their flags; its code is loaded only when used. */
+/** The brokers that `varve node` and `varve dev` can run. Each entry defines a broker's flags, and loads its code only when used. */
 import type { ListenerOptions } from '../../brokers/shared/options.js';
 import type { Node, NodeOptions } from '../../main.js';
 

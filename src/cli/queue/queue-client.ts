@@ -40,7 +40,7 @@ export class QueueClient {
     throw new VarveError('UNKNOWN_QUEUE', message);
   }
 
-  /** A program may run the engine without a listener. */
+  /** Asks a node whether it lacks the queue engine. Its listeners do not tell, since a program may run the engine without one. */
   async #lacksEngine(node: number): Promise<boolean> {
     try {
       await this.#cluster.lookFor(node);

@@ -30,7 +30,7 @@ const FIELDS: Readonly<Record<string, Field>> = {
   '%e': ({ epoch }) => epoch,
   '%d': ({ timestamp }) => timestamp,
   '%T': ({ timestamp }) => timestamp,
-  // A timestamp may lie outside the range of dates.
+  // Print the plain number if the timestamp is outside the range of `Date`.
   '%d{iso}': ({ timestamp }) => new Date(timestamp).toJSON() ?? timestamp,
   '%h': ({ headers }) =>
     Buffer.concat(headers.flatMap(({ key, value }, i) => [Buffer.from(`${i > 0 ? ',' : ''}${key}=`), value ?? EMPTY])),

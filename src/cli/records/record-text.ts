@@ -105,7 +105,7 @@ function bytesOf(name: string, value: unknown): Buffer | string | null {
   throw invalid(`the ${name} must be a string, null, or {"base64": "…"}`);
 }
 
-/** JSON can spell half of a surrogate pair, which UTF-8 would turn into U+FFFD. */
+/** Refuses an unpaired surrogate, which JSON can express but UTF-8 encoding would turn into U+FFFD. */
 function wellFormed(name: string, text: string): string {
   if (/\p{Surrogate}/u.test(text)) throw invalid(`the ${name} has an unpaired surrogate, which UTF-8 cannot encode`);
   return text;

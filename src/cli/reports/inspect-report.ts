@@ -190,7 +190,7 @@ function recoveryText(report: RecoveryReport, relaxed: boolean): string[] {
   ].filter((text) => text !== false);
 }
 
-/** If the page cache survived, nothing acknowledged was lost, unless recovery found invalid batches. */
+/** Says whether records acknowledged before fsync may be lost. None are if the page cache survived and all batches are valid. */
 function forgottenText({ pageCacheSurvived, cuts, damaged }: RecoveryReport, relaxed: boolean): string {
   return relaxed && pageCacheSurvived && cuts.length === 0 && damaged.length === 0
     ? 'records were acknowledged before fsync, but the machine has not rebooted since: none are lost'

@@ -12,7 +12,7 @@ export class ProduceOutcome {
   written = 0;
   onFailure: () => void = () => {};
   #lastWritten = 0;
-  /** Reading stops at the first failure, so this holds no more lines than the producer's buffer. */
+  /** The errors of failed lines, by line number. Reading stops at the first failure, so the producer's buffer bounds its size. */
   readonly #errors = new Map<number, unknown>();
 
   get hasFailed(): boolean {
@@ -32,7 +32,7 @@ export class ProduceOutcome {
     this.onFailure();
   }
 
-  /** The error of the first failed line, with the fate of all others. Call it after every callback has run. */
+  /** The first failed line's error, extended with the outcome of the other lines. Call it after every callback has run. */
   failure(verb: string, explain: (error: VarveError) => VarveError): unknown {
     const failed = [...this.#errors.keys()].sort((a, b) => a - b);
     const cause = this.#errors.get(failed[0]!);

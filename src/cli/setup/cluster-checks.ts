@@ -185,7 +185,7 @@ function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
     const setting = name === undefined ? `advertise.${listener}` : "that listener's advertise";
     const advice = `Set ${setting} on that node to an address that its clients reach.`;
     const first = endpoints.find((other) => other.listener === listener && formatAddress(other.address) === text)!;
-    // A named listener serves another network, so it may be unreachable from here, and loopback may be a tunnel.
+    // A named listener serves another network: it may be unreachable from here, and its loopback address may be a tunnel.
     const isElsewhere = name !== undefined && error !== undefined;
     if (!isLocal && isLoopback(address.host) && name === undefined)
       return warning('addresses', `${claim}, which clients on other machines cannot reach`, advice);

@@ -41,7 +41,7 @@ rules:
 
 export interface FolderOptions {
   readonly days: number;
-  /** Replace the certificates that exist, for the same keys. */
+  /** Whether to reissue the existing certificates, keeping their keys. */
   readonly renew: boolean;
   readonly newPassword: boolean;
 }

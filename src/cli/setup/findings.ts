@@ -3,7 +3,7 @@ import type { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 
 export interface Finding {
-  /** The finding's severity. A failure stops a node or a client, or puts data at risk, today. */
+  /** The finding's severity. 'failure' means that a node or a client cannot work, or that data is already at risk. */
   readonly level: 'ok' | 'warning' | 'failure';
   /** The check's stable name, for scripts. */
   readonly check: string;

@@ -145,7 +145,7 @@ export function readProc(name: string): string {
   }
 }
 
-/** Checks that do not depend on a node. @param ports the ports that nodes listen on */
+/** Runs the checks of this machine that need no running node. @param ports the ports that nodes listen on */
 export async function checkMachine(ports: readonly number[]): Promise<Finding[]> {
   if (process.platform !== 'linux')
     return [warning('platform', `${process.platform} is for development only`, 'Run production nodes on Linux.')];

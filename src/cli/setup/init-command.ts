@@ -125,7 +125,7 @@ function addHosts(text: string, previous: unknown = []): string[] {
   return hosts;
 }
 
-/** The folders are paths on the hosts, and end up in a systemd unit. */
+/** Parses the hosts' data folders. Only plain absolute paths are accepted, since they are written into a systemd unit. */
 function parseFolders(text: string): string[] {
   const folders = parseList(text);
   if (folders.every((folder) => /^\/[\w./-]*$/.test(folder)) && folders.length <= MAX_NODES_PER_HOST) return folders;

@@ -6,7 +6,7 @@ import { VarveError } from '../../errors.js';
 import { quoted } from '../../input/terminal-text.js';
 import { nodeName } from '../../rpc/peer-certificate.js';
 
-/** What all hosts have in common. */
+/** The settings that all hosts share. */
 export interface ClusterSettings {
   readonly clusterId: string;
   /** The folders that hold the data directories, typically one for each disk. */
@@ -19,7 +19,7 @@ export interface ClusterSettings {
 export interface Layout extends ClusterSettings {
   /** The hosts in groups: first the initial hosts, then one group for each later addition. */
   readonly hosts: readonly (readonly string[])[];
-  /** Further names in every node's certificate. */
+  /** Additional host names to put in every node's certificate. */
   readonly names?: readonly string[];
   /**
    * Whether ACLs cover ActiveMQ's virtual topics. Missing in the folders of earlier releases, whose added hosts must behave like their

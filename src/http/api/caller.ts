@@ -8,7 +8,7 @@ import { VarveError } from '../../errors.js';
 import type { Rights } from './contract.js';
 
 export class Caller {
-  /** The user, or the names of the certificate; null if anonymous. */
+  /** The user's name, or the names in the client certificate; null if anonymous. */
   readonly name: string | null;
   readonly access: FullClientAccess;
   /** The user's RabbitMQ tags. */

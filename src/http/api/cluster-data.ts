@@ -98,7 +98,7 @@ export class ClusterData {
     return within(this.node, ENGINE_WAIT_MS, 'the queue engine', this.#opened);
   }
 
-  /** A pacer for one pass over a long list. */
+  /** A new `Pacer`, which yields to the event loop during one pass over a long list. */
   paced(): Pacer {
     return new Pacer(this.node.environment);
   }

@@ -40,7 +40,7 @@ export interface Routes {
   'POST /v1/topic-defaults': Route<{ settings: SettingChanges }, None>;
   /** Deletes a topic. Requires admin on the topic. */
   'POST /v1/topic/delete': Route<{ topic: string }, None>;
-  /** Reads records: one step of a tail, a seek or a search. Requires consume on the topic. */
+  /** Reads one page of records, to tail, browse or search a topic. Requires consume on the topic. */
   'GET /v1/topic/records': Route<RecordsRequest, RecordsPage>;
   /** Reads one record, not truncated. Requires consume on the topic. */
   'GET /v1/topic/record': Route<{ topic: string; partition: number; offset: number }, TopicRecord>;
@@ -71,7 +71,7 @@ export interface Routes {
   'POST /v1/queue/purge': Route<{ queue: string }, { purged: number }>;
   /** Publishes a message to a queue. Requires produce on the queue. */
   'POST /v1/queue/publish': Route<PublishMessageRequest, None>;
-  /** Reads messages without consuming them: one step of browsing or searching. Requires consume on the queue. */
+  /** Reads one page of messages without consuming them, to browse or search a queue. Requires consume on the queue. */
   'GET /v1/queue/messages': Route<MessagesRequest, MessagesPage>;
   /**
    * Reads one message, not truncated. Requires consume on the queue. Answers 404 once the message has left the state in which it was
@@ -174,7 +174,7 @@ export interface Rights {
 export interface Session {
   /** Whether the caller is authenticated. If false, every other route answers 401 until a login. */
   isAuthenticated: boolean;
-  /** The user, or the names of the certificate; null if anonymous. */
+  /** The user's name, or the names in the client certificate; null if anonymous. */
   user: string | null;
   /** Whether the listener has users who can log in. */
   canLogIn: boolean;
@@ -229,7 +229,7 @@ export interface Advice {
 }
 
 export interface NodeRow {
-  /** The node's partitions, as `GET /v1/partitions` lists them. `status` also counts the controller and offset logs. */
+  /** How many partitions the node holds and leads, as in `GET /v1/partitions`. Unlike `status`, this omits controller and offset logs. */
   partitions: { held: number; led: number };
   id: number;
   rack: string;
@@ -580,8 +580,8 @@ export interface QueueMessage {
 }
 
 /**
- * Moves ready messages. For all of them, leave out `refs` and repeat with `cursor` until that is null; messages that arrive after the
- * first step stay.
+ * Moves ready messages to other queues. To move all of them, leave out `refs` and repeat with `cursor` until that is null. Messages that
+ * arrive after the first request are not moved.
  */
 export interface RedriveRequest {
   queue: string;
@@ -685,7 +685,7 @@ export interface ConnectionRow {
   listener: string;
   /** The client's address, as "host:port". */
   address: string;
-  /** The user, or the names of the certificate; null if anonymous. */
+  /** The user's name, or the names in the client certificate; null if anonymous. */
   user: string | null;
   /** What the client calls itself: a client id or connection name. May be empty. */
   name: string;

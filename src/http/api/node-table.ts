@@ -44,7 +44,7 @@ export async function measureNodes(node: Node, earlier: Earlier<NodeTable> | und
     const partitions = { held: held.length, led: held.filter(({ leader }) => leader === id).length };
     return { id, rack, partitions, listeners: Object.fromEntries(listeners), status };
   });
-  // The cost of measuring a node grows with its number of partitions.
+  // The sample's size is the replica count, since the cost of sampling a node grows with its partitions.
   const size = sumOf(rows, ({ status }) => status?.replicas) ?? 0;
   return { at, unreachable, size, rows, loads };
 }

@@ -21,7 +21,7 @@ import { invalid } from './parsers.js';
 import { type Extent, matcherOf, type Parts, PREVIEW, STEP, shownPayload, WHOLE } from './payloads.js';
 import { within } from './survey.js';
 
-/** The most messages and bytes that one slice decodes. */
+/** The most messages and bytes that are decoded before yielding to the event loop. */
 export const SLICE = { messages: 512, bytes: 1024 * 1024 };
 const LEADER_WAIT_MS = 10_000;
 

@@ -111,7 +111,7 @@ export const queueRoutes = {
       requireOnQueue(caller, 'admin', queue);
       const { engine } = await data.openQueues();
       if (deadLetterQueue === undefined) return { isNew: await createQueue(engine, queue, settings) };
-      // Dead-lettering exposes this queue's messages to readers of the target.
+      // Require consume, because dead-lettering exposes this queue's messages to readers of the dead-letter queue.
       requireOnQueue(caller, 'consume', queue);
       await queueFor(call, 'produce', deadLetterQueue);
       const isNew = await createQueue(engine, queue, settings, declarerFor(data.node, caller.access));

@@ -121,7 +121,7 @@ export class RecordScan {
 
   /**
    * Runs one scan step.
-   * @param back how many offsets before its end a partition without a position starts
+   * @param back for a partition without a position: how many offsets before its end to start
    * @param keepsLast whether to keep only the newest records
    */
   async #step(limit: number, back: number | undefined, keepsLast: boolean, lanes = this.#lanes): Promise<RecordsPage> {
@@ -208,7 +208,7 @@ export class RecordScan {
     lane.end = end;
   }
 
-  /** Reads one slice. @returns false at the end */
+  /** Reads a partition's next records, at most one `SLICE`. @returns false at the end of the partition */
   async #read(lane: Lane, limit: number, extent: Extent): Promise<boolean> {
     const { partition } = lane;
     const from = lane.next!;

@@ -1,4 +1,4 @@
-/** Users, permissions and policies. `node.access` checks every value, and refuses what its model cannot hold. */
+/** RabbitMQ's routes for users, permissions and policies. `node.access` validates every value, and refuses unsupported ones. */
 import type { AccessChange } from '../../access/access-changes.js';
 import type { UserDescription } from '../../access/access-listing.js';
 import type { PasswordHash, Permission, Policy } from '../../access/access-model.js';
@@ -133,7 +133,7 @@ async function change({ data, caller }: Request, ...changes: AccessChange[]): Pr
   await data.node.access.change(changes, { by: caller.access });
 }
 
-/** The users that match the path. The next two functions filter likewise. */
+/** The user that the request's path names, or all users if it names none. The next two functions filter likewise. */
 async function usersOf({ data, path }: Request): Promise<UserDescription[]> {
   return (await data.node.access.describe()).users.filter(({ name }) => name === (path.user || name));
 }

@@ -60,7 +60,7 @@ export function managementRoutes(data: ClusterData): Hono<HttpEnv> {
       return c.json(Array.isArray(result) ? await listed(result, query, data.paced()) : projection(query)(result));
     });
   }
-  // An unknown route does not get 404, which clients take for the success of a DELETE.
+  // Answer an unknown route with 501, because clients take a 404 for a successful DELETE.
   return app.all('/api/*', (c) => {
     throw notImplemented(`${c.req.method} ${c.req.path}`);
   });

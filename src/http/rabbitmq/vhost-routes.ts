@@ -103,7 +103,7 @@ async function deleteContents(data: ClusterData, vhost: string): Promise<void> {
   await Promise.all(queues.map((queue) => Streams.of(router).delete(queue).catch(unlessGone)));
   const own = exchanges.all([]).filter((exchange) => exchange.vhost === vhost);
   await Promise.all(own.map((exchange) => exchanges.delete(exchange, false)));
-  // Bindings between predeclared exchanges still remain at this point.
+  // Predeclared exchanges cannot be deleted, so remove the bindings between them explicitly.
   const bindings = [...exchanges.bindings()].filter(({ source }) => source.vhost === vhost);
   await Promise.all(
     bindings.map((each) =>
