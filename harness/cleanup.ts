@@ -46,7 +46,7 @@ export class Cleanup {
     return folder;
   }
 
-  /** With `detached` the process leads a group, and whatever it started in that group ends with it. */
+  /** Spawns a process that the cleanup kills. With `detached` it leads a process group, and the whole group is killed. */
   spawn(command: string, args: readonly string[], options: SpawnOptions): ChildProcess {
     const child = spawn(command, args, options);
     // A process that failed to spawn never emits 'exit'.

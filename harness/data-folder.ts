@@ -3,7 +3,7 @@ import { mkdirSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { outputPath } from './output-paths.js';
 
-/** The absolute path of `--dir`, which is made if it is not there. */
+/** Returns the absolute path of the `--dir` folder, and creates the folder if it is missing. */
 export function existingFolder(folder: string): string {
   const path = outputPath('--dir', folder, 'folder');
   mkdirSync(path, { recursive: true });

@@ -1,4 +1,4 @@
-/** Waits that a failure or a timeout can interrupt. */
+/** Helpers for awaiting a promise until a failure or a timeout interrupts the wait. */
 import { VarveError } from '../src/errors.js';
 
 /**

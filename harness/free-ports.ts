@@ -17,11 +17,11 @@ const CLAIMS_MAX = 16;
 const ATTEMPTS = 1000;
 
 const claims: Server[] = [];
-/** The next port. A multiple of `BLOCK_PORTS` means that the block is used up. */
+/** The next port to try. A multiple of `BLOCK_PORTS` means that the current block is used up. */
 let next = 0;
 let previousCall: Promise<unknown> = Promise.resolve();
 
-/** With `consecutive`, each port is one more than the one before. */
+/** Allocates `count` free ports. With `consecutive`, they form a contiguous range. */
 export function freePorts(count: number, { consecutive = false } = {}): Promise<number[]> {
   const ports = previousCall.then(() => take(count, consecutive));
   previousCall = ports.catch(() => {});
@@ -63,7 +63,7 @@ function firstEphemeralPort(): number {
   }
 }
 
-/** Checks all addresses: a node may be down while its proxy holds the same port on another address. */
+/** Whether the port is free on all addresses: a node may be down while its proxy holds the same port on another address. */
 async function canListen(port: number): Promise<boolean> {
   const server = await listen(port, '0.0.0.0');
   return server !== undefined && new Promise((resolve) => server.close(() => resolve(true)));

@@ -76,7 +76,7 @@ export function plantMutant(name: keyof typeof MUTANTS, folder: string): string 
   return join(folder, 'dist', 'src', 'cli', 'main.js');
 }
 
-/** The node_modules that this package's dependencies lie in: its own, or the one it was installed into. */
+/** The node_modules folder with this package's dependencies: its own, or the one that it was installed into. */
 function dependencies(): string {
   const commander = createRequire(import.meta.url).resolve('commander');
   return commander.slice(0, commander.lastIndexOf('node_modules') + 'node_modules'.length);

@@ -37,7 +37,7 @@ export function outputPath(flag: string, text: string, kind: 'file' | 'folder' =
 
 type PathsByFlag = Readonly<Record<string, string | undefined>>;
 
-/** Refuses a file that another flag names too, or needs as a folder. */
+/** Rejects an output file whose path another flag also uses, as a file or as a folder. */
 export function checkDistinct(files: PathsByFlag, folders: PathsByFlag = {}): void {
   const listed = (paths: PathsByFlag): { flag: string; path: string }[] =>
     Object.entries(paths).flatMap(([flag, path]) => (path === undefined ? [] : [{ flag, path: resolve(path) }]));

@@ -86,7 +86,7 @@ function schedulerMs(pid: number | undefined, file: string, field: number): numb
   return Number(procFile(pid, file).split(' ')[field] ?? 0) / 1e6;
 }
 
-/** Resident memory; `RssAnon` is without mapped files. 0 for a process that has exited. */
+/** A process's resident memory, or 0 if it has exited. `RssAnon` excludes mapped files. */
 export function memoryBytes(pid: number, kind: 'VmRSS' | 'RssAnon' = 'RssAnon'): number {
   return 1024 * Number(new RegExp(`^${kind}:\\s*(\\d+)`, 'm').exec(procFile(pid, 'status'))?.[1] ?? 0);
 }

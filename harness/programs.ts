@@ -1,4 +1,4 @@
-/** Finds the programs that this machine has. */
+/** Finds programs installed on this machine. */
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
 

@@ -123,7 +123,7 @@ export class ServerProcess {
     this.killedAt = Date.now();
   }
 
-  /** Expects an external kill. @returns whether the process exited within `ms`; if not, the caller must kill it */
+  /** Waits for something else to SIGKILL the process. @returns whether it exited within `ms`; if not, the caller must kill it */
   async endsWithin(ms: number): Promise<boolean> {
     if (!this.isRunning) return true;
     this.#ending = 'SIGKILL';

@@ -40,7 +40,7 @@ export interface Estimate {
   readonly chance: number;
 }
 
-/** The scatter of single measurements. */
+/** The estimated variance of single measurements, with its degrees of freedom. */
 export interface Noise {
   readonly variance: number;
   readonly degrees: number;

@@ -80,7 +80,7 @@ export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promis
   return { seed, tookMs: performance.now() - beganMs, levels };
 }
 
-/** Runs report their own failures, with their counts. This catches a level that cannot start, so that the others still run. */
+/** Runs a level. If it throws, as when it cannot start, the error becomes its outcome, so that the other levels still run. */
 async function guarded(
   level: LevelOutcome['level'],
   seed: number,

@@ -33,7 +33,7 @@ export interface Played {
   readonly failures: readonly FailedRun[];
   /** Event counts, for the coverage table. */
   readonly happened: Readonly<Record<string, number>>;
-  /** The trace of the last seed that passed. */
+  /** The event hash of the last seed that passed. */
   readonly trace: string;
 }
 

@@ -143,7 +143,7 @@ async function sim(flags: SimFlags): Promise<void> {
   }
 }
 
-/** The parent creates the folder: a failure in the child would look like an engine crash. */
+/** Creates the output folder here in the parent process: a failure in the child would look like an engine crash. */
 function keptFolder(out: string, seed: number | undefined): string {
   if (seed === undefined) throw new VarveError('INVALID_CONFIG', '--keep requires --seed');
   const folder = join(out, folderOf(seed));

@@ -1,9 +1,9 @@
 /**
- * The interface of a cluster network with injectable faults. None of the three ways to cut a link can replace another:
+ * The interface of a cluster network with injectable faults. Links can be cut in three ways, each with its own use:
  *
  * - faulty-network.ts, a proxy, is the only one that needs neither privileges nor a firewall, and that can delay, throttle and reset.
  * - packet-network.ts drops packets, so that TCP itself sees the loss. It needs root, and `varve/torture` exports it.
- * - connection-filter.ts cuts other systems. The proxy cannot read their handshakes, and their nodes share one address.
+ * - connection-filter.ts isolates other brokers' nodes, which share one address and whose handshakes the proxy cannot read.
  */
 
 /** The pseudo node id of all clients, as used in handshakes. */

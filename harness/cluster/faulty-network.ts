@@ -6,8 +6,8 @@
  *   node 3 ──┼── dials 127.0.0.2:9102 (here) ─┤
  *   clients ─┘                                └── conditions of 1→2, 2→1, 3→2 …
  *
- * Every node is told that the others live at 127.0.0.2, where this process listens for them, with the ports of the nodes. The
- * handshake of a connection says who dialled, and so whose link it is.
+ * Every node reaches its peers at 127.0.0.2, where this process listens on the nodes' ports and proxies the connections. The
+ * handshake of a connection identifies the caller, and so the link whose faults apply.
  *
  * A cut behaves like packet loss under TCP: data and closes wait, in order, and arrive when the link heals. New connections wait
  * too.
@@ -202,7 +202,7 @@ class Pair {
 
 type Cargo = Buffer | 'end' | 'closed';
 
-/** One direction of a connection: what comes out of `source` goes into `sink`, as conditions allow. */
+/** One direction of a connection: forwards data from `source` to `sink`, delayed or held back by the link's injected faults. */
 class Lane {
   readonly #source: Socket;
   readonly #sink: Socket;
@@ -212,7 +212,7 @@ class Lane {
   /** The fraction of `lagMs` that applies to this direction of the connection. */
   readonly #lag: number;
   #waitingBytes = 0;
-  /** When the last chunk finished its transfer. */
+  /** The time at which the last chunk finished its transfer, before which the next one cannot begin. */
   #freeMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #isFull = false;

@@ -1,4 +1,4 @@
-/** Installs the addon's emulated disk (native/src/system/emulated_disk.h), and charges it for what a store writes through node:fs. */
+/** Installs the addon's emulated disk (native/src/system/emulated_disk.h), and applies its limits to writes through node:fs too. */
 import { addon } from '../../src/disk/addon.js';
 import { type FileCalls, fileCalls, type OpenFile } from '../../src/disk/file-calls.js';
 import type { Clock } from './alarm-clock.js';

@@ -1,5 +1,5 @@
 /**
- * Gives a process the disk and link that EMULATE names. Nothing in src/ imports this folder.
+ * Applies the disk and network limits in the EMULATE environment variable to a process. Nothing in src/ imports this folder.
  *
  *   EMULATE=cloud,roundTripMs=30 node --import ./dist/harness/emulation/preload.js dist/src/cli/main.js node …
  */

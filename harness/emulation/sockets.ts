@@ -77,7 +77,7 @@ class Outbound implements Flow {
     if (waiter !== undefined) process.nextTick(waiter.resume);
   }
 
-  /** One write at a time, which TLS requires. */
+  /** Passes pending data to the real socket, one write at a time, as TLS requires. */
   #flush(): void {
     const pieces = this.#arrived.splice(0);
     this.#isWriting = pieces.length > 0 && !this.#socket.destroyed;
@@ -114,7 +114,7 @@ class Inbound implements Flow {
     return Reflect.get(Socket.prototype, 'readableLength', this.#socket);
   }
 
-  /** @returns whether to go on reading */
+  /** Queues incoming bytes on the emulated link. @returns whether the socket should keep reading */
   receive(bytes: Buffer | null): boolean {
     this.#heldBytes += bytes?.length ?? 0;
     this.#link.send(this, bytes);

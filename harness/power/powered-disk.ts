@@ -8,7 +8,7 @@
  *   await cutPower([{ disk, machine: node }]);               several at once: the machines of one rack
  *   start the node again
  *
- * Recovery tells a power cut from a kill by the machine's boot id, which a simulated one does not change. So each disk stands for
+ * Recovery tells a power cut from a kill by the machine's boot id, which a simulated cut does not change. So each disk stands for
  * a machine with a boot id of its own: processes run in a mount namespace where /proc shows that one.
  *
  * Needs root, loop devices, mkfs of the file system, unshare and python3 (for the ioctl): `whyNoPowerCut` says what is missing.
@@ -25,7 +25,7 @@ import { THIN_MKFS, ThinDevice } from './thin-device.js';
 
 const run = promisify(execFile);
 
-/** What a `PoweredDisk` can be formatted with; each needs its mkfs. */
+/** The file systems that a `PoweredDisk` can be formatted with; each needs its mkfs program. */
 export const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'] as const;
 /** A file system that a `PoweredDisk` can be formatted with: one of `FILE_SYSTEMS`. */
 export type FileSystem = (typeof FILE_SYSTEMS)[number];
@@ -210,7 +210,7 @@ export class PoweredDisk {
     }
   }
 
-  /** Unmounts everything if formatting fails. */
+  /** Formats and mounts the disk, and unmounts everything if that fails. */
   async #made(format: () => Promise<void>): Promise<PoweredDisk> {
     try {
       await format();

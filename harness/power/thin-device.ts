@@ -57,7 +57,7 @@ export class ThinDevice {
     await this.#resize(this.#bytes);
   }
 
-  /** The device keeps its data across a power cut. */
+  /** Does nothing, since this device keeps its data across a power cut. */
   async restart(): Promise<void> {}
 
   unmount(): void {

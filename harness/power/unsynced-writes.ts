@@ -1,5 +1,5 @@
 /**
- * Follows a store's trace and knows which byte ranges no completed fsync covers: what a power cut may take.
+ * Reads a store's I/O trace and tracks the byte ranges that no completed fsync covers, which a power cut may lose.
  *
  * It keeps ranges and no bytes, so it keeps up with a node under load. The crash image that it makes is one of those that
  * torture/images/disk-model.ts allows: every change of names and sizes is kept, and every unsynced write is lost. A lost write

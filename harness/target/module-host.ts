@@ -69,7 +69,7 @@ const calls = {
     await (await connected).close();
   },
 
-  /** Measures a closed loop of random text. It runs in this process, so that IPC is not part of the measurement. */
+  /** Benchmarks the target with a closed loop of random-text sends. It runs in this process, so that IPC is not measured. */
   async measure(contexts: readonly TargetContext[], shape: LoadShape): Promise<Speed> {
     const { window, recordBytes, warmUpMs, measureMs } = shape;
     const text = randomBytes(TEXT_BYTES + recordBytes).toString('base64');
@@ -102,7 +102,7 @@ function describe(error: unknown): string {
   return line ? `${error} (line ${line})` : `${error}`;
 }
 
-/** Not every TypeError is a bug: `fetch` reports a refused connection as one. */
+/** Whether an error indicates a bug in the module. Not every TypeError does: `fetch` reports a refused connection as one. */
 function isBug(error: unknown): boolean {
   return error instanceof ReferenceError || /^TypeError: .* is not a (function|constructor)/.test(describe(error));
 }

@@ -113,7 +113,7 @@ export class TargetCluster {
     throw new VarveError('TIMEOUT', `node ${id} did not stop within ${patienceMs / 1000} s of SIGTERM`);
   }
 
-  /** During `action`, the run does not fail if the node exits. */
+  /** Runs `action`, during which an exit of the node does not fail the run. */
   allowingExit<T>(id: number, action: () => Promise<T>): Promise<T> {
     this.#mayExit.add(id);
     return action().finally(() => this.#mayExit.delete(id));

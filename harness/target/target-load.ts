@@ -1,6 +1,6 @@
 /**
- * A load on a target that lives through faults. Each node has a producer, which pipelines its sends at a fixed rate, and a consumer
- * at the tail. Nothing is sent twice: a send that fails or times out has an unknown outcome, and its client is replaced.
+ * Client load on a target broker, which keeps running during faults. Each node has a producer, which pipelines its sends at a fixed rate,
+ * and a consumer at the tail. Nothing is sent twice: a send that fails or times out has an unknown outcome, and its client is replaced.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { CALL_MS, type TargetCluster } from './target-cluster.js';

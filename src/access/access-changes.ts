@@ -1,5 +1,5 @@
 /**
- * Changes of users, rules, virtual hosts and policies, on their way into the controller's log. A password becomes SCRAM credentials
+ * Validates changes of users, rules, virtual hosts and policies for the controller's log. A password becomes SCRAM credentials
  * in the caller's process, and every field is checked again on the node. Changes that access-model.ts cannot represent are refused. Errors never quote
  * a secret.
  */
@@ -282,7 +282,7 @@ export async function toStoredChanges(changes: readonly AccessChange[]): Promise
   // Hash one password at a time, since the threads that hash also do the store's file operations.
   for (const change of changes) stored.push(await withCredentials(change));
   checkStoredChanges(stored);
-  // A copy without fields that are undefined.
+  // Copy through JSON to drop fields that are undefined.
   return JSON.parse(JSON.stringify(stored));
 }
 

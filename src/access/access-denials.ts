@@ -1,6 +1,6 @@
 /**
- * Counts and logs the requests that the ACLs deny. Clients choose the names, so those appear in the log only, escaped and cut.
- * The log is limited for each client, so that one cannot hide another's denials.
+ * Counts and logs the requests that the ACLs deny. Clients choose the resource names, so those appear only in the log, escaped and
+ * truncated. Logging is rate-limited per client, so that one cannot hide another's denials.
  */
 import type { Environment } from '../environment.js';
 import { printable } from '../input/terminal-text.js';

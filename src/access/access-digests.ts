@@ -35,7 +35,7 @@ export function accessDigestsOf(
   };
 }
 
-/** Token settings with their defaults filled in, and their lists in order. */
+/** Normalizes token settings for the digest: fills in defaults and sorts lists. */
 function meaningOf(tokens: TokenOptions): unknown[] {
   const {
     issuer,

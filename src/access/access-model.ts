@@ -109,7 +109,7 @@ export interface Policy {
   readonly definition: Readonly<Record<string, string | number>>;
 }
 
-/** The changes that hold no secret. Each can be repeated, and removing what does not exist succeeds. */
+/** The access changes that contain no secret. Each is idempotent, and removing what does not exist succeeds. */
 export type PlainAccessChange =
   /** Removes a user and the user's permissions. Rules that name the user stay. */
   | { readonly type: 'remove-user'; readonly name: string }
@@ -144,7 +144,7 @@ export interface StoredUser {
 export type StoredChange =
   | PlainAccessChange
   | { readonly type: 'set-user'; readonly name: string; readonly tags?: readonly string[]; readonly secrets?: Secrets }
-  /** Null removes the credential. Removing the last secret removes the user. */
+  /** Sets one SCRAM credential; null removes it. Removing the user's last secret removes the user. */
   | {
       readonly type: 'set-scram';
       readonly name: string;

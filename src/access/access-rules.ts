@@ -130,7 +130,7 @@ const isOperation = (word: string): boolean => (OPERATIONS as readonly string[])
 const isTopicPattern = (word: string): boolean => /^[a-zA-Z0-9._-]{0,249}\*?$/.test(word) && word !== '';
 const isNamePattern = (word: string): boolean => /^[^*]*\*?$/.test(word) && word !== '';
 
-/** A YAML list, or words separated by commas. A name that contains a comma goes in quotes. */
+/** Parses a YAML list, or words separated by commas. A name that contains a comma must be quoted. */
 function words(node: YamlNode, isRight: (word: string) => boolean, complaint: string, wrong: Wrong): string[] {
   const items = isSeq<YamlNode>(node) ? node.items : [node];
   if (items.length === 0) throw wrong(node.range?.[0], 'an empty list allows nothing: leave the rule out');

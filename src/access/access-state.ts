@@ -34,7 +34,7 @@ export class AccessState {
   readonly permissions: Map<string, Permission>;
   readonly vhosts: Map<string, VirtualHostSettings>;
   readonly policies: Map<string, Policy>;
-  /** Counts changes, for caches. Not replicated state. */
+  /** A change counter with which caches detect that they are stale. It is not replicated. */
   revision = 0;
   #lastUserId: number;
 
@@ -126,7 +126,10 @@ export class AccessState {
     this.users.set(name, { ...known, ...(secrets && { secrets }), ...(tags && { tags }) });
   }
 
-  /** As in Kafka, the other mechanism keeps its password. A new credential replaces the secrets that Kafka's tools cannot see. */
+  /**
+   * Sets or removes one SCRAM credential. As in Kafka, the other mechanism's credential stays. Setting one drops the user's non-SCRAM
+   * secrets, which Kafka's tools cannot see.
+   */
   #setScram({ name, mechanism, credential }: StoredChange & { type: 'set-scram' }): void {
     const secrets = this.users.get(name)?.secrets;
     const scram = secrets?.scram.filter((each) => !each.startsWith(`${mechanism}$`)) ?? [];

@@ -32,7 +32,7 @@ export interface ClientAccess {
   denied(operation: Operation | 'any', resource?: Resource): void;
 }
 
-/** The `ClientAccess` that a node gives out. Programs may implement `ClientAccess`, so further members belong here. */
+/** The `ClientAccess` that a node returns. New members go here, since adding them to `ClientAccess` would break its implementers. */
 export interface FullClientAccess extends ClientAccess {
   /** The distinguished name of the client's certificate, unless the client has logged in. @internal */
   readonly subject?: string | undefined;
@@ -70,7 +70,7 @@ export interface TokenLogin {
   readonly user: string;
   /** When the token expires, by the monotonic clock. The caller must end the login then; `accessAt` does not check it. */
   readonly endsAt: number;
-  /** As `BrokerSecurity.accessOf`. */
+  /** The rights of the token's user at this listener and client IP address, like `BrokerSecurity.accessOf`. */
   accessAt(listener: string, host: string): FullClientAccess;
 }
 
@@ -100,7 +100,7 @@ export interface BrokerSecurity {
   watchCertificates(files: ServerTlsOptions, onRead: (certificates: ServerCertificates) => void): () => void;
 }
 
-/** The type of `Node.security`. Programs may implement `BrokerSecurity`, so further members belong here. */
+/** The type of `Node.security`. New members go here, since adding them to `BrokerSecurity` would break its implementers. */
 export interface FullBrokerSecurity extends BrokerSecurity {
   /** Verifies tokens; undefined without a token issuer. @internal */
   readonly tokens: TokenLogins | undefined;

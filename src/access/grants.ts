@@ -33,7 +33,7 @@ const TARGETS: Readonly<Record<Policy['applyTo'], readonly PolicyTarget[]>> = {
 
 const STREAM_KEYS = ['max-age', 'stream-max-segment-size-bytes', 'stream-filter-size-bytes', 'initial-cluster-size'];
 
-/** As in RabbitMQ, a policy with a key that a type of queue lacks does not match such queues at all. */
+/** The policy keys that each kind of target does not support. As in RabbitMQ, a policy with such a key does not match that target. */
 const FOREIGN_KEYS: Readonly<Record<PolicyTarget, readonly string[]>> = {
   exchange: [],
   classic: ['delivery-limit', 'dead-letter-strategy', 'target-group-size', ...STREAM_KEYS],

@@ -40,7 +40,7 @@ export class IssuerKeys {
   #failure = '';
   #discoveredUrl: string | undefined;
   #fetchedAt = Number.NEGATIVE_INFINITY;
-  /** The fetch that has not begun yet. */
+  /** The scheduled key fetch, until it begins. */
   #next: Promise<boolean> | undefined;
   #waiting = 0;
   #timer: Timer | undefined;
@@ -89,7 +89,7 @@ export class IssuerKeys {
     return keys;
   }
 
-  /** A fetch that has begun may miss the newest key, so callers share the one after it. @returns whether it succeeded */
+  /** Fetches the keys again. Callers share the next fetch, since a running one may miss the newest key. @returns whether it succeeded */
   #refresh(): Promise<boolean> {
     const { environment } = this.#parts;
     const fetchInTurn = async (): Promise<boolean> => {
@@ -115,7 +115,7 @@ export class IssuerKeys {
     onEvent({ level: 'info', event: 'token-keys-renewed', details: { keys: (document as JSONWebKeySet).keys.length } });
   }
 
-  /** OpenID Connect Discovery 1.0, §4. */
+  /** Looks up the URL of the issuer's keys (OpenID Connect Discovery 1.0, §4). */
   async #discover(): Promise<string> {
     const { options, allowPlaintext } = this.#parts;
     const url = `${options.issuer.replace(/\/$/, '')}/.well-known/openid-configuration`;

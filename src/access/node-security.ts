@@ -64,7 +64,7 @@ export class NodeSecurity {
   readonly #denials: AccessDenials;
   isInternal: (topic: string) => boolean = () => false;
   nodes: () => readonly { readonly id: number }[];
-  /** The `authorize` hook, rewrapped at each reload. */
+  /** The `authorize` hook, wrapped in a new function at each reload to invalidate cached decisions. */
   #hook: Authorizer | undefined;
   #thrown = '';
   #timer: Timer | undefined;
@@ -154,7 +154,7 @@ export class NodeSecurity {
     return this.#digests;
   }
 
-  /** Whether a client is limited to what rules give it. If not, it may do everything. */
+  /** Whether ACLs apply to this client. If not, it may do everything. */
   binds({ names, hasToken = false }: AclClient): boolean {
     return this.isEnforced || hasToken || this.#stored.users.has(userOf(names) ?? '');
   }
@@ -314,7 +314,7 @@ export class NodeSecurity {
     this.#digests = undefined;
   }
 
-  /** Like Kafka's super users, the administrators that the ACL file names can always undo a rule that denies everybody. */
+  /** Evaluates deny rules. Like Kafka's super users, the ACL file's administrators can always undo a rule that denies everybody. */
   readonly #denies: Denier = (client, right, resource) => {
     if (!this.binds(client) || !this.#grants.denies(client, right, resource)) return false;
     if (resource !== undefined) return true;

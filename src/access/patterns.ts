@@ -21,7 +21,7 @@ export function loadPatterns(patterns: readonly string[]): Promise<void> | undef
 }
 
 /**
- * A search for the pattern anywhere in a name. It finds nothing if `loadPatterns` has not finished.
+ * Compiles a matcher that searches for the pattern anywhere in a name. It matches nothing if `loadPatterns` has not finished.
  * @throws Error that says what is wrong with the pattern
  */
 export function compilePattern(pattern: string): Matcher {

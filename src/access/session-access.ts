@@ -30,7 +30,9 @@ export interface SessionRules {
   readonly authorizer: Granter | undefined;
   /** Evaluates deny rules; undefined if there are none. It changes only together with `authorizer`. */
   readonly denier: Denier | undefined;
-  /** The rules that the node last knew, set only until it has caught up after its start. `authorizer` allows less meanwhile. */
+  /**
+   * Evaluates the last known, possibly stale ACLs. Set only until the node has caught up after its start; `authorizer` allows less then.
+   */
   readonly lastKnown: Granter | undefined;
   isInternal(topic: string): boolean;
   onDenied(denial: Denial): void;
@@ -119,7 +121,10 @@ export class SessionAccess {
       throw this.refusal(operation, topic, `internal topic "${topic}" needs admin on the cluster, which`);
   }
 
-  /** Requires `admin`, for requests that an operator needs while the cluster has no quorum. @throws VarveError NOT_AUTHORIZED */
+  /**
+   * Requires `admin` for a repair request, which must work without a quorum, so possibly stale ACLs count too.
+   * @throws VarveError NOT_AUTHORIZED
+   */
   requireForRepair(topic: string | undefined): void {
     const { lastKnown } = this.#rules;
     const isOfCluster = topic === undefined || isInternalTopic(topic) || this.#rules.isInternal(topic);
@@ -134,7 +139,7 @@ export class SessionAccess {
     this.#rules.onDenied({ listener, who, operation, resource });
   }
 
-  /** The answer to a refused request on the native port, which is logged and counted. */
+  /** Builds the error for a denied request on the native port, and logs and counts the denial. */
   refusal(operation: Denial['operation'], topic: string | undefined, what = describe(operation, topic)): VarveError {
     if (this.#rules.lastKnown !== undefined)
       return new VarveError('NOT_LEADER', `${what} cannot be checked until this node has caught up with the ACLs`);

@@ -5,13 +5,13 @@ import { didYouMean } from '../suggestion.js';
 
 /** The OAuth 2.0 or OpenID Connect server whose signed tokens (JWT) log clients in at the listeners. */
 export interface TokenOptions {
-  /** The `iss` claim, letter for letter. */
+  /** The value that the `iss` claim must equal exactly. */
   readonly issuer: string;
   /** The `aud` claim must contain this, or one of these. */
   readonly audience: string | readonly string[];
   /** The URL of the issuer's public keys. Default: the one that `ISSUER/.well-known/openid-configuration` names. */
   readonly jwksUrl?: string;
-  /** The claim that holds the user's name. Dots lead into objects. Default 'sub'. */
+  /** The claim that holds the user's name. A dotted path selects a nested claim. Default 'sub'. */
   readonly userClaim?: string;
   /** The claim that holds the user's groups, such as 'realm_access.roles'. Default 'groups'. */
   readonly groupsClaim?: string;

@@ -88,7 +88,7 @@ export class Tokens {
       }
       throw refusedToken("it is not signed with one of the issuer's keys");
     } catch (error) {
-      // The library's errors carry the claims, so none is passed on.
+      // The JWT library's errors contain the token's claims, so they are never passed on.
       if (error instanceof VarveError) throw error;
       if (error instanceof errors.JWTExpired) throw refusedToken('it has expired');
       if (!(error instanceof errors.JWTClaimValidationFailed)) throw refusedToken('it is not a valid signed JWT');

@@ -1,5 +1,5 @@
 /**
- * One TCP connection that speaks frames: correlation of requests and replies, one-way sends, back-pressure, timeouts.
+ * One TCP connection that carries frames: correlation of requests and replies, one-way sends, back-pressure, timeouts.
  *
  * Contract.
  *   - Frames leave in the order of the calls. All frames of one event-loop turn leave in one gathered write.

@@ -39,7 +39,7 @@ export interface Frame {
 const packr = new Packr({ useRecords: false });
 const unpackr = new Unpackr({ useRecords: false, structuredClone: false, int64AsType: 'number' });
 
-/** The size of the checksum in front of a sealed header: the CRC-32C of the prefix and the header. */
+/** The size of the checksum in front of a frame's header, if it has one: the CRC-32C of the prefix and the header. */
 const SEAL_BYTES = 4;
 
 /** msgpackr's RESERVE_START_SPACE: the low byte of the option says how many bytes to leave free before the value. */
@@ -151,7 +151,7 @@ export class FrameDecoder {
         chunk.copy(this.#prefix, this.#prefixBytes, at, at + take);
         this.#prefixBytes += take;
         at += take;
-        // The length is refused as soon as it is known, not when the rest of the prefix has come.
+        // Reject an invalid length as soon as its four bytes have arrived, without waiting for the rest of the prefix.
         if (this.#prefixBytes >= 4) this.#checkLength(this.#prefix.readUInt32BE(0));
         if (this.#prefixBytes === FRAME_PREFIX_BYTES) at = this.#begin(this.#prefix, 0, chunk, at);
       }
@@ -182,7 +182,7 @@ export class FrameDecoder {
     return this.#partial === undefined && this.#prefixBytes === 0;
   }
 
-  /** Refuses everything from now on (the connection is closing). */
+  /** Makes the decoder refuse all further input, because the connection is closing. */
   stop(): void {
     this.#failed = true;
     this.#partial = undefined;

@@ -2,8 +2,8 @@
  * TCP sockets that read the rest of a frame straight into the frame's memory.
  *
  * An ordinary socket allocates 64 KiB for every read, and the owner copies that into its frame: sixteen system calls, allocations and
- * copies for each MiB. These sockets ask their owner where the next bytes belong. If the owner does not know, because no frame has
- * begun, they read into memory that all sockets share, and copy what came.
+ * copies for each MiB. These sockets ask their owner where the next bytes belong. If the owner has no buffer, because no frame has
+ * begun, they read into memory that all sockets share, and copy the bytes out.
  *
  * Either way the bytes arrive as 'data' events, in order, and pausing works as it does on any socket.
  */

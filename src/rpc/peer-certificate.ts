@@ -14,7 +14,7 @@ export class PeerCertificate {
    * "DNS:…", "URI:…" and "email:…". ACLs match these.
    */
   readonly names: readonly string[];
-  /** The distinguished name, by which Kafka's ACLs know the owner. */
+  /** The subject's distinguished name, which Kafka's ACLs use as the principal. */
   readonly subject: string | undefined;
 
   private constructor(names: readonly string[], subject?: string) {

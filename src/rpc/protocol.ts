@@ -1,5 +1,5 @@
 /**
- * What travels between nodes, and between clients and nodes.
+ * The wire protocol between nodes, and between clients and nodes.
  *
  *   frame   0        4        5             8               12              12 + headerLength
  *           +--------+--------+-------------+---------------+---------------+------------------+
@@ -14,7 +14,7 @@
  *
  * A connection begins with a handshake in each direction; anything else before it closes the connection. A client uses
  * one connection per node; two nodes use two, one for control (votes, heartbeats, acknowledgements) and one for data,
- * so that bulk never delays a heartbeat. The node with the lower id accepts, the one with the higher id dials. A node that
+ * so that bulk data never delays a heartbeat. The node with the lower id accepts, the one with the higher id dials. A node that
  * forwards calls to a leader dials a third one, on which it sends the requests of a client.
  */
 import type { ErrorCode } from '../errors.js';
@@ -150,7 +150,7 @@ export type FrameType = (typeof FrameType)[keyof typeof FrameType];
 
 /**
  * [protocol version, kind, cluster id ('' = any, clients only), node id (0 for clients), directory id (hex), incarnation
- * id (hex), channel, feature level (0: not told)]
+ * id (hex), channel, feature level (0: unknown)]
  */
 export type HandshakeHeader = [
   number,
@@ -185,7 +185,7 @@ export type ProduceHeader = [
     expectedOffset?: number,
   ][],
 ];
-/** Per part: error code, message, base offset of its first record (−1 on error), log start offset. Not sent for acks 0. */
+/** A produce reply, not sent for acks 0. Per part: error code, message, base offset (−1 on error), log start offset. */
 export type ProduceReplyHeader = [parts: [code: string, message: string, baseOffset: number, logStart: number][]];
 
 type WireIsolation = 'read_uncommitted' | 'read_committed';
@@ -230,7 +230,7 @@ export type FetchManyHeader = [
   maxWaitMs: number,
   reads: [id: number, topic: string, partition: number, offset: number, topicId?: string][],
 ];
-/** The body holds the batches of the answers, in order. */
+/** A FetchMany reply. The body holds the batches of the answered reads, in order. */
 export type FetchManyReplyHeader = [
   answers: (
     | [id: number, code: '', byteLength: number, read: FetchReplyHeader]
@@ -276,7 +276,7 @@ export type MetadataReplyHeader = [
   next?: Place,
 ];
 
-/** timestamp: −1 = high watermark (end for consumers), −2 = log start, else the first offset whose timestamp is ≥ it. */
+/** An offset lookup. `timestamp` −1 asks for the high watermark, −2 for the log start, any other for the first record at or after it. */
 export type ListOffsetsHeader = [
   topic: string,
   partition: number,
@@ -301,7 +301,7 @@ export type InitProducerIdReplyHeader = [producerId: number];
 
 /** See ControllerCommand in controller/controller-state.ts; cluster/control/controller-commands.ts says which of them a client may send. */
 export type CommandHeader = [command: unknown];
-/** The first id of an allocated block of producer ids; otherwise null. */
+/** The reply to a controller command: the first id if it allocated a block of producer ids, otherwise null. */
 export type CommandReplyHeader = [answer: number | null];
 
 /** The reply to ControllerIndex, whose request is empty. */
@@ -358,7 +358,7 @@ export type CommitPositionsReplyHeader = [
 
 /** Lists a group's committed offsets. With an empty name, lists a page of the group names that sort after `after`. */
 export type ListPositionsHeader = [name: string, after?: string, from?: Place | undefined];
-/** Either group names or one group's offsets. */
+/** The reply to ListPositions: either group names or one group's offsets. */
 export type ListPositionsReplyHeader = [
   names: string[],
   positions: [topic: string, partition: number, offset: number, epoch: number][],
@@ -369,7 +369,10 @@ export type ListPositionsReplyHeader = [
 export type ForgetPositionsHeader = [name: string];
 
 type OffsetRow = readonly [topic: string, partition: number, offset: number];
-/** A key is "<protocol> <group name>". 'list' returns the keys after the given one, in order; an empty reply ends the listing. */
+/**
+ * A request about the brokers' consumer groups, each keyed "<protocol> <group name>". 'list' returns the keys after the given one, in
+ * order; an empty reply ends the listing.
+ */
 export type BrokerGroupsHeader =
   | [operation: 'list' | 'delete', key: string]
   | [operation: 'offsets', key: string, from?: Place]

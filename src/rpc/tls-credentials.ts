@@ -62,7 +62,7 @@ export function readTlsCredentials({ certFile, keyFile, caFile }: TlsOptions, kn
   try {
     matches = certificate.checkPrivateKey(createPrivateKey(key));
   } catch {
-    // The cause is dropped, since it may quote the key file.
+    // OpenSSL's error is not attached as the cause, since it may quote the key file.
     throw invalid(`${keyFile} contains no PEM private key, or the key has a passphrase`);
   }
   if (!matches) throw invalid(`the private key ${keyFile} does not match the certificate ${certFile}`);

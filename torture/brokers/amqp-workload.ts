@@ -63,9 +63,9 @@ class AmqpWorkload implements Workload {
   readonly nodeOptions = { machines: amqpMachines };
   readonly #world: World;
   readonly #checker: QueueChecker;
-  /** Earliest delivery, in true time, of messages with a delay or TTL. */
+  /** The earliest permitted delivery of each message with a delay or TTL, in simulated time without clock skew. */
   readonly #notBefore = new Map<string, number>();
-  /** Each transaction's output, by input. */
+  /** The output message of each committed transaction, keyed by the input message that it consumed. */
   readonly #outputs = new Map<string, string>();
   readonly #clients: ModelClient[] = [];
   #lastId = 0;
@@ -239,7 +239,7 @@ class AmqpWorkload implements Workload {
     this.#world.count('commits');
   }
 
-  /** Seeing any output of a transaction proves that it committed. */
+  /** Records a transaction as committed, which seeing any of its outputs proves. */
   #committed(output: string): void {
     const input = output.split('>')[0]!;
     assert.equal(this.#outputs.get(input) ?? output, output, `two transactions have consumed ${input}`);

@@ -134,7 +134,7 @@ class ClientsWorkload implements Workload {
         return polls-- <= 0 || this.#world.isStopped;
       });
       await replaced?.close();
-      // A consumer that is still claiming partitions could take them from its successor.
+      // Keep the consumer, to check that its successor fences it, unless it is still claiming partitions and could take them back.
       replaced = consumer.positions.length === PARTITIONS.length ? consumer : void (await consumer.close());
     }
     await replaced?.close();

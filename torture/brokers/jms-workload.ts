@@ -18,7 +18,7 @@ import type { Workload, World } from './workloads.js';
 
 /** How early a timer may fire: the cluster's time may be 500 ms ahead, and a node's clock up to 1 s ahead of that. */
 const SKEW_MS = 1500;
-/** The queue name used for the durable subscription. */
+/** The name of the JMS topic and its durable subscription, which the checker treats as a queue. */
 const TOPIC = 'news';
 const OUTPUTS = ['output', TOPIC];
 const ROUTES: readonly { readonly to: string; readonly end?: string; readonly timer?: 'delay' | 'expiry' }[] = [
@@ -31,7 +31,7 @@ const ROUTES: readonly { readonly to: string; readonly end?: string; readonly ti
 ];
 const COUNTED = ['repeated sends', 'redelivered', 'dead letters', 'timers', 'commits', 'rollbacks', 'aborts'];
 
-type Sent = (typeof ROUTES)[number] & { /** In true time. */ readonly dueAt: number };
+type Sent = (typeof ROUTES)[number] & { /** Simulated time, free of clock skew. */ readonly dueAt: number };
 
 export class JmsWorkload implements Workload {
   readonly nodeOptions = { machines: activeMqMachines };
@@ -39,7 +39,7 @@ export class JmsWorkload implements Workload {
   readonly #protocol: JmsProtocol;
   readonly #checker: QueueChecker;
   readonly #sent = new Map<string, Sent>();
-  /** Each transaction's output, by input. */
+  /** The output message of each committed transaction, keyed by the input message that it consumed. */
   readonly #outputs = new Map<string, string>();
   readonly #clients: ModelClient[] = [];
   #lastId = 0;
@@ -218,7 +218,7 @@ export class JmsWorkload implements Workload {
     this.#world.count('commits');
   }
 
-  /** Seeing any output of a transaction proves that it committed. */
+  /** Records a transaction as committed, which seeing any of its outputs proves. */
   #committed(output: string): void {
     const input = output.split('>')[0]!;
     assert.equal(this.#outputs.get(input) ?? output, output, `two transactions have consumed ${input}`);

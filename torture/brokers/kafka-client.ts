@@ -21,7 +21,7 @@ const RETRIABLE: readonly ErrorName[] = [
 ];
 
 export type TopicPartition = readonly [topic: string, partition: number];
-/** A request goes to a partition's leader or a key's coordinator. */
+/** Where to send a request: to a partition's leader, or to the coordinator of a group or transactional id. */
 type Route = TopicPartition | { readonly keyType: 0 | 1; readonly key: string };
 
 export interface Message {
@@ -52,7 +52,7 @@ export function expecting(...names: readonly ErrorName[]): (error: unknown) => R
 export class KafkaClient {
   readonly process: ModelClient;
   nodeIds: readonly number[];
-  /** Abandoned requests, which may still take effect. */
+  /** The number of abandoned requests, which may still take effect. */
   unanswered = 0;
   readonly #routes = new Map<string, number>();
   #idle: ModelConnection[] = [];

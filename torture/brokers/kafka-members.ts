@@ -1,4 +1,4 @@
-/** Model members of a Kafka group, under the classic protocol and under KIP-848. One that is evicted does not come back. */
+/** Model members of a Kafka consumer group, under the classic protocol and under KIP-848. An evicted member does not rejoin. */
 import * as apis from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { expecting, type KafkaClient, Refused, type TopicPartition } from './kafka-client.js';
 

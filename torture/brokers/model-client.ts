@@ -62,7 +62,7 @@ export class ModelConnection {
     return this.#frames.shift();
   }
 
-  /** Like `poll`, but gives the connection up if nothing comes. */
+  /** Like `poll`, but closes the connection and throws `Outage` on timeout. */
   async next(timeoutMs: number): Promise<Buffer> {
     const frame = await this.poll(timeoutMs);
     if (frame === undefined) throw this.close(`no answer in ${timeoutMs} ms`);

@@ -15,10 +15,10 @@ import { isCommitted, type QueueLedger } from '../queue/queue-ledger.js';
 
 export const SHARDS = 2;
 export const DEAD = 'dead';
-/** The topic that committed half messages go to. */
+/** The topic that receives half messages (RocketMQ's transactional messages) once they commit. */
 export const TOPIC = 'committed';
 const deadLetter = { queue: DEAD };
-/** `input` is consumed by transactions, which publish to both outputs. */
+/** The workload's queues and their settings. `input` is consumed by transactions, which publish to both outputs. */
 const QUEUES = {
   ordered: { singleActiveConsumer: true },
   work: { deadLetter, maxDeliveries: 3, backoffMs: [0, 300], maxPriority: 2, ackTimeoutMs: 2500 },
@@ -138,7 +138,7 @@ export class QueueClient {
     this.isDone = true;
   }
 
-  /** Publishes one numbered stream of messages. After a failure, its order is no longer checked. */
+  /** Publishes one numbered stream of messages, and ends it after the first failure. */
   async #publish(): Promise<void> {
     const [{ random }, { ledger }] = [this.#world, this.#cluster];
     const stream = this.#cluster.newId();
@@ -165,7 +165,7 @@ export class QueueClient {
     await Promise.all(calls);
   }
 
-  /** Sends a half message. Its number decides whether it commits; some are left to the transaction check. */
+  /** Sends a half message (one that stays invisible until committed). Its id decides the outcome; some wait for the transaction check. */
   async #deposit(): Promise<void> {
     const [{ random }, { ledger }] = [this.#world, this.#cluster];
     const text = `${this.#cluster.newId()}`;

@@ -18,7 +18,7 @@ export const queueWorkload: WorkloadFactory = (world) => new QueueWorkload(world
 
 class QueueWorkload implements Workload, QueueCluster {
   readonly nodeOptions: Workload['nodeOptions'];
-  /** A large drift exercises the topology's leases. */
+  /** The clock drift is large, to test the time-based leases under which nodes cache the routing topology. */
   readonly clockDrift = 0.02;
   readonly ledger: QueueLedger;
   readonly #world: World;

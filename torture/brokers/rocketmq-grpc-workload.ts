@@ -1,10 +1,10 @@
 /**
  * RocketMQ's gRPC clients: producers of normal, FIFO, delayed and transactional messages, which never repeat a send, and a group of
- * simple and push consumers that acknowledge, retry, forget and dead-letter them. What must hold:
+ * simple and push consumers that acknowledge, retry, abandon and dead-letter them. What must hold:
  *
  * - An acknowledged or committed message is consumed, or is a dead letter. One that was rolled back is never delivered.
  * - No message is delivered after its acknowledgement was confirmed, twice with one attempt number, or while it is invisible.
- * - A FIFO message is not delivered while the one before it in its message group is unfinished, except together with that.
+ * - A FIFO message is not delivered while the one before it in its message group is unfinished, unless both come together.
  */
 import { toTime, type Wire } from '../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../src/brokers/rocketmq/grpc/status.js';
@@ -39,7 +39,7 @@ const COUNTED = ['consumed', 'redelivered', 'in order', 'check-backs', 'dead let
 type Choice = 'ack' | 'retry' | 'forget' | 'dead';
 const CHOICES: readonly Choice[] = ['retry', 'retry', 'forget', 'dead', ...Array<Choice>(8).fill('ack')];
 
-/** The checker's record of a message. Times are true time. */
+/** What the checker knows about a sent message. Times are simulated time, free of clock skew. */
 interface Sent {
   /** The message was acknowledged or committed, so it must be delivered. */
   isOwed?: boolean;
@@ -211,7 +211,7 @@ class RocketmqGrpcWorkload implements Workload {
         return receive(client, { isRenewed: name === 'push' });
       });
       for (const [i, got] of batch.entries()) this.#observe(got, batch.slice(0, i), askedAt);
-      // A receipt is valid on every node.
+      // Sometimes switch nodes before acknowledging: a receipt handle must be valid on every node.
       if (client.model.random.chance(0.1)) client.disconnect();
       // After a failure, the rest of a message group must not be consumed.
       const failed = new Set<string | undefined>();

@@ -1,9 +1,9 @@
 /**
  * Plain, delayed and transactional producers, and a consumer group that sends some messages back. Producers never repeat a send, so
- * the broker alone answers for duplicates. What must hold:
+ * any duplicate is the broker's fault. What must hold:
  *
  * - An acknowledged send is at its offset, once, and after the earlier sends of its connection.
- * - A committed half message is delivered once, and any other never, whether its producer says so at once or when it is asked.
+ * - A half message is delivered once if committed and otherwise never, whether its producer decides at once or in a transaction check.
  * - Timers and retries fire, and not early, unless most clocks have jumped. A message that fails too often is a dead letter.
  * - A group's offset is the last that it committed, or one whose commit got no answer. A queue's lock has one holder.
  */
@@ -28,7 +28,7 @@ const RETRIES: Queue = { topic: `%RETRY%${GROUP}`, queueId: 0 };
 const DEAD_LETTERS: Queue = { topic: `%DLQ%${GROUP}`, queueId: 0 };
 const LEVEL_MS = 3000;
 const CHECK_MS = 1000;
-/** How long the Java client relies on a lock. */
+/** How long RocketMQ's Java client assumes that it still holds a queue lock after acquiring it. */
 const LOCK_USED_MS = 30_000;
 const POLL_MS = 4000;
 /** Timing tolerance. A node's clock may be 1 s off the cluster's time, and machine clocks start up to 0.5 s apart. */
@@ -42,7 +42,7 @@ interface Expected {
   copies: number;
   /** The message was acknowledged or committed, so it must be delivered. */
   isOwed?: boolean;
-  /** When the message is due, in true time. */
+  /** When the message is due, in simulated time without clock skew. */
   dueAt?: number;
   /** The due time is absolute, so setting the clocks back delays it. */
   isDated?: boolean;

@@ -298,7 +298,7 @@ class TierWorkload implements Workload {
     return all.filter(({ log }) => log.topic === TOPIC);
   }
 
-  /** The remaining tiering work; undefined once the object store holds all rolled records and nothing else. */
+  /** Describes the remaining tiering work; undefined once the object store holds all rolled segments and nothing else. */
   #unsettled(): string | undefined {
     const { objects } = this.#store;
     const recorded = new Set<string>();

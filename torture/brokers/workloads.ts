@@ -9,13 +9,13 @@ export interface World {
   readonly nodeIds: readonly number[];
   /** The faults are over: stop producing, read what is left, and check it. */
   readonly isStopped: boolean;
-  /** True time in milliseconds, for checks. */
+  /** Simulated time in milliseconds, free of any node's clock skew. For checks only. */
   readonly now: number;
   /** The clocks of a majority of the nodes have jumped, and the cluster's time may have followed them. */
   readonly haveClocksJumped: boolean;
   /** A running node; undefined while it is down. Use it only for checks and waits, not to generate load. */
   node(id: number): Node | undefined;
-  /** A process on a machine of its own, whose links can be cut. */
+  /** Creates a client process on a machine of its own, whose links can be cut. */
   client(name: string): ModelClient;
   /** Call this just before a write: targeted faults strike at that moment. */
   sending(): void;

@@ -1,4 +1,4 @@
-/** Everything the checker can find wrong, by the name it reports. The comments are the exact conditions. */
+/** All anomalies that the checker reports, by name. The comment on each gives its exact condition. */
 export const ANOMALIES = {
   /**
    * An acknowledged (and committed) record is gone: a poll passed its offset or returned another record there, or it was read and
@@ -25,8 +25,8 @@ export const ANOMALIES = {
   /** Offsets go backwards without a `seek`. */
   'nonmonotonic-poll': "a consumer's offsets decreased, within a poll or between two",
   /**
-   * A send lies before one acknowledged before it began; or before the same producer's earlier send, unless one of them was non-
-   * idempotent and retried, or never answered.
+   * A send has a lower offset than one that was acknowledged before it began. Or it has a lower offset than the same producer's earlier
+   * send, unless one of the two was a non-idempotent retry or was never answered.
    */
   'nonmonotonic-send': 'a later send has a lower offset than an earlier one',
   /** Two different records were read at one offset. Takes precedence over `lost-write`. */
@@ -92,7 +92,7 @@ export type AnomalyName = keyof typeof ANOMALIES;
 /** Why a loss or a duplicate is permitted. docs/reference/history.md, "What a setting permits". */
 export type PermitReason = 'acks-0' | 'leader-replaced' | 'power-cut' | 'disks-lost' | 'unclean-recovery' | 'retried';
 
-/** A broken promise, with the lines of the history that show it. */
+/** A violated guarantee, with the lines of the history that show it. */
 export interface Anomaly {
   readonly anomaly: AnomalyName;
   /** The partition, where there is one. */

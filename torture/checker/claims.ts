@@ -22,7 +22,7 @@ export class Claims {
   readonly kind = new Integers();
   /** The send that was acknowledged with this offset; −1: none. */
   readonly send = new Integers();
-  /** The first poll that skipped the claim without a valid reason; −1: none. */
+  /** The first poll that skipped the claimed offset without a valid reason; −1: none. */
   readonly missedBy = new Integers();
   /** For compacted partitions: the highest offset at which each key was acknowledged or read. */
   readonly highestOfKey = new Map<number, number>();
@@ -134,7 +134,7 @@ export class Claims {
     return offset >= finalFrom && offset < finalNext && lastBegin >= finalBegin;
   }
 
-  /** Marks the expected records that polls skipped. Returns the skips of records that other polls did return. */
+  /** Sets `missedBy` for the claims that polls skipped. Returns instead the skips of records that a later poll did return. */
   markMissed(): { readonly missed: Missed; readonly claim: number; readonly count: number }[] {
     const skips: { missed: Missed; claim: number; count: number }[] = [];
     // For each index, the next claim without a verdict, so that later polls skip the decided ones.
@@ -218,7 +218,7 @@ export class Claims {
     return this.#isTombstone(record) || this.#isAborted(record);
   }
 
-  /** Whether compaction explains a missing record. Not for a tombstone whose key had a value at or after `begin`. */
+  /** Whether compaction explains a missing record. It does not for a tombstone whose key was read with a value at or after `begin`. */
   #isCompactedBefore(record: number, offset: number, begin: number): boolean {
     return this.#isCompactedAway(record, offset) && !this.#isLostTombstone(record, offset, begin);
   }

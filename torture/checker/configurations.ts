@@ -6,7 +6,7 @@ import { majorityOf } from './settings.js';
 interface Membership {
   readonly offset: number;
   readonly line: number;
-  /** The voters, and the outgoing ones while it is joint: a decision needs a majority of each. */
+  /** The voter sets: one, or the new and the outgoing one during joint consensus. A decision needs a majority of each. */
   readonly sets: readonly (readonly string[])[];
   readonly text: string;
 }

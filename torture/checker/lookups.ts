@@ -43,7 +43,8 @@ export class Lookups {
   }
 
   #judgeEpochs({ length, epochs, offsets, lines, partition }: KnownLog): void {
-    // Indexes of the highest epoch: `highest` over lower offsets, `reached` including this one. Ties have no order.
+    // `highest` indexes the record with the highest epoch at lower offsets; `reached` also covers the current offset. Records at the same
+    // offset are not compared.
     let highest = -1;
     let reached = -1;
     for (let i = 0; i < length; i += 1) {

@@ -57,7 +57,7 @@ export class Nodes {
   readonly #stops: Stop[] = [];
   /** Each node's stops since it last lost its disk. */
   readonly #stopsOf = new Map<string, Stop[]>();
-  /** Line of the last opening, by partition and node. */
+  /** The history line of the last `open`, by partition and node. */
   readonly #opened = new Map<string, number>();
   readonly #rot = new Map<number, Rot[]>();
   readonly #dumps = new Map<number, Dumps>();
@@ -203,7 +203,7 @@ export class Nodes {
     this.#endStops(partition, node, { end: logEnd, time, line });
   }
 
-  /** Only the first open after a stop shows what survived, so this open applies to all stops since the previous one. */
+  /** Records a recovered log end for every kill or power cut since the log's previous `open`: it is the first to show what survived. */
   #endStops(partition: Partition, node: string, found: OpenedEnd): void {
     const key = `${partition.number} ${node}`;
     const opened = this.#opened.get(key) ?? 0;

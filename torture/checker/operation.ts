@@ -89,7 +89,7 @@ export interface Poll extends OfPartition {
   readonly outcome?: Outcome;
 }
 
-/** A consumer went to an offset on purpose: its next poll is neither a skip nor a step back. */
+/** A consumer moved to an offset on purpose, so its next poll counts neither as a skip nor as going backwards. */
 export interface Seek extends OfPartition {
   readonly op: 'seek';
   readonly consumer: Name;
@@ -157,7 +157,7 @@ export interface FetchOffset extends OfPartition {
   readonly offset: number | null;
 }
 
-/** A node took the lead of a partition in a leader epoch. */
+/** A node became the leader of a partition in a leader epoch. */
 export interface Leader extends OfPartition {
   readonly op: 'leader';
   readonly node: Name;
@@ -187,7 +187,7 @@ export interface Truncate extends OfPartition {
 /** A batch in a replica: its first and its last offset, its leader epoch, and any hash of its bytes. */
 export type ReplicaBatch = readonly [base: number, last: number, epoch: number, hash?: Name];
 
-/** All that one node holds of a partition, control batches included. */
+/** The contents of one node's replica of a partition, control batches included. */
 export interface Replica extends OfPartition {
   readonly op: 'replica';
   readonly node: Name;
@@ -197,7 +197,7 @@ export interface Replica extends OfPartition {
   readonly epochs?: readonly (readonly [epoch: number, start: number])[];
 }
 
-/** A membership that was committed at `offset`; `outgoing` are the old voters while it is joint (Raft dissertation §4.3). */
+/** A membership committed at `offset`. `outgoing` are the old voters during joint consensus (Raft dissertation §4.3). */
 export interface Config extends OfPartition {
   readonly op: 'config';
   readonly offset: number;

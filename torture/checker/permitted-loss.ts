@@ -70,8 +70,8 @@ export class PermittedLoss {
   }
 
   /**
-   * Finds a fault, begun before the query, that lets the log end at `offset` although more was committed. Loss bounds are
-   * ignored, because the missing records may be unknown.
+   * Finds a fault, begun by the time `before`, that permits the log to end at `offset` although more was committed. The time bound of
+   * flush=async is ignored, because it may be unknown when the missing records were acknowledged.
    */
   reasonForLowerEnd(
     partition: string,

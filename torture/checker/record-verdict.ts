@@ -9,7 +9,7 @@ export class RecordVerdict {
   readonly #state: HistoryState;
   readonly #transactions: Transactions;
   readonly #claims: readonly Claims[];
-  /** Records already reported, or whose loss is permitted. */
+  /** One flag per record, set once it has been reported or its loss was found to be permitted. */
   readonly #isSettled: Uint8Array;
   /** The "record offset" pairs at which a later poll returned a different record. */
   readonly #replaced = new Set<string>();
@@ -482,7 +482,7 @@ export class RecordVerdict {
     });
   }
 
-  /** Why it is permitted to lose a record that had been read, and so committed, by `seenTime`. */
+  /** Why a record may be lost although it was read, and so committed, by `seenTime`; undefined if it may not. */
   #permitsVisible(record: number, offset: number, seenTime: number): PermitReason | undefined {
     const { sends, records, permittedLoss, partitions } = this.#state;
     const partition = partitions[records.partition.at(record)] as Partition;

@@ -39,7 +39,7 @@ export class Transactions {
     }
   }
 
-  /** A read_committed read of a record proves that its transaction committed. */
+  /** Marks transactions as committed if a read_committed poll returned one of their records. */
   markSeen(): void {
     const { records, sends } = this.#state;
     for (let record = 0; record < records.length; record += 1) {
@@ -54,7 +54,7 @@ export class Transactions {
     }
   }
 
-  /** A send outside a transaction counts as committed. */
+  /** The outcome of a send's transaction. A send outside a transaction counts as committed. */
   endOf(send: number): TransactionEnd {
     const transaction = this.#state.sends.transaction.at(send);
     if (transaction < 0) return 'committed';

@@ -30,7 +30,7 @@ export interface ImageFailure {
   readonly event: number;
   readonly kind: ImageKind;
   readonly problems: readonly string[];
-  /** The last events before the cut. */
+  /** The last trace events before the power cut. */
   readonly context: readonly string[];
 }
 
@@ -237,7 +237,7 @@ class Run {
   }
 }
 
-/** Whether the event changes the disk or what must be recovered. */
+/** Whether to try a power cut at this event: it changes the disk or what must be recovered. */
 function isPlace({ kind }: TraceEvent): boolean {
   return kind !== 'open' && kind !== 'write-back' && kind !== 'sync-begin';
 }

@@ -116,7 +116,7 @@ export class DiskModel {
   #files = new Map<number, ModelFile>();
   #syncs = new Map<number, Sync>();
 
-  /** What is on disk before the trace: path → bytes; directories end with '/'. */
+  /** @param base the files on disk before the trace, as bytes by path; directory paths end with '/' */
   constructor(base: ReadonlyMap<string, Buffer>) {
     for (const path of [...base.keys()].sort()) {
       const { directory, name } = this.#parent(path.replace(/\/$/, ''));

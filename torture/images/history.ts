@@ -1,5 +1,5 @@
 /**
- * A workload notes its actions and their acknowledgements in the trace. These notes determine what must and what may survive a
+ * A workload logs its actions and their acknowledgements as notes in the trace. These determine what must and what may survive a
  * power cut.
  *
  * All actions of a store are numbered in the order in which they were submitted. The journal is one stream, so an acknowledgement
@@ -20,7 +20,7 @@ export interface BatchMark {
 
 export type Action =
   | { readonly do: 'append'; readonly batches: readonly BatchMark[] }
-  /** `to`: where the log ends afterwards. */
+  /** A truncation, after which the log ends at offset `to`. */
   | { readonly do: 'truncate'; readonly to: number; readonly generation: number }
   | { readonly do: 'vote'; readonly term: number; readonly vote: number }
   | { readonly do: 'delete'; readonly before: number };
@@ -37,7 +37,7 @@ export type Note =
   | { readonly note: 'watermark'; readonly log: string; readonly offset: number }
   /** A checkpoint that began at this high watermark has completed. */
   | { readonly note: 'floor'; readonly log: string; readonly offset: number }
-  /** The state that a store exposed after crash recovery. */
+  /** A log's state as read after crash recovery. */
   | { readonly note: 'shown'; readonly log: string; readonly shown: Shown };
 
 /** A log's observable state. */
@@ -60,7 +60,7 @@ export class LogHistory {
   readonly actions: Submitted[] = [];
   watermark = 0;
   floor = 0;
-  /** The state exposed by the last open. It must survive like acknowledged data. */
+  /** The log's state as read after the last recovery. It must survive like acknowledged data. */
   shown: Shown | undefined;
 }
 

@@ -1,15 +1,14 @@
 /**
- * The states that a power cut can leave of a disk model, sampled with a seed: which data changes and which name changes
- * happened.
+ * Builds the disk images that a power cut can leave, sampled with a seed. Each kind of image keeps different unsynced writes:
  *
- *   none       no unsynced write                     torn-8, torn-512, torn-4096
- *   all        every one                                        every one, but the last write broke off at such a boundary
- *   drop-one   every one but one                     pages      every unsynced page at any of its versions, by itself
- *   keep-one   one alone                             ext4       pages; names as a journalling file system has them: an
- *                                                               ordered prefix of all, not before the last completed sync
- *   names      every write; of each directory an ordered prefix of its changes
+ *   none, all            no write, or every write
+ *   drop-one, keep-one   every write but one, or only one
+ *   torn-8, -512, -4096  every write, but a file's last write is torn at a multiple of that many bytes
+ *   pages                each unsynced page independently, at any of its versions
+ *   ext4                 like pages, with one ordered prefix of all directory changes, at least up to the last completed sync
+ *   names                every write, with an ordered prefix of each directory's changes
  *
- * In the other kinds the names are, by chance: all there, none, or a prefix per directory.
+ * The other kinds choose at random to keep all directory changes (creations, renames, deletions), none, or a prefix per directory.
  */
 import {
   applied,

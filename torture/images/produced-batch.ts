@@ -12,7 +12,7 @@ export interface Produced {
   readonly bytes?: number;
 }
 
-/** A batch of an idempotent producer, as it would send it. */
+/** Builds a record batch as an idempotent producer would send it. */
 export function producedBatch(batch: Produced): Buffer {
   const { producerId, epoch, sequence, count, transactional = false, timestamp = 1_700_000_000_000 } = batch;
   const builder = new BatchBuilder();

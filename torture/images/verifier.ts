@@ -24,9 +24,9 @@ export interface Case {
   readonly logs: readonly LogSpec[];
   readonly options?: Partial<StoreOptions> | undefined;
   readonly history: History;
-  /** The boot id to open with. One that differs from the crashed process's signals a power cut. */
+  /** The boot id to open the store with. If it differs from that of the crashed process, recovery assumes a power cut. */
   readonly bootId: string;
-  /** Records the open and the state that the logs expose. */
+  /** If given, receives the store's file operations, and a note with each log's recovered state. */
   readonly trace?: Trace;
 }
 

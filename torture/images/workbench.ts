@@ -130,7 +130,7 @@ export class Workbench {
     }
   }
 
-  /** DISK_FULL means no effect; after any other error the outcome is unknown. */
+  /** Notes an action as refused if it failed with DISK_FULL, which means no effect. After any other error its outcome is unknown. */
   refused(seq: number, error: unknown): void {
     if (error instanceof VarveError && error.code === 'DISK_FULL') this.note({ note: 'refused', seq });
   }

@@ -188,7 +188,7 @@ export const WORKLOADS: readonly Workload[] = [
     logs: [a, relaxed[1]],
     options: { directFlushBytes: 2000, directMarkMaxMs: 10_000 },
     async run(bench, random) {
-      // Test both cases: journal marks of direct flushes are written at once, or only with the next journal group.
+      // A direct flush syncs the segment itself, and leaves a mark in the journal. Test marks written at once, and with the next group.
       const directMarkMaxMs = random.below(3) === 0 ? 1 : 10_000;
       await bench.open({ directFlushBytes: 2000, directMarkMaxMs, journalFileBytes: 512 * KIB });
       const log = await bench.log(a);

@@ -2,7 +2,7 @@
  * The reference model's state of one replica: its accepted log, its pending writes, and its disk.
  *
  *   accepted  `image`, `term`, `vote`: everything issued
- *   pending   log images and hard states issued but not known to be on disk; a crash leaves one of each, or the disk's
+ *   pending   log snapshots and hard states not yet known to be on disk; a crash keeps any one of each, or the durable one
  *   on disk   what is known to be durable
  *
  * Each batch links to its predecessor, so a log is represented by its last batch. Logs with the same last batch are
@@ -90,7 +90,7 @@ export class Replica {
   diskState: State = { term: 0, vote: 0 };
   highWatermark = 0;
   leads = false;
-  /** Highest term led since start. */
+  /** The highest term in which the replica was leader since it last started. */
   led = 0;
   /** The latest known incarnation of each peer. */
   readonly met = new Map<NodeId, number>();
@@ -103,7 +103,7 @@ export class Replica {
    * log back, ending at this offset or later.
    */
   givenUpEnd: number | undefined;
-  /** The replica abstains only because of `lacksEpoch`, which is not persisted yet. After a crash, the log decides. */
+  /** The replica abstains from quorums only because of `lacksEpoch`, and has not persisted that yet, so a crash may end the abstention. */
   isMarkPending = false;
   isLost = false;
   byLogs = false;
@@ -113,7 +113,7 @@ export class Replica {
   mustForget = false;
   /** The highest offset possibly acknowledged before a crash. The replica must recover it, or abstain from quorums. */
   acknowledged = 0;
-  /** While the replica abstains: the log end that the leader of `term` reported to this incarnation. */
+  /** While the replica abstains from quorums: the log end that it must reach, as the leader of `term` reported it to this incarnation. */
   told: { readonly term: number; readonly end: number } | undefined;
 
   get end(): number {
@@ -216,7 +216,7 @@ export class Replica {
     this.#states.push(state);
   }
 
-  /** Clamps `metEnd` to the new log end. */
+  /** Lowers each peer's entry in `metEnd` to the new log end, after the log was shortened. */
   #cutAt(end: number): void {
     for (const [peer, seen] of this.metEnd) this.metEnd.set(peer, Math.min(seen, end));
   }
@@ -251,7 +251,7 @@ export class Replica {
     this.#kept = this.#issued.findLastIndex((image) => this.#isReached(image, kept)) + 1;
   }
 
-  /** The page cache is gone. @param destroyedFrom durable bytes from this offset on are gone too */
+  /** Records that the page cache is lost. @param destroyedFrom durable bytes from this offset on are lost too */
   loseTail(destroyedFrom = Number.POSITIVE_INFINITY): void {
     this.#kept = 0;
     this.#destroyedFrom = Math.min(this.#destroyedFrom, destroyedFrom);

@@ -25,7 +25,7 @@ export type Step = { readonly node: NodeId } & (
   | { readonly did: 'crash'; readonly power: boolean; readonly written?: number; readonly acknowledged?: number }
   /** While the node is down, it loses unsynced data and, with `from`, its last file's content from that offset on. */
   | { readonly did: 'lose-tail'; readonly from?: number }
-  /** `decide`: a hard state is issued. `decided`: it is durable, with everything issued before it. */
+  /** `decide`: the write of a term and vote begins. `decided`: that write is durable, as are all earlier ones. */
   | { readonly did: 'decide' | 'decided'; readonly term: number; readonly vote: number }
   | { readonly did: 'append'; readonly batch: Batch }
   | { readonly did: 'truncate' | 'delete'; readonly to: number }
@@ -41,11 +41,11 @@ export type Step = { readonly node: NodeId } & (
   /** The node learns this peer's current incarnation. */
   | { readonly did: 'meet'; readonly peer: NodeId }
   | { readonly did: 'commit'; readonly end: number }
-  /** A leader tells an abstaining follower its log end. */
+  /** A leader reports its log end to a follower that may have lost data, which abstains from quorums until it reaches that offset. */
   | { readonly did: 'report'; readonly peer: NodeId; readonly end: number }
-  /** Unclean recovery: the node votes by comparing logs even if it is abstaining. */
+  /** Unclean recovery: the node votes by comparing logs, even if it may have lost data. */
   | { readonly did: 'by-logs' }
-  /** An abstaining node continues with its log, as the only voter or by unclean recovery. */
+  /** A node that may have lost data continues with the log that it has, as the only voter or by unclean recovery. */
   | { readonly did: 'go-on' }
   /**
    * The node discards its log and abstains, after an unclean recovery lost records it had committed, or the partition moved away.
@@ -92,7 +92,7 @@ export class ReplicatedLogModel {
   readonly #acknowledged = new Map<string, number>();
   /** Every committed batch in order, with the first term that committed it. */
   readonly #committed: { readonly batch: Stored; term: number }[] = [];
-  /** Terms in which an abstaining replica voted by comparing logs. */
+  /** Terms in which a replica that may have lost data voted by comparing logs (unclean recovery). */
   readonly #byLogs = new Set<number>();
   /** Committed batches lost by unclean recovery. */
   readonly #lost = new Set<Stored>();
@@ -468,7 +468,7 @@ export class ReplicatedLogModel {
     if ((follower.told?.term ?? -1) < leader.term) follower.told = { term: leader.term, end };
   }
 
-  /** Abstention ends when the replica reaches a log end that its term's leader reported after seeing this incarnation. */
+  /** Ends a replica's abstention from quorums. It must have reached a log end that its term's leader reported to this incarnation. */
   #recover(replica: Replica, permit: Permit): void {
     const { told, forgot, term } = replica;
     permit(forgot !== undefined, 'it is not marked as having lost unflushed data');

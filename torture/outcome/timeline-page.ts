@@ -133,7 +133,7 @@ function bars(counts: readonly number[], y: number, x: (ms: number) => number): 
   });
 }
 
-/** Step curves: a log end holds until the next sample. */
+/** Draws log ends as step curves: each value holds until the next sample. */
 function curves(logs: TimelineData['logs'][string], y: number, x: (ms: number) => number, endMs: number): string[] {
   const highest = Object.values(logs)
     .flat()

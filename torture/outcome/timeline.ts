@@ -111,7 +111,7 @@ export class Timeline {
     return news;
   }
 
-  /** @param ms the time, by the clock of the history */
+  /** Marks an anomaly on the timeline. @param ms its time, by the history's clock */
   mark(anomaly: string, ms: number): void {
     this.#anomalies ??= {};
     const kinds = entryOf<string[]>(this.#anomalies, Math.floor(this.#at(ms) / BUCKET_MS), () => []);

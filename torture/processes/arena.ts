@@ -24,7 +24,7 @@ export interface Arena {
   readonly workload: Load;
   /** Measures client waits. Set only in broker runs that include a fault in PROBED. */
   readonly prober?: Prober | undefined;
-  /** Counts what happened, for the report: `kills`, say. */
+  /** Counts an event, such as `kills`, for the report. */
   readonly count: (what: string, times?: number) => void;
   /** Reports that the fault could not be applied as planned. The run goes on. */
   readonly notApplied: (reason: string) => void;
@@ -45,11 +45,11 @@ export interface Nemesis<A = Arena> {
   readonly pairs?: boolean;
   /** Each node needs a disk of its own, which only root can make. */
   readonly needsDisks?: boolean;
-  /** Writes to preallocated space must succeed, which btrfs does not guarantee. */
+  /** The fault needs writes to preallocated space to succeed, which btrfs does not guarantee. */
   readonly needsAllocation?: boolean;
   /** Needs thin-provisioned devices, which can run out of space. */
   readonly needsThinDisks?: boolean;
-  /** Needs other nodes, to hold the victim's data or keep serving. */
+  /** The fault needs more than one node, so that others hold the victim's data or keep serving. */
   readonly needsOthers?: boolean;
   /** The fault only cuts links between nodes, so a packet filter can apply it. */
   readonly cutsLinks?: boolean;
@@ -75,7 +75,7 @@ export async function faulted(
   history.add({ op: 'fault', fault, nodes, begin });
 }
 
-/** Records a crash caused by `action`, and clears the victims' traps. */
+/** Runs `action`, which crashes the nodes, records the fault in the history, and disarms the nodes' crash points. */
 export async function crashed(
   { cluster, history }: Arena,
   fault: 'kill' | 'power-cut',
@@ -114,8 +114,8 @@ export async function excused(
 }
 
 /**
- * Sets the nodes' traps and waits until each has stopped at the crash point or timed out. The caller must then crash them all.
- * @returns how many were caught
+ * Arms a crash point on the nodes, and waits until each has stopped there or timed out. The caller must then crash them all.
+ * @returns how many nodes stopped at the crash point
  */
 export async function caughtAt(
   { cluster, count, notApplied }: Arena,

@@ -68,7 +68,7 @@ export interface NotApplied {
 }
 
 export interface AttackReport {
-  /** The plan of the executed steps, possibly with a few more. */
+  /** The plan, cut to the steps that ran, plus any more that are needed to get the same node setup in a replay. */
   readonly plan: Plan;
   readonly tally: Tally;
   /** Event counts. */
@@ -144,7 +144,7 @@ class Attack {
     return report;
   }
 
-  /** Why the machine, not the engine, caused a failure. Never for correctness: a full disk must not lose data. */
+  /** Why the machine, not the engine, is to blame, if it is. It never excuses a correctness failure: a full disk must not lose data. */
   #whyMachineFailed({ kind }: Failure, longestStallMs: number): string | undefined {
     if (kind === 'correctness') return undefined;
     const { patienceMs = PATIENCE_MS } = this.#plan.options;

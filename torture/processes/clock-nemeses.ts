@@ -1,4 +1,4 @@
-/** Wall clocks that are set while the node runs. */
+/** Clock faults: a node's wall clock jumps while it runs. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../harness/prng.js';
 import { faulted, type Nemesis } from './arena.js';

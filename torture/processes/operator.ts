@@ -45,7 +45,7 @@ export async function replaceDisk({ cluster }: Arena, node: number): Promise<voi
   );
 }
 
-/** Returns undefined if the caller should retry. */
+/** Runs `act`, and returns undefined if it throws a VarveError, so that the caller can retry. */
 export async function tried<T>(act: () => Promise<T>): Promise<T | undefined> {
   try {
     return await act();

@@ -11,7 +11,7 @@ import { tried } from './operator.js';
 import { kill, start } from './process-nemeses.js';
 import type { TopicName } from './cluster/topics.js';
 
-/** Drives a node to a crash point. Continues across the node's restart, and restores the cluster afterwards. */
+/** Makes a node reach a crash point. It keeps running across the node's restart, and restores the cluster afterwards. */
 type Cause = (arena: Arena, node: number) => Promise<void>;
 
 interface Occasion {

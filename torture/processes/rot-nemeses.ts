@@ -77,7 +77,7 @@ function ofRunning<T>(act: () => T, tries = 5): T {
   }
 }
 
-/** Stop cleanly: after a kill, a corrupted tail would be truncated as a torn write. */
+/** Damages a node's files while it is down. It is stopped cleanly: after a kill, a corrupted tail would be truncated as a torn write. */
 async function whileDown(arena: Arena, id: number, act: Damaging): Promise<void> {
   const { cluster } = arena;
   await cluster.stop(id);

@@ -92,7 +92,7 @@ export function untilOrphansAreGone(cluster: ProcessCluster): Promise<void> {
   );
 }
 
-/** Makes the node the leader and traps it at the upload crash point. @returns 1 if it stopped there, else 0 */
+/** Makes the node the leader and arms its upload crash point. @returns 1 if it stopped there, else 0 */
 async function stopAtUpload(arena: Arena, node: number, seed: number): Promise<number> {
   const { cluster, history } = arena;
   await cluster.answers(node);

@@ -43,7 +43,7 @@ export class Workload implements Load {
   readonly tally = new Tally();
   /** While set, all records go to this partition, so that its segments fill quickly. */
   focus: Place | undefined;
-  /** While it is set, producers are limited only by their windows. */
+  /** While set, producers ignore the rate and are limited only by their in-flight windows. */
   isFlooding = false;
   /** Called when a client gets an error that is not expected under faults. */
   onBroken: (error: Error) => void = () => {};
@@ -162,10 +162,13 @@ type SendDone = (error: Error | null, offset: number) => void;
 
 /** Errors expected under faults. */
 const PASSING: ReadonlySet<string> = new Set(['OUTCOME_UNKNOWN', 'TIMEOUT', 'DISK_FULL', 'CLOSED']);
-/** Without idempotence, a refused record is not retried after a later one was accepted, since that would reorder them. */
+/**
+ * Errors expected under faults for a non-idempotent producer. There are more, since it does not retry a refused record after a later one
+ * was accepted, which would reorder them.
+ */
 const PASSING_IF_PLAIN: ReadonlySet<string> = new Set([...PASSING, 'NOT_LEADER', 'CONNECTION_LOST', 'OVERLOADED']);
 
-/** Every VarveError but OUTCOME_UNKNOWN guarantees that the record was not appended. */
+/** A failed send's outcome for the history. Every VarveError but OUTCOME_UNKNOWN guarantees that the record was not appended. */
 function outcomeOf(error: Error): 'unknown' | 'failed' {
   return error instanceof VarveError && error.code !== 'OUTCOME_UNKNOWN' ? 'failed' : 'unknown';
 }

@@ -12,7 +12,7 @@ import { hashOf, type ShardCommand } from '../../src/queue/shard/shard-commands.
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { type Answer, ShardModel } from './shard-model.js';
 
-/** The oracle that the replicas of one shard share. */
+/** The reference model and the expected state hashes, shared by all replicas of one shard. */
 export class ShardOracle {
   readonly model: ShardModel;
   /** Hashes of the first replica's state after each step. */

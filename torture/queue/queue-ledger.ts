@@ -1,7 +1,7 @@
 /** Records and checks what the clients of a queue simulation observe. A message is identified by its queue and text. */
 import assert from 'node:assert/strict';
 
-/** Whether a half message, whose text is a number, is to be committed. */
+/** Whether a half message (a transactional message, whose text here is a number) is to be committed. */
 export function isCommitted(text: string): boolean {
   return Number(text) % 4 > 0;
 }
@@ -10,11 +10,11 @@ export class QueueLedger {
   readonly #count: (what: string) => void;
   readonly #deposited: string[] = [];
   readonly #confirmed = new Set<string>();
-  /** The `redeliveries` of each delivery. */
+  /** By message, the redelivery counts that its deliveries carried. */
   readonly #deliveries = new Map<string, Set<number>>();
   /** Messages that a client has tried to acknowledge. */
   readonly #settling = new Set<string>();
-  /** The `redeliveries` of the delivery whose acknowledgement was confirmed. */
+  /** By message, the redelivery count of the delivery whose acknowledgement was confirmed. */
   readonly #acknowledged = new Map<string, number>();
   readonly #forbidden = new Set<string>();
   /** Each transaction's output, by input. */
@@ -30,7 +30,7 @@ export class QueueLedger {
     this.#confirmed.add(`${queue} ${text}`);
   }
 
-  /** The message was refused, or its transaction was aborted. */
+  /** Records a message that must never be delivered: it was refused, or its transaction was aborted. */
   forbidden(queue: string, text: string): void {
     this.#forbidden.add(`${queue} ${text}`);
   }
@@ -51,7 +51,7 @@ export class QueueLedger {
     this.#acknowledged.set(`${queue} ${text}`, redeliveries);
   }
 
-  /** A transaction that acknowledged `input` has published `output`. */
+  /** Records that a transaction consumed `input` and published `output`. */
   transformed(input: string, output: string): void {
     assert.equal(this.#outputs.get(input) ?? output, output, `two transactions have consumed ${input}`);
     this.#outputs.set(input, output);
@@ -61,7 +61,7 @@ export class QueueLedger {
     this.#deposited.push(text);
   }
 
-  /** Call when all queues are empty. @param appended the half messages in their topic */
+  /** Runs the final checks, once all queues are empty. @param appended the committed half messages that were found in their topic */
   checkEnd(deadQueue: string, appended: readonly string[]): void {
     const found = new Set<string>();
     for (const text of appended) {

@@ -71,7 +71,7 @@ export class ModelQueue {
   readonly #ids = new Map<string, number>();
   /** Each producer's sends, without duplicates, as runs of sequence numbers. A refused send is an empty run. */
   readonly #runs = new Map<string, ModelRun[]>();
-  /** Dead letters without a target. */
+  /** Dead letters that wait for a retry, because they had no target queue. */
   waiting: ModelLetter[] = [];
   /** For sticky message groups: the consumer that last received from each group. */
   readonly sticky = new Map<number, string>();

@@ -123,7 +123,7 @@ export class ShardModel {
     return undefined;
   }
 
-  /** Like delivery numbers, dead-letter numbers come from the engine. */
+  /** Applies the commands that defer or retry dead letters. Like delivery numbers, their numbers come from the engine. */
   #waiting(command: ShardCommand, engine: ShardState): void {
     if (command[0] !== 'defer' && command[0] !== 'retry') return;
     const queue = this.queues.get(command[1]);

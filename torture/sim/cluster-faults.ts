@@ -64,7 +64,7 @@ const TOGETHER = 0.2;
 const AIMED = 0.5;
 /** The approximate round trip of a write, from a client to the disks of all nodes and back. */
 const UNDER_WAY_MS = 4;
-/** The fraction of clusters that may lose records in which one node stays away until after an unclean recovery. */
+/** The probability that a run gets the `left-behind` fault, if power cuts can lose acknowledged records in it. */
 const LEFT_BEHIND = 0.25;
 const LEFT_BEHIND_MS = 35_000;
 /** About as long as a node takes to open its store. */
@@ -159,7 +159,7 @@ export class ClusterFaults {
   }
 
   /**
-   * Pauses one node while all others lose power, until after an unclean recovery. It returns with committed records that no other
+   * Pauses one node while all others lose power, and resumes it after their unclean recovery. It then has committed records that no other
    * node has.
    */
   #leaveBehind(): void {
@@ -372,7 +372,7 @@ export class ClusterFaults {
     }
   }
 
-  /** Destructive faults are possible only while other replicas have the data. */
+  /** Whether the fault can strike now; file damage is also applied here. Data is destroyed only while other replicas have it. */
   #isPossible(fault: Fault, node: SimNode): boolean {
     const { random, rot, nodes } = this.#parts;
     if ((fault === 'one-way-cut' || fault === 'slow-link') && nodes.length === 1) return false;
@@ -398,7 +398,7 @@ export class ClusterFaults {
     this.#startSoon(node);
   }
 
-  /** @returns the leader whose log was damaged */
+  /** Corrupts a leader's log and makes the consumer reread the damaged part. @returns that leader, if anything was damaged */
   #rotUnderReader(): SimNode | undefined {
     const { random, rot, partitions, leaderOf, rewind } = this.#parts;
     const partition = random.below(partitions);

@@ -4,7 +4,8 @@
  * the reference model (watched-core.ts).
  *
  * A batch's identity chains its CRC with the previous batch's identity, so one comparison shows that two log prefixes
- * are equal. The referee and the history use raw offsets. Clients see dense offsets, which skip hidden batches.
+ * are equal. The referee and the history use raw offsets, which count every batch. Clients see dense offsets, which skip
+ * the internal ("hidden") batches.
  */
 import type { Replica } from '../../src/cluster/replica/replica.js';
 import { VarveError } from '../../src/errors.js';
@@ -167,7 +168,7 @@ export class PartitionReferee {
     return this.#replicas[node - 1]!;
   }
 
-  /** The first offset that the node appended so recently that its reads skip verification. */
+  /** The first offset that the node appended so recently that its reads skip the checksum verification. */
   freshFrom(node: number): number {
     const seen = this.#replicas[node - 1]!;
     // Allow a margin, since the node's clock may run slow.
@@ -230,7 +231,10 @@ export class PartitionReferee {
     this.#deletableToDense = Math.max(this.#deletableToDense, toDense(this.committed, offset));
   }
 
-  /** A replica was reset past deleted records, so it may store a duplicate of one of them (docs/reference/durability.md). */
+  /**
+   * Notes that a replica's log restarted after deleted records, so it lacks their producer state and may store a duplicate of one
+   * (docs/reference/durability.md).
+   */
   begunBehindDeleted(): void {
     this.#forgottenBelow = this.#deletableTo;
     this.#history.forgetsProducers(this.name, this.#forgottenBelow);
@@ -285,7 +289,7 @@ export class PartitionReferee {
     seen.isHidden = isNew && !this.#canRead(who, seen, log, isRotten);
     if (seen.isHidden) return;
     const survived = wasKilled ? seen.written : seen.durable;
-    // Meanwhile another leader may have replaced whatever was not committed.
+    // While the log was unreadable, another leader may have replaced its uncommitted batches.
     const kept = wasHidden ? Math.min(survived, seen.highWatermark) : survived;
     if (isNew) this.#recovered(node, seen, replica, kept);
     else this.#moved(node, seen, log, highWatermark);
@@ -481,7 +485,7 @@ export class PartitionReferee {
     }
   }
 
-  /** Rereads a whole log. If corruption prevents that, assumes the committed batches whose epochs the log confirms. */
+  /** Rereads a whole log. If it is corrupted, assumes that it holds the committed batches for as long as its epochs match theirs. */
   #readAll(who: string, seen: SeenReplica, log: Log): void {
     try {
       seen.batches = this.#committedBefore(log.start);

@@ -3,10 +3,9 @@
  * machines, a workload, faults, and the referee, which checks every replica after each event.
  *
  *   safety      faults come and go; nothing that the referee asserts may ever break
- *   liveness    everything is healed; every batch must be acknowledged, every replica become equal, every consumer
- * arrive
+ *   liveness    everything is healed; every batch must be acknowledged, all replicas converge, and every consumer reach the end
  *   idle        under a relaxed flush mode: nothing is produced for a while, and then all nodes lose power
- *   restart     no replica may abstain, and the cluster must become quiet again without an operator
+ *   restart     no replica may report possible data loss, and the cluster must settle again without an operator
  *
  * The same seed gives the same run, event by event. `trace` is the hash of all events.
  */
@@ -249,7 +248,7 @@ export class ClusterSimulation {
       partitions,
       leaderOf: (partition) => this.#nodes.find(({ node }) => node?.replica(TOPIC, partition).mayRead),
       rewind: (partition, offset) => this.#consumers[partition]!.rewind(offset),
-      // The operator does not replace replicas of the compacted topic or the state machine.
+      // No disk may be lost with a compacted topic or a state machine under test, since the operator does not replace their replicas.
       mayLoseDisk: () =>
         this.#keyed === undefined &&
         this.#trial === undefined &&
@@ -518,7 +517,7 @@ export class ClusterSimulation {
     this.#faults.restartSoon(node);
   }
 
-  /** The model's first violation. It is read here because a node treats the exception as its own error. */
+  /** The first violation that the reference model found. It is polled, since a node catches the model's exception as its own error. */
   get #contradiction(): Error | undefined {
     return this.#modelled.find(({ contradiction }) => contradiction !== undefined)?.contradiction;
   }

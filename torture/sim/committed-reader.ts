@@ -68,7 +68,7 @@ export class CommittedReader {
       const request: FetchManyHeader = ['read_committed', maxBytes, 1, WAIT_MS, reads];
       const { header, body } = await this.#client.request(node, FrameType.FetchMany, request);
       const [answers] = header as FetchManyReplyHeader;
-      // Nothing is pending, so the connection that carried the reads has closed.
+      // An empty reply means that the node has no open reads, so the connection that carried them has closed.
       if (answers.length === 0 && reads.length === 0) return;
       let position = 0;
       for (const [id, code, lengthOrMessage, read] of answers) {

@@ -22,7 +22,7 @@ interface Range {
   readonly node: SimNode;
   /** Index into `places`. */
   readonly partition: number;
-  /** The file that was corrupted; undefined: it is gone. */
+  /** The path of the corrupted file; undefined if the fault deleted the file or its tail. */
   readonly path: string | undefined;
   /** The file's original path. */
   readonly file: string;
@@ -127,7 +127,7 @@ export class DiskRot {
   }
 
   /**
-   * The node is down. Cuts the last file of a partition short, or removes it. Batches that were not synced may be the only copy.
+   * Truncates or removes a partition's last file on a node that is down. Unsynced batches may be destroyed even without another copy.
    * @returns false when nothing may be destroyed now
    */
   loseTail(node: SimNode, partition: number, random: Prng): boolean {
@@ -173,7 +173,7 @@ export class DiskRot {
     this.#note({ node, partition, path, file: path, from, to, was: { position: at, byte } });
   }
 
-  /** Batches after a corrupted header cannot be listed, so the file must be intact. */
+  /** Whether the file has no injected damage. That matters because batches after a corrupted header cannot be listed. */
   #isIntact(node: SimNode, path: string): boolean {
     return !this.#ranges.some((range) => range.node === node && range.file === path);
   }
@@ -190,7 +190,7 @@ export class DiskRot {
     const partition = random.below(this.#places.length);
     const batches = this.#batchesOf(node, partition);
     const kept = new Set(batches.filter((batch) => !this.#mayRot(node, partition, batch)).map(({ path }) => path));
-    // Batches after a corrupted header cannot be listed, and may be the only copy.
+    // Keep files that are already damaged: batches after a corrupted header cannot be listed, and may be the only copy.
     for (const range of this.#ranges) if (range.node === node) kept.add(range.file);
     const lost = batches.filter(({ path }) => !kept.has(path));
     if (lost.length === 0) return false;

@@ -119,7 +119,7 @@ export class MachineUnderTrial {
     return new ShadowedMachine(() => this.#create(), this.#context.fail);
   }
 
-  /** A node creates its machine shortly after its start. */
+  /** Starts tracking the node's state machine once it exists, which is shortly after the node starts. */
   #findMachine({ id, node, machine: { process } }: SimNode): void {
     if (node === undefined || this.#running.get(id)?.node === node) return;
     const machine = node.machine<ShadowedMachine>(TRIAL_TOPIC, 0).local;

@@ -27,7 +27,7 @@ const MOVE_EVERY_MS = 2500;
 const SUBMIT_EVERY_MS = 400;
 const EXPECTED: ReadonlySet<string> = new Set(['TIMEOUT', 'OUTCOME_UNKNOWN', 'SESSION_EXPIRED', 'CLOSED']);
 
-/** `id` is unique in the run; `number` counts the commands of a session. */
+/** A command of the test machine. `id` is unique in the run; `number` is its position within its session. */
 interface Command {
   readonly id: number;
   readonly number?: number;
@@ -235,7 +235,7 @@ export class MovedMachine {
     await Promise.all(pending);
   }
 
-  /** A command without a session, or a query. */
+  /** Submits a command without a session or runs a query, at random. */
   #call(handle: MachineHandle<Sequence>): Promise<void> {
     if (this.#options.random.chance(0.5)) {
       const command = { id: ++this.#lastId };

@@ -64,7 +64,7 @@ export class SimClient {
     this.#scheduler = new WriteScheduler(inNextTurn(context.environment));
   }
 
-  /** All producers share one pause, so their batches travel together, as with a linger time. */
+  /** Waits between bursts. All of the client's producers share the wait, so their batches travel together, as with a linger time. */
   pause(meanMs: number): Promise<void> {
     const { environment, random, onSending } = this.context;
     this.#pause ??= sleep(environment, random.next() * 2 * meanMs).then(() => {
@@ -258,7 +258,7 @@ export class SimProducer {
     }
   }
 
-  /** The marker begins a new epoch (KIP-890), and is sent until it is acknowledged. */
+  /** Commits or aborts at random. The transaction marker begins a new producer epoch (KIP-890), and is resent until acknowledged. */
   async #endTransaction(): Promise<void> {
     const { random, nodes, environment } = this.#client.context;
     const producerId = this.#options.id;

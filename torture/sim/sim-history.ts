@@ -56,7 +56,7 @@ export class SimHistory {
     if (operation.op === 'fault' && operation.fault === 'unclean-recovery') this.#lossy.add(operation.partition!);
   }
 
-  /** @see PartitionReferee.begunBehindDeleted */
+  /** Permits duplicates below this offset, where a leader may lack producer state. @see PartitionReferee.begunBehindDeleted */
   forgetsProducers(partition: string, below: number): void {
     this.#forgottenBelow.set(partition, below);
   }
@@ -70,7 +70,7 @@ export class SimHistory {
   /** Throws if the history has anomalies. */
   judge(): void {
     const { anomalies } = this.#checker.finish();
-    // Below the log start, the checker cannot tell that an acks=1 record was lost in a leader change.
+    // Drop the expected anomalies. For example, below the log start the checker cannot tell that a leader change lost an acks=1 record.
     const wrong = anomalies.filter(({ anomaly, lines, partition, offset = -1 }) => {
       if (anomaly === 'dedupe-miss' && offset < (this.#forgottenBelow.get(partition!) ?? 0)) return false;
       if (partition !== undefined && this.#lossy.has(partition) && OF_LOST_HISTORY.has(anomaly)) return false;

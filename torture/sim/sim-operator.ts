@@ -19,7 +19,7 @@ export interface OperatorOptions {
   readonly note: (line: string) => void;
   /** When to start converting the topic to dense offsets. Infinity: never. */
   readonly convertsAtMs: number;
-  /** Whether too many replicas may have lost acknowledged data to elect a leader. */
+  /** Whether so many replicas may have lost acknowledged data that no leader can be elected. */
   readonly isForgotten: (partition: number) => boolean;
 }
 

@@ -80,7 +80,7 @@ export class SimProcess implements EventOwner {
     const random = this.#random;
     const { machine } = this;
     const startedAt = loop.now;
-    // Timers of a killed process never fire.
+    // Schedules a timer by the machine's clock. Timers of a killed process never fire.
     const after = (ms: number, task: () => void): Timer => {
       const delayMs = Math.max(1, ms) / machine.clockRate + random.next();
       return new SimTimer(loop.schedule(delayMs, EventKind.Timer, this, task));

@@ -76,7 +76,7 @@ export class SimTopics {
   readonly #options: SimTopicsOptions;
   readonly #topics = new Map<string, Topic>();
   readonly #deleted = new Set<string>();
-  /** Groups with a voter whose disk was lost, by topic. */
+  /** The ids of the topics in which a voter lost its disk and is not replaced yet. */
   readonly #lacking = new Set<string>();
   #made = 0;
   #values = 0;

@@ -29,7 +29,7 @@ export class TrialSession {
     return this.#call((session) => session.submit(command, body));
   }
 
-  /** If the node is gone, the leader ends the session. */
+  /** Closes the session. Errors are ignored: if the node is gone, the leader ends the session. */
   close(): Promise<void> {
     return this.#call((session) => session.close()).catch(() => {});
   }

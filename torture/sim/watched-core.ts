@@ -1,6 +1,6 @@
 /**
- * Wraps the real Raft core and reports each `ready` to the reference model, in the driver's order. Log contents are read from the
- * log itself, since a full disk may have refused a write.
+ * Wraps the real Raft core and reports each `Ready` (its batch of output) to the reference model, in the order in which the node processes
+ * it. Log contents are read from the log itself, since a full disk may have refused a write.
  */
 import { decodeConfiguration } from '../../src/cluster/wire/control-batches.js';
 import type { Log } from '../../src/log/log.js';
@@ -89,7 +89,7 @@ export class ModelledPartition {
     this.#incarnations.set(identity(member), incarnation);
   }
 
-  /** Messages to or from an earlier incarnation are ignored. */
+  /** Whether this is the member's latest incarnation. Messages to or from an earlier one are ignored. */
   isPresent(member: Member, incarnation: string | undefined): boolean {
     return this.#incarnations.get(identity(member)) === incarnation;
   }
@@ -236,7 +236,7 @@ export class ReplicaWatch {
     const reports = messages.some((message) => 'recovery' in message && message.recovery !== undefined);
     if (leadership?.role === 'leader' && !led) this.#observe({ did: 'lead', term: leadership.term });
     else if (resigns && !reports) this.#observe({ did: 'resign' });
-    // A leader without some committed records must have reported the loss. A sole voter does so as a candidate.
+    // A leader that lacks committed records must have reported the loss. A sole voter reports it while still a candidate.
     if (losses !== this.#partition.happened.losses && !this.#hasSaidWhatIsLost) {
       throw new Error(`node ${this.#node} leads without committed records, and does not say so`);
     }

@@ -61,7 +61,7 @@ class TargetRun {
   readonly #lineTimes: number[] = [];
   readonly #happened: Record<string, number> = {};
   readonly #skipped: TargetReport['skipped'][number][];
-  /** A line for each strike that has begun. */
+  /** A report line for each fault that has begun. */
   readonly #struck: string[] = [];
   #permitted: readonly Permitted[] = [];
   #lost: number | undefined;
@@ -125,7 +125,7 @@ class TargetRun {
     await this.#load.started();
     const all = strikesOf(this.#seed, faults, this.#cluster.nodeIds.length, strikes);
     for (const [i, planned] of all.entries()) {
-      // Checking after 1, 2, 4, … strikes keeps the total cost linear.
+      // Check the history only after 1, 2, 4, … faults, which keeps the total cost linear.
       if (Number.isInteger(Math.log2(i)) && (await this.#hasAnomaly())) {
         const left = new Set(all.slice(i).map(({ nemesis }) => nemesis));
         for (const fault of left) this.#skipped.push({ fault, reason: 'an anomaly ended the run early' });

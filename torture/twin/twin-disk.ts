@@ -413,7 +413,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** Writes bytes that nothing references yet, so that a full disk is not a fatal write failure. */
+  /** Writes bytes that nothing references yet. A full disk is therefore reported without failing the store. */
   async #writeUnreferenced(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
     try {
       await this.#write(path, file, position, bytes);

@@ -2,8 +2,8 @@
  * A simulated file: its content as processes see it, and the versions that a power cut could leave.
  *
  *   bytes      the page cache: the newest content
- *   writes     every write since the sync that covers it, each with the bytes it replaced
- *   sizes      every size since then; the size is metadata and is lost or kept by itself
+ *   writes     every write that no completed sync covers, each with the bytes it replaced
+ *   sizes      every size since the last sync; the size is metadata, and is lost or kept independently of the data
  *
  * Page model. A page (4 KiB) that was written k times since its last sync has k + 1 versions, from the durable one to
  * the newest. A power cut leaves each page at any of them, independently of other pages; with `torn`, each sector (512
@@ -156,7 +156,7 @@ export class TwinFile {
     this.#resize(size);
   }
 
-  /** A sync begins: what was written so far will be covered by it. */
+  /** Begins a sync, and returns a mark for the writes so far, which are those that it covers. */
   beginSync(): number {
     return this.#sequence;
   }

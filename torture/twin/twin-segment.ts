@@ -24,7 +24,7 @@ export interface TwinSegmentParts {
   readonly file: TwinFile;
   readonly size: number;
   readonly writable: boolean;
-  /** The file was longer than `size` and was not truncated. */
+  /** The file was longer than `size` when it was opened, and was not truncated. */
   readonly hasKeptTail: boolean;
 }
 

@@ -14,7 +14,7 @@ interface Ends {
 
 export class KeptEnds {
   readonly #node: number;
-  /** By partition: the latest reported ends, and those reported before the last crash. */
+  /** By partition: the committed and durable offsets that the node last reported. `#owed` holds those from before its last crash. */
   readonly #said = new Map<string, Ends>();
   #owed = new Map<string, Ends>();
   #isExcused = false;
@@ -37,7 +37,7 @@ export class KeptEnds {
     this.#owed = new Map(this.#said);
   }
 
-  /** @throws RunError correctness */
+  /** Checks that a recovered log reaches the offset reported before the crash. @throws RunError correctness */
   judge({ partition, logEnd }: Opening): void {
     const { committed, durable } = this.#owed.get(partition) ?? { committed: 0, durable: 0 };
     if (logEnd >= committed) return;

@@ -20,7 +20,7 @@ export class Openings {
     this.#logFile = logFile;
   }
 
-  /** The openings since the last call, in order. */
+  /** The recovery reports logged since the last call, in order. */
   take(): Opening[] {
     const bytes = readFileSync(this.#logFile);
     const end = bytes.lastIndexOf('\n') + 1;

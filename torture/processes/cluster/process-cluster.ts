@@ -42,7 +42,7 @@ export const JOURNAL_FILE_BYTES = 1024 * 1024;
 const NODE_FLAGS = [
   ...['--journal-file-bytes', `${JOURNAL_FILE_BYTES}`, '--reserve-bytes', '3MiB', '--checkpoint-interval-ms', '500'],
   ...['--async-max-ms', `${ASYNC_MAX_MS}`, '--balance-after-ms', '2000', '--scrub-interval-ms', '3000'],
-  // Low thresholds, so that the load's longer records are flushed directly, beside short ones in the journal.
+  // Low thresholds, so that both flush paths run: longer records are synced directly in their segments, short ones in the journal.
   ...['--direct-flush-bytes', '2KiB', '--relaxed-direct-flush-bytes', '8KiB'],
 ];
 
@@ -88,7 +88,7 @@ export interface ClusterPlace {
   readonly patienceMs?: number;
 }
 
-/** What the nodes run on; each list is empty or has one for every node. */
+/** The nodes' disks, clocks and crash-point traps. Each list is empty or has one entry per node. */
 interface Machines {
   readonly disks: readonly PoweredDisk[];
   readonly clocks: readonly FakedClock[];
@@ -242,7 +242,7 @@ export class ProcessCluster {
     return status;
   }
 
-  /** @throws RunError liveness */
+  /** Waits until the node answers a status request. @throws RunError liveness */
   async answers(id: number): Promise<void> {
     await this.until(`node ${id} to answer`, async () => (await this.status(id)) !== undefined);
   }
@@ -290,7 +290,7 @@ export class ProcessCluster {
     const expected = this.partitions.length * this.nodeIds.length;
     await this.until('all replicas to recover', async () => {
       const replicas = await this.replicas();
-      // A broker's coordinators add topics of their own.
+      // Count only the run's own topics: a broker's coordinators create further ones.
       const own = replicas.filter(({ topic }) => (this.topics as readonly string[]).includes(topic));
       return own.length === expected && replicas.every(({ health, forgetful }) => health === 'sound' && !forgetful);
     });
@@ -374,7 +374,7 @@ function topicsOf({ broker, isTiered }: ClusterShape): readonly TopicName[] {
   return isTiered ? ['tiered'] : (broker?.topics ?? TOPIC_NAMES);
 }
 
-/** A node's last line when its port is taken, the kernel has given up on its file system, or its wrapper command failed. */
+/** Matches a node's last output if its port is taken, its file system has turned read-only, or its wrapper command failed. */
 const COULD_NOT_START = /EADDRINUSE|Read-only file system|^(unshare|mount|env|sh|ip|nsenter): /;
 
 export function failureOfNode(node: ServerProcess, { message }: Error): RunError {
@@ -385,7 +385,7 @@ export function failureOfNode(node: ServerProcess, { message }: Error): RunError
   return new RunError(couldNotStart ? 'tool' : 'crash', message);
 }
 
-/** A failed disk may be unreadable. */
+/** Copies what can be read, since a failed disk may be unreadable. */
 function copyReadable(from: string, to: string): void {
   try {
     cpSync(from, to, { recursive: true });

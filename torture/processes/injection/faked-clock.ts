@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, renameSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** The process looks at its clock's file this often. */
+/** How often the process rereads the file that holds its clock offset. */
 export const CLOCK_NOTICED_MS = 1000;
 const LIBRARY = 'faketime/libfaketimeMT.so.1';
 
@@ -31,7 +31,7 @@ export class FakedClock {
     return ['env', [...settings, program, ...args]];
   };
 
-  /** A killed process leaks libfaketime's semaphore and shared memory. */
+  /** Removes libfaketime's semaphore and shared memory, which a killed process leaks. */
   readonly onEnd = (pid: number): void => {
     for (const name of ['sem.faketime_sem', 'faketime_shm']) rmSync(`/dev/shm/${name}_${pid}`, { force: true });
   };

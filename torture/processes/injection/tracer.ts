@@ -6,7 +6,7 @@ import type { ServerProcess } from '../../../harness/server-process.js';
 
 export const SYNCS = ['fdatasync', 'fsync', 'msync'] as const;
 
-/** Each sync takes `extraMs` longer for `ms`. @returns false when the process ended before, or could not be traced */
+/** Delays each of the node's syncs by `extraMs`, for the next `ms`. @returns false if the process ended early or could not be traced */
 export async function slowSyncs(node: ServerProcess, extraMs: number, ms: number): Promise<boolean> {
   const tracer = trace(node.pid as number, SYNCS, `delay_enter=${extraMs * 1000}`);
   const ended = once(tracer, 'exit').catch(() => {});

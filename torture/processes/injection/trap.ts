@@ -1,8 +1,8 @@
 /**
  * Stops a node at a named crash point (src/crash-points.ts), so that it can be killed or lose power there.
  *
- *   the attacker                      the node (trap-preload.ts)
- *   writes node-1.trap         ──▶    reads it at each point; at the one that it names: takes the file away,
+ *   the torture tool                  the node (trap-preload.ts)
+ *   writes node-1.trap         ──▶    reads it at each point; at the one that it names, deletes the file
  *   sees that the file is gone ◀──    and stops all of its threads by SIGSTOP
  *
  * The trap is a file so that it can be set before the process starts, since recovery has crash points too.

@@ -26,7 +26,7 @@ export class Ledger {
   }
 
   /**
-   * Notes the start of a backup. Each transaction's name represents its offset commit.
+   * Notes the start of a backup. Each transaction is listed with its name as an extra value, which stands for its offset commit.
    * @returns a function to call when the backup is complete
    */
   beginBackup(): () => BackupContents {

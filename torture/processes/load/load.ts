@@ -34,9 +34,9 @@ export interface Load {
   onBroken: (error: Error) => void;
   /** The probes, which only a broker's load has. */
   readonly probes?: Probes;
-  /** Native clients only: while it is set, all records go to this partition. */
+  /** While set, all records go to this partition. Only Varve's own clients support this. */
   focus?: ProcessCluster['partitions'][number] | undefined;
-  /** Native clients only: while it is set, producers are limited only by their windows. */
+  /** While set, producers ignore the rate and are limited only by their in-flight windows. Only Varve's own clients support this. */
   isFlooding?: boolean;
   /** Waits until this many more records are acknowledged. */
   more(records: number): Promise<void>;

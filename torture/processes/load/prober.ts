@@ -1,4 +1,4 @@
-/** Keeps one probe per node making round trips, and records their waits. */
+/** Runs one probe client per node, which makes round trips in a loop, and records how long each takes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessCluster } from '../cluster/process-cluster.js';
 import type { Probes } from './probes.js';

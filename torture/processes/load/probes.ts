@@ -39,7 +39,10 @@ export function probeQueues(listener: string): string[] {
   return [...names.values()];
 }
 
-/** @param bodies the bodies of the messages in a queue that `plant` filled: `kept` has a long TTL, and `delayed` a long delay */
+/**
+ * Lists what a clock jump wrongly expired or delivered.
+ * @param bodies the messages read from a queue that `plant` filled: `kept` has a long TTL, and `delayed` a long delay
+ */
 export function changesTo(bodies: readonly string[]): string[] {
   return [
     ...(bodies.includes('kept') ? [] : ['a message with a long TTL has expired']),

@@ -1,5 +1,5 @@
 /**
- * How long the clients of a healthy majority wait. A wait is one round trip of a node's probe, with its retries. It counts while
+ * Measures how long clients wait while a majority is healthy. A wait is one round trip of a node's probe, with its retries. It counts while
  * that node is healthy and at most one other is not: internal topics have three replicas in a cluster of any size.
  *
  * A node is unhealthy from the start of a fault until it has caught up and completed a round trip that began after the fault.

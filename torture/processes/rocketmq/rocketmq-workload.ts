@@ -40,7 +40,7 @@ export class RocketmqWorkload extends JavaLoad implements Load {
     };
   }
 
-  /** The audit tells a lost message from a stuck consumer, so it also runs after a timeout. */
+  /** Waits for all deliveries, then audits the stored messages. It audits after a timeout too, to tell a loss from a stuck consumer. */
   async readAll(): Promise<void> {
     const checker = this.#checker;
     const { cluster } = this.run;
