@@ -5,7 +5,7 @@
 export type ScanEnd =
   /** All bytes up to the limit are whole batches. */
   | 'complete'
-  /** The scan ended at zeros, or at fewer bytes than a header or than the length that it declares. */
+  /** The scan ended at zeros, or at a batch whose header or body is incomplete. */
   | 'short'
   /** A batch has an invalid length, magic or record count. */
   | 'malformed'

@@ -13,8 +13,8 @@ import { diskError } from './disk-errors.js';
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
- * The boot id of a directory. An unchanged id means that the directory's page cache has survived.
- * @throws VarveError DISK_FAILED where the boot is not known
+ * An id for the current boot and mount of the directory's file system. An unchanged id means that its page cache has survived.
+ * @throws VarveError DISK_FAILED if the kernel's boot id cannot be read
  */
 export function bootId(directory: string): string {
   let boot: string;

@@ -37,7 +37,7 @@ export class DeletedFiles {
   readonly #closing = new AbortController();
   readonly #freeing = new Set<Promise<void>>();
   #openFiles = 0;
-  /** The tail of the queue of files to empty, which runs one file at a time. Never rejects. */
+  /** Resolves when the last queued file has been emptied; files are emptied one at a time. Never rejects. */
   #lastTurn: Promise<void> = Promise.resolve();
 
   constructor(disk: DeletedFilesDisk) {

@@ -13,7 +13,7 @@ const SHORT_PER_SHARE = 6;
 /** A threshold value that lets the flush policy decide. */
 export const MEASURED = -1;
 
-/** A run of pending records[from, end): those of `directLogs` are flushed directly, and the rest journalled. */
+/** Consecutive pending records, up to index `end`. Those of `directLogs` are synced in their segments, and the rest are journalled. */
 export interface DirectRun {
   readonly end: number;
   readonly directLogs?: ReadonlySet<number>;
@@ -34,7 +34,7 @@ export class DirectFlush {
   readonly policy = new FlushPolicy();
   readonly #awaitedMinBytes: number;
   readonly #relaxedMinBytes: number;
-  /** Per log: its last journal record, if that was a stored batch. */
+  /** The epoch and generation of each log's last journal record. A log has an entry only if that record held batches. */
   readonly #known = new Map<
     number,
     { readonly epoch: number; readonly generation: number; readonly awaitsMarks: boolean }
@@ -80,7 +80,7 @@ export class DirectFlush {
     return shares.length === 0 ? { end } : { end, directLogs: new Set(shares.map(({ log }) => log)) };
   }
 
-  /** Must be called for every journalled record, in order. */
+  /** Remembers the epoch and generation of a log's last record. Must be called for every journalled record, in order. */
   note({ log, type, epoch, generation }: PendingRecord, awaitsMarks: boolean): void {
     if (this.#awaitedMinBytes === 0 && this.#relaxedMinBytes === 0) return;
     if (type === STORED_RECORD_TYPE) this.#known.set(log, { epoch, generation, awaitsMarks });

@@ -1,10 +1,9 @@
 /**
- * The disk interface: everything the engine asks of a disk. Decisions (replay, checkpoint, recovery, truncation,
- * retention) are TypeScript above it; bytes are below it: in the native addon for real disks, in a JavaScript twin for
- * the simulator.
+ * The storage engine's interface to a disk. The logic above it (replay, checkpoints, recovery, truncation, retention) is TypeScript.
+ * The I/O below it is done by the native addon or node:fs for real disks, and in memory for the simulator.
  *
  * Fault model. A write may be torn at any byte, and reordered with any other write, until a sync that covers it has
- * returned. A directory entry may be lost until its directory was synced. A failed write or sync is final: it latches
+ * returned. A directory entry may be lost until its directory was synced. A failed write or sync fails the store permanently
  * (`DISK_FAILED`), and nothing is retried, since the kernel marks pages clean after a failed sync.
  *
  * All paths are relative to the data directory, with '/' between parts. Cold-path calls return promises and wait for the
@@ -283,7 +282,7 @@ export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
 /**
  * One ordered stream of records for a whole data directory. Each call that submits a record takes the next ticket:
  * 1, 2, 3 … `onDurable(t)` means that all records up to ticket t, of whatever log, are durable.
- * native/src/journal/journal_format.h draws the bytes.
+ * native/src/journal/journal_format.h shows the byte layout.
  */
 export interface Journal {
   /**

@@ -19,10 +19,10 @@ export function startCollection(how: 'at-once' | 'incrementally'): void {
 }
 
 /**
- * Accounts for a new ArrayBuffer over a segment. It takes no memory, but V8 counts its length, so a node that reads 200
- * MB/s would collect garbage three times a second. Once much is mapped, a large amount is therefore reported in
- * advance, at the cost of one collection, and each buffer is deducted from it. V8's count never falls below the total
- * length of the existing buffers.
+ * Accounts for a new ArrayBuffer over a mapped segment. It takes no memory, but V8 counts its length, so a node that reads 200 MB/s
+ * would collect garbage three times a second. Once many bytes are mapped, a large amount is therefore reported to V8 in advance, at
+ * the cost of one collection, and each new buffer is deducted from that amount. V8's count never falls below the total length of the
+ * existing buffers.
  */
 export function countWindow(bytes: number): void {
   mappedBytes += bytes;

@@ -106,7 +106,7 @@ export interface FileCalls {
   openDirectory(path: string): Promise<OpenDirectory>;
 }
 
-/** Synchronous file calls for portable segments. `path` is the file's present name, for a trace. */
+/** Synchronous file calls for the portable backend's segments. The `path` beside an `fd` is the file's current name, used for tracing. */
 export interface BlockingCalls {
   open(path: string, flags: number): number;
   write(fd: number, path: string, bytes: Uint8Array, offset: number, length: number, position: number): number;

@@ -15,7 +15,7 @@ const BALANCE_MAX_MS = 200;
 const RUN_MAX_MS = 25;
 const MIN_SAVED_PART = 0.01;
 
-/** One log's part of a run of pending journal records. */
+/** How many bytes of the pending journal records belong to one log. */
 export interface LogShare {
   readonly log: number;
   bytes: number;
@@ -67,7 +67,7 @@ export class FlushPolicy {
     return this.#isDirect && bytes * this.#byteMs() > LONG_RUN_FACTOR * (this.#fsyncMs + segments * this.#segmentMs());
   }
 
-  /** @returns the logs' shares of the run that are to be flushed directly */
+  /** Chooses which logs to sync in their segments instead of journalling their pending records. @returns the shares of those logs */
   choose(all: readonly LogShare[], awaitsMarks: boolean, nowMs: number): LogShare[] {
     const elapsedMs = nowMs - this.#chosenAtMs;
     this.#chosenAtMs = nowMs;

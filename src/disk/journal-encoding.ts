@@ -113,7 +113,7 @@ export class JournalGroup {
   #payloads: Uint8Array[][] = [];
   /** Per log: the index of its last stored record in this group. */
   #tails = new Map<number, number>();
-  /** Records before this index cannot be extended, because a record of another type follows them. */
+  /** New records cannot be merged into those before this index, because a record that holds no batches lies in between. */
   #barrier = 0;
   #scratch = Buffer.alloc(2 * BLOCK_BYTES);
   #checksum = 0;

@@ -14,7 +14,7 @@ export interface JournalFile {
   readonly number: number;
   readonly path: string;
   readonly file: JournalHandle;
-  /** The length that is already allocated. */
+  /** The allocated length of the file. */
   bytes: number;
 }
 
@@ -84,10 +84,7 @@ export class JournalFiles {
     }
   }
 
-  /**
-   * Extends the allocation of a file from `take` to `bytes`, for a group larger than a file. Retries while the disk is
-   * full.
-   */
+  /** Grows a journal file to `bytes`, for a group (one journal write) larger than the normal file size. Retries while the disk is full. */
   async lengthen({ path, file }: JournalFile, bytes: number): Promise<void> {
     for (;;) {
       this.#host.health.check();

@@ -47,7 +47,7 @@ export interface JournalFileEnd {
 export interface JournalGroupHeader {
   readonly lsn: number;
   readonly fileNumber: number;
-  /** How far the journal was known to be on disk when this group was written. */
+  /** The LSN up to which the journal was known to be on disk when this group was written. */
   readonly durableLsn: number;
   /** The size of the group's header and records, without padding. */
   readonly contentBytes: number;

@@ -10,7 +10,7 @@ export interface JournalHost {
   readonly health: StoreHealth;
   /** The monotonic time in milliseconds; only differences count. */
   now(): number;
-  /** Runs `task` once when `ms` have passed, unless the store has ended by then. */
+  /** Runs `task` after `ms` milliseconds, unless the store has closed by then. */
   after(ms: number, task: () => void): void;
   /** Resolves when the woken writer may continue. Records submitted until then join its next group. */
   wake(path: string): Promise<void>;

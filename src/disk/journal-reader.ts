@@ -1,17 +1,17 @@
 /**
- * Reads the journal's chain of groups back, in order, over many files.
+ * Reads the journal's groups (one per write, chained by LSN and checksum) in order, across its files.
  *
- * The chain goes on in a file's next 4 KiB block, or in the next file whose header names exactly the LSN and checksum where it
- * stands. Where neither is so it ends, and the question is whether something is missing:
+ * The next group is in the file's next 4 KiB block, or in the next file if its header has the expected LSN and checksum. Otherwise
+ * the journal ends here, and the reader checks whether durable data is missing:
  *
  *   a later file continues from a later LSN                     → CORRUPT_JOURNAL: what lies between was durable once
  *   a later group in the file says that this LSN was durable    → CORRUPT_JOURNAL
  *   the end of a file says that the next one was durable so far → CORRUPT_JOURNAL
- *   none of these→ a torn write, or simply the end; dropped whole
+ *   none of these                                               → a torn write or the normal end; a partial group is dropped
  *
- * A file without a header of its own number is unused: fresh, or recycled and not yet written. (The header travels with the first
- * group; if it alone is unreadable, a valid first group stands in for it.) Corruption in the very last group can't be told from a
- * torn write.
+ * A file without a header of its own number is unused: fresh, or recycled and not yet written. (The header is written with the first
+ * group; if only the header is unreadable, a valid first group replaces it.) Corruption in the very last group cannot be
+ * distinguished from a torn write.
  */
 import { VarveError } from '../errors.js';
 import type { Disk } from './disk.js';

@@ -77,9 +77,9 @@ export class JournalWriter {
   #collectedTicket = 0;
   /** The value of `#requestedTicket` at the last `#collect`. */
   #awaitedTicket = 0;
-  /** The oldest sync request that is not durable yet. Later requests do not postpone it. */
+  /** The ticket of the oldest sync request that is not durable yet. Later requests do not postpone it. */
   #dueTicket = 0;
-  /** The direct-flush run that contains record `#takenNext`; stale once `#takenNext` reaches the run's end. */
+  /** The current range of `#taken` records, with the logs to flush directly in it. Stale once `#takenNext` reaches the range's end. */
   #nextRun: DirectRun = NO_RUN;
   /** Records up to this ticket are excluded from further direct flushes. */
   #journalTicket = 0;
@@ -92,7 +92,7 @@ export class JournalWriter {
   #currentFileNumber: number;
   #lsn: number;
   #durableLsn: number;
-  /** Time spent writing the groups from `#durableLsn` on. */
+  /** Time spent writing the groups that have not been synced yet. */
   #unsyncedWriteMs = 0;
   #checksum: number;
   #writtenTicket = 0;

@@ -21,7 +21,7 @@ import { tracedFileCalls } from './traced-files.js';
 
 const WRITERS: Readonly<Record<SegmentWriter, number>> = { mapped: 0, pwrite: 1, cheaper: 2 };
 
-/** Closed stores whose segments views still map, with their directories. A reopened store may delete those files. */
+/** The directory of each closed store whose segments are still mapped by readers' views. A reopened store may delete those files. */
 const closedStores = new Map<NativeStoreHandle, string>();
 
 function closedStoresAt(root: string): NativeStoreHandle[] {

@@ -157,8 +157,8 @@ export class NativeJournal implements Journal {
   }
 
   /**
-   * Delays the journal's fsync until the end of the event-loop turn, since a node appends to many partitions for one request, and all of
-   * them should share one.
+   * Delays the journal's fsync until the end of the event-loop turn, since a node appends to many partitions for one request, and
+   * those appends should share one fsync.
    */
   #plug(): void {
     if (this.#isPlugged || !this.#hasReplicas || this.#nextTurn === undefined) return;

@@ -15,7 +15,7 @@ import { noteMapped, windowLength } from './mapped-buffers.js';
 const COPY_MAX_BYTES = 4 * 1024;
 const SLAB_BYTES = 4 * COPY_MAX_BYTES;
 const WINDOW_MAX_BYTES = 8 * 1024 * 1024;
-/** A segment up to this size gets one window over all of it, once scattered reads have needed as much in small ones. */
+/** A segment up to this size gets one ArrayBuffer over all of it, once non-sequential reads add up to the segment's size. */
 const WHOLE_MAX_BYTES = 128 * 1024 * 1024;
 /** How many ArrayBuffers over its mapping a segment keeps, for readers at different positions. */
 const KEPT_WINDOWS = 4;
@@ -52,7 +52,7 @@ export class NativeSegment implements SegmentFile {
   #size: number;
   /** The ArrayBuffers over parts of the mapping, newest first. */
   #windows: Window[] = [];
-  /** The total length of the reads that needed a new window and did not continue an earlier one. */
+  /** The total length of the non-sequential reads that needed a new ArrayBuffer over the mapping. */
   #scatteredBytes = 0;
   #closed = false;
 

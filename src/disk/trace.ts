@@ -1,5 +1,5 @@
 /**
- * A testing tool: the recorder and fault hook of one opening of a store.
+ * A testing tool that records the file operations of one open store, and injects faults into them.
  *
  *   const trace = new Trace();
  *   const store = await openStore(path, { trace });
@@ -7,8 +7,8 @@
  *   const events = trace.take();             // every write, store, sync, rename … so far, in order
  *   trace.fail({ error: 'EIO', call: 3 });   // the third call from now on fails
  *
- * Order. An event stands where its effect was complete, and `sync-begin` before the system call: a write that stands before
- * the begin of a sync is covered by it. Nothing is recorded of reads, nor of the LOCK file.
+ * An event is recorded when its operation completes, but `sync-begin` before the system call, so a sync covers every write recorded
+ * before its `sync-begin`. Reads and the LOCK file are not recorded.
  *
  * A traced store is slower and keeps all that it writes in memory until `take`. It is never on unless asked for in code.
  */
@@ -49,8 +49,8 @@ export interface TraceEvent {
   /** Whether the synced file is a directory. */
   readonly directory: boolean;
   /**
-   * For `sync-begin`: the thread checked the store's health first. This distinguishes a sync that raced with another thread's
-   * failure from one that ignored it.
+   * For `sync-begin`: true if the thread first checked that the store had not failed. This distinguishes a sync that raced with
+   * another thread's failure from one that ignored it.
    */
   readonly asked: boolean;
   /** Begin and end of a sync have the same number; 0 in other events. */

@@ -11,7 +11,7 @@
  * Invariant: epochs and start offsets both grow strictly. An epoch ends where the next one begins; the last one ends at
  * the log end, which the callers know.
  *
- * It can always be rebuilt from the batches: `fromBytes` answers undefined for anything that cannot be right.
+ * The index can always be rebuilt from the batches, so `fromBytes` returns undefined for any invalid file.
  */
 import { invariant } from '../errors.js';
 
@@ -80,7 +80,7 @@ export class EpochIndex {
     this.#entries.push({ epoch, startOffset });
   }
 
-  /** Epoch of the record at `offset` (if the log is that long); −1 before the first epoch known. */
+  /** The leader epoch of the record at `offset`, which is assumed to exist; −1 if it precedes the first known epoch. */
   epochAt(offset: number): number {
     return this.#entries[this.#lastAtOrBelow((entry) => entry.startOffset <= offset)]?.epoch ?? UNKNOWN_EPOCH;
   }

@@ -1,5 +1,5 @@
 /**
- * Sparse offset index of one segment: where, about every `indexIntervalBytes`, a batch begins.
+ * Sparse offset index of one segment: maps an offset to its batch's file position, with an entry about every `indexIntervalBytes`.
  *
  *   .index file: entries, big-endian
  *   +------------------------------+------------------+
@@ -11,7 +11,7 @@
  * so does recovery for a batch after corrupted bytes; a search that starts at an entry misses nothing with either. Both columns
  * grow strictly. The segment's first batch has no entry, since it lies at 0.
  *
- * It can always be rebuilt from the log: `fromBytes` answers undefined for anything that cannot be right, and the caller rebuilds.
+ * `fromBytes` returns undefined for any invalid file, and the caller then rebuilds the index from the log.
  */
 import { invariant } from '../errors.js';
 import { lastOffsetDeltaAt } from '../record/record-batch.js';

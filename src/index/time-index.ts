@@ -1,5 +1,5 @@
 /**
- * Time index of one segment: how far the largest timestamp had grown at which offset.
+ * Time index of one segment: maps each new largest timestamp to the offset at which it was reached.
  *
  *   .timeindex file: entries, big-endian
  *   +----------------+------------------------------+
@@ -11,7 +11,7 @@
  * timestamp > t lies at or after o. An entry is made from a batch with a new largest timestamp: (max timestamp, its *last*
  * offset). Both columns grow strictly. The layout is Kafka's.
  *
- * It can always be rebuilt from the log: `fromBytes` answers undefined for anything that cannot be right.
+ * The index can always be rebuilt from the log, so `fromBytes` returns undefined for any invalid file.
  */
 import { invariant } from '../errors.js';
 

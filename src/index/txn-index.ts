@@ -10,7 +10,7 @@
  * The last stable offset is what it became with that marker: every transaction that ends later begins at or above it, so
  * a reader of offsets below it need not look further.
  *
- * It can be rebuilt from the batches: `decodeTxnIndex` answers undefined for anything that cannot be right.
+ * The index can be rebuilt from the batches, so `decodeTxnIndex` returns undefined for any invalid file.
  */
 import { writeInt64 } from '../record/record-batch.js';
 

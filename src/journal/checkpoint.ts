@@ -1,6 +1,6 @@
 /**
- * The checkpoint: one checksummed file that says where every log of the data directory stands, so that the journal
- * before it is no longer needed. It is a sequence of frames:
+ * The checkpoint: a checksummed file that holds the state of every log in the data directory (one *row* per log), so that the earlier
+ * journal is no longer needed. It is a sequence of frames:
  *
  *   0          8          12         16        20
  *   | VARVECKP | version  | length   | CRC32C  | body: JSON, UTF-8
@@ -40,7 +40,7 @@ export interface Checkpoint {
   readonly directoryId: string;
   /** Boot id of the machine when this was written; '' if unknown. */
   readonly bootId: string;
-  /** Number of the first journal file whose records are not all covered. */
+  /** The number of the first journal file that recovery must replay. The checkpoint covers all records in earlier files. */
   readonly journalFile: number;
   /** The journal's LSN when the store was opened. The journal continues from it if `journalFile` does not exist yet. */
   readonly journalLsn: number;

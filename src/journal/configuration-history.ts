@@ -1,10 +1,10 @@
 /**
- * Membership history of one partition's log: at which offset which configuration stands. A configuration is a control
- * batch (ControlKind.Configuration) and holds from the moment it is appended, committed or not, until a later one is
- * appended or a truncation removes it (Raft dissertation §4.1).
+ * Membership history of one partition's log: each Raft configuration with its offset. A configuration is a control batch
+ * (ControlKind.Configuration) and is in effect from the moment it is appended, committed or not, until a later one is appended or a
+ * truncation removes it (Raft dissertation §4.1).
  *
- * It is derived from the batches: a checkpoint row holds it, replay and the scan of the tail add what came later. What a
- * configuration says is its writer's business; here it is bytes.
+ * The history is derived from the batches: the checkpoint stores it, and recovery adds later entries from the journal and the log's
+ * tail. A configuration's value is opaque here.
  *
  * Invariants: offsets grow strictly; all but the first entry lie above the log start, since the newest entry at or below
  * the log start is the configuration that the log begins with, whose batch may have been deleted. A truncation never
@@ -21,10 +21,9 @@ export interface Configuration {
   readonly value: Buffer;
 }
 
-/** An entry in a checkpoint row: the value in base64. */
+/** A configuration as a checkpoint stores it: its offset, and its value in base64. */
 export type ConfigurationRow = readonly [offset: number, value: string];
 
-/** Whether a value that was read from a file has the shape of a row. */
 export function isConfigurationRow(value: unknown): value is ConfigurationRow {
   return (
     Array.isArray(value) &&
@@ -60,7 +59,7 @@ export class ConfigurationHistory {
     return this.#version;
   }
 
-  /** Notes the configurations among the batches [start, end), which were appended or are being recovered. */
+  /** Adds any configuration batches in bytes[start, end) to the history, after an append or during recovery. */
   noteBatches(bytes: Buffer, start: number, end: number): void {
     for (const pos of batchesOf(bytes, start, end)) {
       const value = configurationAt(bytes, pos);

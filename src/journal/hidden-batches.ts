@@ -8,9 +8,9 @@
  *   batch   [0]  [1]  a   b   [2]  c   d        [n]: a control batch with stamp n
  *   dense             0   1        2   3        dense = raw - hidden batches below raw
  *
- * The stamps are the truth: they are under the CRC, and every replica has the same ones. This class is a cache of them, kept
- * like the configuration history (in the checkpoint row, by journal replay and by the scan of the tail) and checked against
- * every stamp that is appended. A log without stamps has dense = raw.
+ * The stamps are authoritative: the CRC covers them, and every replica has the same ones. This class caches them. It is stored in the
+ * checkpoint, updated by recovery from the journal and the log's tail, and checked against every stamp that is appended. A log
+ * without stamps has dense = raw.
  */
 import { invariant } from '../errors.js';
 import { stampAt } from '../record/control-batch.js';
@@ -25,7 +25,7 @@ export function isHiddenRow(value: unknown): value is HiddenRow {
   return value.every((each, i) => Number.isSafeInteger(each) && each >= 0 && (i < 2 || each > value[i - 1]));
 }
 
-/** Translates between raw offsets and dense offsets, which skip hidden control batches. Exact from the log's physical start on. */
+/** Translates between raw offsets and dense offsets, which skip hidden control batches. Exact from the log's first stored offset on. */
 export interface OffsetTranslation {
   /** The number of hidden batches up to the log end, including deleted ones. */
   readonly count: number;

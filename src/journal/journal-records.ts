@@ -1,10 +1,10 @@
 /**
- * The small records of the journal: what they say and their payloads. The frame around them (log identity, type,
- * generation, epoch, checksum) is the journal's, and so is the record that carries batches.
+ * Encodes and decodes the payloads of the journal's metadata records. The journal itself defines the frame around them (log identity,
+ * type, generation, epoch, checksum), and the record that carries batches.
  *
  *   hard state   0        8        12
- *                | term   | vote   | the term in which the replica forgot, |
- *                | u64    | u32    | u64; missing: it did not              |
+ *                | term   | vote   | the term in which the replica lost data, |
+ *                | u64    | u32    | u64; absent if it lost none              |
  *
  *   truncation   0        8              16        24         32        36
  *                | to     | end segment: | its tag | its new  | new     | count  | then count × (base u64, tag u64):
@@ -21,10 +21,9 @@
  *   reset        UTF-8 JSON, as the type `Reset` has it
  *   remote       the text of `LogState.remote`; empty: none
  *
- * Integers are little-endian. A truncation at `to` cuts the end segment at its new length and starts a new segment
- * (base = to, new tag); the generation it begins is in the record's frame, as is that of a reset: the log is emptied,
- * and goes on in a new segment. A swap puts one segment (base of the first one
- * replaced, new tag) in the place of those it was compacted from; it holds the same offsets, up to `end`.
+ * Integers are little-endian. A truncation at `to` cuts the end segment at its new length and starts a new segment (base = to, new
+ * tag). A reset empties the log, which continues in a new segment. Both begin a new generation, which is in the record's frame. A
+ * swap replaces segments with the one compacted from them (base of the first, new tag), which holds the same offsets, up to `end`.
  */
 import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from '../disk/journal-format.js';
 import { VarveError } from '../errors.js';

@@ -20,7 +20,7 @@ export interface SegmentState extends SegmentName {
   readonly maxTimestamp?: number;
   /** The segment is rolled and its index files are durable, so opening it reads nothing. */
   readonly sealed?: true;
-  /** Checksums of prefixes of an unsealed segment, ordered by length. If absent, sealing reads the whole segment. */
+  /** Partial checksums of an unsealed segment, shortest prefix first. If absent, computing its checksum reads the whole segment. */
   readonly sealMarks?: readonly SealMark[];
   /** How much of an unsealed segment's indexes is saved. If absent, recovery scans the segment from its start. */
   readonly index?: IndexMark;
@@ -68,14 +68,14 @@ export interface LogState {
 export type ProducersInRow = readonly [offset: number, base64: string];
 
 /**
- * The row's producer snapshot, if it is still valid. An older release's recovery copies the field without checking it, but raises the
- * row's generation.
+ * The producer snapshot stored in a log's checkpoint row, if it is from the row's generation. An older release's recovery copies the
+ * snapshot without checking it, but raises the generation, which invalidates it.
  */
 export function producersInRow({ producers, generation }: LogState): ProducersInRow | undefined {
   return producers?.[0] === generation ? [producers[1], producers[2]] : undefined;
 }
 
-/** Whether a value that was read from a file has the shape of a row. */
+/** Whether a value parsed from a checkpoint file is a well-formed `LogState`. */
 export function isLogState(value: unknown): value is LogState {
   if (typeof value !== 'object' || value === null) return false;
   const {

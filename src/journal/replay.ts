@@ -2,16 +2,16 @@
  * Replay: folds the journal's records after a checkpoint into the state of each log, in memory. Truncations cut what
  * came before them, so that of all journalled bytes only those that survive every later truncation are written.
  *
- * A record is already in the checkpoint if its generation is older than the checkpoint's, or the same with offsets below
- * the durable mark: the first journal file that a checkpoint needs usually begins with such records. From the first record
- * on that is not, all of them have to join on to each other.
+ * A record is already in the checkpoint if its generation is older than the checkpoint's, or the same with offsets below the
+ * checkpoint's durable position. The first journal file to replay usually begins with such records. After them, a log's records must
+ * be contiguous.
  *
- * A durable mark (direct flush) moves the durable end without bytes: those are in the segment, synced. So what was
- * journalled may have gaps, each of which ends at a mark. Marks never hold the start of a leader epoch, a
- * configuration or a hidden batch: those are journalled.
+ * A durable mark (direct flush) moves the durable end without carrying bytes, since those were synced in the segment. So the
+ * journalled data may have gaps, each of which ends at a mark. The start of a leader epoch, a configuration and a hidden batch are
+ * always journalled.
  *
- * What can go wrong: records of one log that do not join up are CORRUPT_JOURNAL, since the stream has one order and a
- * sync covers all that precedes it.
+ * Records of one log that are not contiguous cause CORRUPT_JOURNAL, since the journal has one order and a sync covers all that
+ * precedes it.
  */
 import type { JournalRecord } from '../disk/journal-format.js';
 import { VarveError } from '../errors.js';
@@ -31,7 +31,7 @@ import {
 } from './journal-records.js';
 import { type LogState, type ProducersInRow, producersInRow } from './log-state.js';
 
-/** Journalled bytes that survived all truncations: their place in a segment, and the record that holds them. */
+/** A range of journalled bytes that no truncation removed: its position in a segment, and the journal record that holds it. */
 export interface Piece {
   readonly segmentBase: number;
   readonly position: number;
@@ -87,7 +87,7 @@ export class LogFold {
   mark: DurablePoint | undefined;
   /** The end points of direct flushes that no truncation has cut off, in order. */
   directEnds: DurablePoint[] = [];
-  /** The number of records seen, and of those applied. */
+  /** The number of this log's journal records that were read; `appliedCount` counts those that were applied. */
   recordCount = 0;
   appliedCount = 0;
   #tail: DurablePoint | undefined;
@@ -306,9 +306,10 @@ export class LogFold {
   }
 
   /**
-   * Replays a segment swap. The new segment was synced before the record was written, so neither the files nor the journalled data of the
-   * replaced segments are needed. If the checkpoint covers the swap, or its segments were deleted since, none of them is found. A swap
-   * from before a checkpointed truncation is skipped, since newer segments may have reused the names.
+   * Replays a swap record, which replaces segments with a compacted one. The new segment was synced before the record was written, so
+   * neither the files nor the journalled data of the replaced segments are needed. Does nothing if those segments are gone, because
+   * the checkpoint covers the swap or they were deleted since. A swap from before a checkpointed truncation is skipped, since newer
+   * segments may have reused the names.
    */
   #applySwap(record: JournalRecord): void {
     if (record.generation < this.generation) return;

@@ -1,14 +1,14 @@
 /**
- * The tail witness: where each replicated log with a relaxed flush mode ends, kept in shared memory and updated before every
- * acknowledgement. After a crash, a log that reaches its entry has provably kept all it acknowledged, whatever happened to the
- * page cache or its files. A log without an entry has no proof.
+ * The tail witness records the end of each replicated log with a relaxed flush mode in shared memory, before every acknowledgement.
+ * After a crash, a log that still reaches its recorded end has provably kept all it acknowledged, whatever happened to the page cache
+ * or its files. A log without an entry has no proof.
  *
  *   0              16         32          36           40        48           56       64
  *   | directory id | topic id | partition | last epoch | opening | generation | end    |
  *   |              |          | u32       | i32        | f64     | f64        | f64    |
  *
- * One entry per log, little-endian. `opening` is that of the store's checkpoints: it keeps an entry of an earlier process from
- * being taken for one of the last.
+ * One entry per log, little-endian. `opening` is the sequence number of the checkpoint written when the store was opened. It
+ * distinguishes the last process's entries from those of earlier ones.
  */
 import type { VolatileFile } from '../disk/disk.js';
 import { logKey } from './log-state.js';
@@ -25,7 +25,7 @@ export class TailWitness {
   readonly #file: VolatileFile;
   readonly #directoryId: string;
   readonly #opening: number;
-  /** Positions by `logKey`. A log that is reopened keeps its entry. */
+  /** The file position of each log's entry, by `logKey`. A log that is reopened keeps its entry. */
   readonly #positions = new Map<string, number>();
 
   constructor(file: VolatileFile, directoryId: string, opening: number) {

@@ -27,7 +27,7 @@ export interface AppendedRange {
   readonly lastOffset: number;
   /** Set for an idempotent producer's retry. The range is that of the original batch, and is acknowledged with it. */
   readonly duplicate?: true;
-  /** For a duplicate, with dense offsets: the hidden control batches below it, including deleted ones. @internal */
+  /** For a duplicate: the number of hidden control batches before the original batch, including deleted ones. @internal */
   readonly hiddenBelow?: number;
 }
 
@@ -89,9 +89,9 @@ export interface LogProducers {
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
   /** Describes one producer, or all. `transactionStart` is a client-visible (dense) offset. */
   describe(producerId?: number): ProducerDescription[];
-  /** One header for each of the batches that move a tiered log's local start: producers/producer-seeds.ts. @internal */
+  /** Encodes producer state as record headers, one for each control batch that moves a tiered log's local start. @internal */
   seedHeaders(localStart: number): Header[];
-  /** The fewest bytes that a move of the local start must delete, to be worth those batches. @internal */
+  /** The fewest bytes that a move of the local start must delete, to outweigh the producer state that it writes. @internal */
   readonly minBytesToOffload: number;
 }
 
@@ -154,7 +154,7 @@ export interface Compaction {
 
 /** The offsets that a repair asks for. */
 export interface WantedBatches {
-  /** `offset` and `end` are batch boundaries. */
+  /** The first offset wanted. Both it and `end` are batch boundaries. */
   readonly offset: number;
   readonly end: number;
   /**
@@ -252,11 +252,11 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    */
   saveHardState(state: HardState, done: () => void): void;
   /**
-   * The producer path: bytes[start, end) is a run of whole batches. Checks each one (magic 2, CRC, no control bit,
-   * size, every record), corrects a wrong max timestamp, stamps base offset and epoch *in place*, stores and journals them.
-   * All or nothing. Views that a read returned are copied first.
-   * Batches of an idempotent producer that are among its last five here are not stored again: the range says where they
-   * are (KIP-98). A run that mixes such batches with others is refused.
+   * Appends a producer's batches, bytes[start, end). Validates each one (magic 2, CRC, no control bit, size, every record), corrects
+   * a wrong max timestamp, writes base offset and epoch *in place*, then stores and journals them. All or nothing. Views that a read
+   * returned are copied first.
+   * A retry of one of an idempotent producer's last five batches is not stored again, and returns the original's offsets (KIP-98). A
+   * call that mixes such retries with new batches is refused.
    * @param epoch leader epoch, from that of the last record on. Default: `Math.max(log.lastEpoch, 0)`, which is what
    *   embedded users want.
    * @param expectedOffset new batches are stored only at this offset, which does not count hidden batches
@@ -341,7 +341,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   saveRemote?(remote: string | undefined): Promise<void>;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
-  /** Lets compaction remove transaction markers, if every replica can detect that it missed one. @internal */
+  /** Returns whether compaction may remove transaction markers, which requires that every replica can detect a missed one. @internal */
   mayRemoveMarkers: (() => boolean) | undefined;
   /** Called when a group commit moved `durable` or `written`, or `generation` changed. */
   onProgress: (() => void) | undefined;

@@ -2,8 +2,8 @@
  * Builds one record batch after another: the core of the Producer's accumulator. Each record is encoded straight into
  * one growing buffer as it comes; nothing is kept per record.
  *
- *   append … append, then finish(), finishInPlace() or finishCompressed(): the batch is handed out and the builder is empty
- *   again.
+ *   Call append() for each record, then finish(), finishInPlace() or finishCompressed(), which returns the batch and empties
+ *   the builder.
  *
  * The batch has base offset 0 and leader epoch −1; the leader stamps both (stampBatch). A batch handed out belongs to
  * the caller, who may give its memory back with `BatchBuffers.give` once nobody reads it any more (a socket write may

@@ -8,7 +8,7 @@ const View = (Buffer as unknown as Record<symbol, new (memory: ArrayBufferLike, 
   Symbol.species
 ]!;
 
-/** Makes many views of few buffers, in a third of the time of `subarray`, which looks up the buffer's memory on every call. */
+/** Creates buffer views in a third of the time of `subarray`, by caching the underlying ArrayBuffer between calls. */
 export class Views {
   #bytes: Buffer | undefined;
   #memory!: ArrayBufferLike;

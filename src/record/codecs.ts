@@ -2,8 +2,8 @@
  * The compression codecs of record batches, by name. What each writes is what Kafka writes: gzip (RFC 1952), snappy in
  * xerial framing, LZ4 frames with independent blocks, Zstandard frames.
  *
- * Compressed bytes may come from anybody. Decompression refuses an output over the limits before it allocates where the
- * format tells the size (snappy, lz4, zstd), and while the output streams where it doesn't (gzip).
+ * Compressed bytes are untrusted. Decompression refuses an output over the limits: before allocating if the format declares the size
+ * (snappy, lz4, zstd), and otherwise while streaming (gzip).
  *
  * Errors of decompression: UNSUPPORTED_CODEC (the bytes do not decompress), BATCH_TOO_LARGE (over the limits).
  */
@@ -123,7 +123,7 @@ function nodeZstd(library: NodeZstd): Codec {
 function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
   const encoder = library && new library.Encoder(ZSTD_LEVEL);
   const decoder = library && new library.Decoder();
-  // Check the size afterwards: the library has no limit, and `checkZstdFrame` allows one block more than ours.
+  // Check the output size after decompression: the library has no limit, and `checkZstdFrame` allows one block more than our limit.
   const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
     if (plain.length > boundBytes) throw outputTooLarge('zstd', packed.length, boundBytes);
@@ -167,7 +167,7 @@ export function codecFor(compression: Compression): Codec {
   return CODECS[compression];
 }
 
-/** Up to this size, compressing inline is faster than waking a thread: 10 to 40 µs with lz4, against 60. */
+/** Up to this size, compressing inline (10 to 40 µs with lz4) is faster than waking a thread (60 µs). */
 const COMPRESSED_HERE_BYTES = 4096;
 
 /** Compresses small inputs inline, and others on the thread pool. */

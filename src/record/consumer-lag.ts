@@ -3,14 +3,14 @@
  *
  * The distance from the committed offset to the end is not the lag: control batches take offsets (every election adds one to a
  * topic with sparse offsets, every transaction to any topic), and a consumer that has read everything does not commit past them.
- * So the batches after the committed offset are read, and their records counted, until one is found. The rest of the log counts by
- * its offsets. The result is 0 if no record is left, and otherwise never too low.
+ * So the batches after the committed offset are read until some hold records, which are counted. The rest of the log is estimated
+ * from its offsets. The result is 0 if no record is left, and otherwise never too low.
  */
 import { MAX_STORED_BATCH_BYTES } from './limits.js';
 import { baseOffsetAt, isControlAt, lastOffsetAt, recordCountAt } from './record-batch.js';
 import { validateStoredBatch } from './validate-batch.js';
 
-/** How much of a log one step reads. A lag within this many bytes is counted record by record. */
+/** The size of each read when computing the lag. A lag within this many bytes is counted exactly. */
 export const LAG_READ_BYTES = 16 * 1024;
 
 export interface BatchesRead {

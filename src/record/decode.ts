@@ -1,12 +1,12 @@
 /**
- * Record batches back into records.
+ * Decodes record batches into records.
  *
  *   forEachRecord / decodeBatch             synchronous
  *   forEachRecordAsync / decodeBatchAsync   decompression runs off the event loop
  *
- * The bytes may come from anybody: every length is checked before it is used, decompression is bounded (limits.ts), and
- * whatever is wrong is CORRUPT_BATCH, UNSUPPORTED_CODEC or BATCH_TOO_LARGE. The CRC is not checked here unless asked
- * for (`checkCrc`), since stored batches were checked when they came in.
+ * The bytes are untrusted: every length is checked before it is used, decompression is bounded (limits.ts), and any fault throws
+ * CORRUPT_BATCH, UNSUPPORTED_CODEC or BATCH_TOO_LARGE. The CRC is checked only on request (`checkCrc`), since stored batches were
+ * checked on arrival.
  *
  * Keys and values are views of the bytes given (or of the decompressed bytes): they keep all of these alive, and over a
  * mapped segment they must never be written to. `copy: true` copies the records of a batch once.

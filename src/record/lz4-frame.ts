@@ -178,7 +178,7 @@ class FrameReader {
     this.#need(start, size);
     this.#pos = end;
     if ((this.#flags & BLOCK_CHECKSUM_BIT) !== 0) this.#checksum(start, end);
-    // Cap each block by the declared content size, to detect a wrong one early. The limit holds whatever is declared.
+    // Cap each block's output by the declared content size, to detect a wrong size early. The decompression limit applies regardless.
     const left = (this.#contentBytes ?? this.#boundBytes) - this.#outputBytes;
     this.#blockMaxBytes = Math.min(this.#blockBytes, stored ? size : size * MAX_BLOCK_RATIO + BLOCK_SLACK_BYTES, left);
     if (this.#blockMaxBytes <= 0 || (stored && size > left)) throw this.#overflow();

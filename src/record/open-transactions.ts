@@ -17,7 +17,7 @@ export class OpenTransactions {
     this.producerIds = new Set(producerIds);
   }
 
-  /** Tracks the next batch. @returns false if it breaks the invariant of this class */
+  /** Tracks the next batch. @returns false if it replaces removed transaction markers while a transaction is open */
   add(buf: Buffer, pos: number): boolean {
     if (!hasProducerAt(buf, pos)) return this.producerIds.size === 0 || !hasRemovedMarkersAt(buf, pos);
     if (isControlAt(buf, pos)) this.producerIds.delete(producerIdAt(buf, pos));

@@ -24,7 +24,7 @@ function checkFields(record: RecordInput, at: number): void {
   }
 }
 
-/** Checks records from untyped callers. A string is iterable too, and would be stored as empty records. */
+/** Checks that `records` is an array of record objects. A string is iterable too, and would otherwise be stored as empty records. */
 export function checkRecords(records: unknown): void {
   if (!Array.isArray(records)) {
     throw new VarveError(

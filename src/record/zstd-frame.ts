@@ -1,5 +1,5 @@
 /**
- * What a Zstandard frame (RFC 8878) says about its size, read without decompressing it.
+ * Reads a bound on the decompressed size of a Zstandard frame (RFC 8878), without decompressing it.
  *
  *   +------------+------------+-----------+------------+--------------+----------------------------+----------+
  *   | magic      | descriptor | window    | dictionary | content size | blocks: u24 = last (bit 0),| checksum |
@@ -7,8 +7,8 @@
  *   | u32        |            |           | bytes      | or 8 bytes   | data                       |          |
  *   +------------+------------+-----------+------------+--------------+----------------------------+----------+
  *
- * Stream writers (Kafka's Java client among them) leave the content size out. Then the blocks tell: a raw or repeated
- * block says what it becomes, and a compressed one becomes at most 128 KiB.
+ * Streaming writers, such as Kafka's Java client, omit the content size. The bound then comes from the blocks: a raw or RLE block
+ * declares its output size, and a compressed one expands to at most 128 KiB.
  */
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 
@@ -28,7 +28,7 @@ export function checkZstdFrame(packed: Buffer, limits: DecompressionLimits): num
   if (header.contentBytes !== undefined && header.contentBytes > boundBytes) {
     throw outputTooLarge('zstd', packed.length, boundBytes);
   }
-  // Decoders reserve the window, but touch no more of it than the output needs.
+  // A decoder reserves the frame's whole window, but uses no more of it than the output needs, so limit the smaller of the two.
   if (Math.min(header.windowBytes, header.contentBytes ?? header.windowBytes) > WINDOW_MAX_BYTES) {
     throw outputTooLarge('zstd', packed.length, WINDOW_MAX_BYTES);
   }

@@ -1,6 +1,5 @@
 /**
- * Names of the directories and files of a partition. Whatever comes from outside (a topic's name) is checked here,
- * before it touches a path.
+ * The names of a partition's directories and files. External input (a topic's name) is validated here before it is used in a path.
  *
  *   <topic>-<partition>.<topic id>/         topic id: 32 hex digits
  *   <200 characters>~-<partition>.<topic id>/  of a topic with a longer name, which is in its file `topic-name`
@@ -15,8 +14,8 @@
  *      <offset>.snapshot                     producer state at that offset; likewise
  *      <log file>.<generation>.truncated     cut off by a truncation; removed after the next checkpoint
  *
- * A name is never used a second time for another file while a journal record that means the first one may still be
- * replayed; that is why a segment may carry a generation, and why it is part of a segment's identity.
+ * A name is never reused while a journal record that refers to the earlier file may still be replayed. That is why a segment's name
+ * may carry a generation, and why that tag is part of the segment's identity.
  */
 import { invariant, VarveError } from '../errors.js';
 import { MAX_TOPIC_LENGTH, shortenedTopic, TOPIC_PATTERN } from '../topic-name.js';
@@ -38,16 +37,16 @@ export interface SegmentName {
   readonly tag: number;
 }
 
-/** Segment tags from this value on count compactions. */
+/** A compacted segment's file name tag is this value plus the number of its compactions. */
 const FIRST_COMPACTION_TAG = 1e12;
-/** Segment tags from this value on count repairs. Lower tags are truncation generations. */
+/** A repaired segment's file name tag is this value plus the number of its repairs. Lower tags are truncation generations. */
 const FIRST_REPAIR_TAG = 5e11;
 
 export function isCompacted(name: SegmentName): boolean {
   return name.tag >= FIRST_COMPACTION_TAG;
 }
 
-/** A segment made by compaction or repair is valid only once a swap record or a checkpoint row names it. */
+/** Whether compaction or repair wrote the segment. Such a file is valid only once the journal or a checkpoint refers to it. */
 export function isRewritten(name: SegmentName): boolean {
   return name.tag >= FIRST_REPAIR_TAG;
 }

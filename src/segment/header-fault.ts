@@ -17,7 +17,7 @@ const TWO_32 = 2 ** 32;
 const HIGH_LIMIT = 2 ** 21;
 
 /**
- * What is wrong with the header at `position` of bytes that end at `limit`; undefined when nothing is.
+ * Describes what is wrong with the batch header at `position`; undefined if it is valid and the batch ends by `limit`.
  * @param expected offset that the batch must start at; −1: any
  */
 export function headerFault(bytes: Buffer, position: number, limit: number, expected: number): string | undefined {

@@ -6,7 +6,7 @@
 
 /** The memory limit of each index pool, dense and thinned. A full segment of small batches takes about 1.3 MiB dense and 80 KiB thinned. */
 const POOL_BYTES = 64 * 1024 * 1024;
-/** Indexes up to this size, about that of an index reduced to its last entries, are not counted. */
+/** Indexes up to this size do not count against the memory limit. An index reduced to its last entries is about this large. */
 const UNCOUNTED_BYTES = 1024;
 
 export interface Shrinkable {

@@ -1,6 +1,6 @@
 /**
- * The seal of a segment that has ended: what its batches' own CRCs leave out, so that corruption there, or another segment's
- * bytes in its place, is found.
+ * A seal is the checksum file of a finished segment. It covers what the batches' own CRCs leave out, so it detects corruption of
+ * those fields, or another segment's bytes in the file.
  *
  *   .seal file, little-endian
  *   0          8          12         16       24           32       40              48
@@ -9,7 +9,7 @@
  *   |          |          |          |        |            | u64    |               | u32       |
  *
  * The checksum is the CRC32C of topic id (16 bytes), partition (u32), base offset (u64) and then the header (61 bytes) of
- * every batch, in order. A seal can always be made anew from a segment whose batches all check out.
+ * every batch, in order. A seal can always be recomputed from a segment whose batches are all valid.
  */
 import { crc32c } from '../disk/addon.js';
 import { BATCH_HEADER_BYTES } from '../record/record-batch.js';
@@ -54,7 +54,7 @@ export class SealBuilder {
   #end: number;
   #length = 0;
   #maxTimestamp = -1;
-  /** Earlier states of the builder, in order of length. */
+  /** The latest partial checksums, each of a prefix of the segment, shortest first. */
   readonly #marks: SealMark[];
   #nextMarkAt: number;
 

@@ -1,6 +1,6 @@
 /**
- * The two sparse indexes of a segment: which batch lies where (entries at least `intervalBytes` apart), and how far
- * timestamps had grown at which offset. They are rebuilt from the batches when a file is missing or does not fit.
+ * The two sparse indexes of a segment: the offset index (entries at least `intervalBytes` apart) and the time index. They are rebuilt
+ * from the batches when a file is missing or does not match the segment.
  *
  * The files hold the *saved* entries: checkpoints append to those of an active segment, and sealing replaces them. Memory holds all
  * unsaved entries, and of the saved ones all (`isWhole`), a thinned selection, or only the tail of that. A checkpoint row has an
@@ -46,7 +46,7 @@ const NOTHING_SAVED: Saved = [
 
 export interface IndexMark {
   readonly saved: Saved;
-  /** The thinned end of both indexes, in the file layouts, as base64. The last time entry has the max timestamp. */
+  /** The last entries of the offset and time indexes, thinned out, in file format as base64. The last time entry has the max timestamp. */
   readonly offsets: string;
   readonly times: string;
 }
@@ -59,13 +59,13 @@ export function isIndexMark(value: unknown): value is IndexMark {
   return hasParts && typeof offsets === 'string' && typeof times === 'string';
 }
 
-/** Index entries to append to the files, which take them from the saved state `from` to `to`. */
+/** Entries to append to the index files. `from` and `to` describe the files before and after the write. */
 export interface IndexSave {
   readonly from: Saved;
   readonly to: Saved;
   readonly offsets: Buffer;
   readonly times: Buffer;
-  /** The index version that the files hold completely after this save; −1 if none. */
+  /** The value of the indexes' change counter that this save fully persists; −1 if it leaves some entries unsaved. */
   readonly version: number;
 }
 
@@ -112,7 +112,7 @@ export class SegmentIndexes {
     if (offsets === undefined || times === undefined) return undefined;
     const indexes = new SegmentIndexes(extent.base, intervalBytes, offsets, times);
     indexes.#saved = indexes.#savedWith(NOTHING_SAVED, offsetBytes, timeBytes);
-    // Entries can be checked against their batches, but only the max timestamp reveals missing final entries.
+    // Compare the max timestamp, since nothing else reveals that a file has lost its last entries.
     const isWhole = extent.maxTimestamp === Number.POSITIVE_INFINITY || extent.maxTimestamp === indexes.maxTimestamp;
     return isWhole ? indexes : undefined;
   }
@@ -139,7 +139,7 @@ export class SegmentIndexes {
     return this.#isWhole;
   }
 
-  /** The saved state of the indexes, which is a new object after each save. */
+  /** The length, CRC and last entry of each index file. Each save creates a new object, so callers can detect a save. */
   get saved(): Saved {
     return this.#saved;
   }
@@ -268,7 +268,7 @@ export class SegmentIndexes {
     if (isEmpty(from)) {
       await disk.replaceFiles(files);
     } else {
-      // Write the time index first, so that the invariant of this class holds for the files too.
+      // Write the time index first, so that even after a crash it covers every entry of the offset index.
       for (const { path, bytes, position } of files.reverse()) {
         if (((await disk.fileSize(path)) ?? 0) > position) await disk.truncateFile(path, position);
         if (bytes.length > 0) await disk.writeFile(path, position, bytes, { unreferenced: true });
@@ -286,7 +286,7 @@ export class SegmentIndexes {
     return { from, to: this.#savedWith(from, offsets, times), offsets, times, version: isAll ? this.#version : -1 };
   }
 
-  /** The saved state after `offsets` and `times`, which hold all entries after `from`, are written. */
+  /** Describes the index files as they will be after `offsets` and `times` are appended to the state `from`. */
   #savedWith(from: Saved, offsets: Buffer, times: Buffer): Saved {
     const extend = ([length, crc, before]: SavedPart, bytes: Buffer, last: number): SavedPart =>
       bytes.length === 0 ? [length, crc, before] : [length + bytes.length, crc32c(bytes, 0, bytes.length, crc), last];
@@ -330,7 +330,7 @@ export class SegmentIndexes {
   }
 
   #addTime(times = this.times): void {
-    // Cap the offset to fit an entry. One that is too low only makes a search begin earlier.
+    // Cap the offset so that it fits in an index entry. An offset that is too low only makes a search begin earlier.
     const offset = Math.min(this.#maxTimestampOffset, this.offsets.baseOffset + MAX_RELATIVE_OFFSET);
     if (offset >= 0) times.append(this.#maxTimestamp, offset);
   }

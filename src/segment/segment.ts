@@ -1,14 +1,14 @@
 /**
  * One segment of a log: its file, its indexes, and where it ends.
  *
- * Bytes of a segment are written once. It ends by being rolled (the next batch did not fit) or cut (a truncation): either way
- * `length` stays from then on, though the file may be longer (allocated ahead, or cut bytes that nobody reads). File and indexes
- * are loaded at their first use, and may be dropped again at any time while all bytes are synced (`evict`): whoever looks at
- * bytes over more than one event-loop turn holds on to the file and the view, not to the segment.
+ * A segment's bytes are written once. It is finished by a roll (the next batch did not fit) or a truncation. Its `length` is then
+ * fixed, though the file may be longer (preallocated space, or truncated bytes that nobody reads). The file and indexes are loaded on
+ * first use, and may be evicted whenever all bytes are synced. Code that uses bytes across event-loop turns must therefore hold the
+ * file and the view, not the segment.
  *
- * What can go wrong: a header that does not continue the batch before it is CORRUPT_LOG, and so is any read that touches a range
- * known to be damaged. Once a page could not be read, zeros stand in for it: DISK_FAILED, or CORRUPT_LOG in a replicated log.
- * Every fault is also reported to the log, whoever met it.
+ * A header that does not continue the previous batch throws CORRUPT_LOG, as does any read of a range known to be corrupted. An
+ * unreadable page reads as zeros, and throws DISK_FAILED, or CORRUPT_LOG in a replicated log. Every fault is also reported to the
+ * log.
  *
  * Indexes are never trusted: an entry counts only if the batch that it names is what the entry says. If not, the search begins
  * further back, and the indexes are rebuilt before the next asynchronous read.
@@ -113,7 +113,7 @@ export class Segment implements SegmentName, Evictable {
   /** Bytes from this position on were appended through the current mapping, so they are likely to be in memory. */
   residentFrom: number;
   recentlyUsed = false;
-  /** Computes the active segment's seal (checksum) during appends. Undefined if the checkpoint had no partial one. */
+  /** Computes the segment's seal (checksum) during appends. Undefined if the checkpoint had no partial checksum to continue from. */
   sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
@@ -212,7 +212,7 @@ export class Segment implements SegmentName, Evictable {
   }
 
   /**
-   * Loads the indexes; undefined if they are in memory. A failure surfaces at the lookup.
+   * Loads the indexes off the event loop; returns undefined if they are already in memory. A failure surfaces at the lookup.
    * @param offset the offset that will be looked up; without it, the whole indexes are loaded
    */
   prepareLookup(offset?: number): Promise<void> | undefined {
@@ -421,7 +421,10 @@ export class Segment implements SegmentName, Evictable {
     return this.#source.onFault(this);
   }
 
-  /** Reports a fault. @returns CORRUPT_LOG; DISK_FAILED for a lost page that no other replica can replace */
+  /**
+   * Reports corruption to the log.
+   * @returns the error to throw: CORRUPT_LOG, or DISK_FAILED for an unreadable page that cannot be repaired
+   */
   corrupt(position: number, what: string): VarveError {
     const isRepairable = this.reportFault();
     if (this.isPoisoned && !isRepairable) return unreadable(this.path);

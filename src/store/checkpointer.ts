@@ -1,10 +1,10 @@
 /**
- * Writes checkpoints in the background: at an interval, and as soon as the journal holds half of what it may hold.
+ * Writes checkpoints in the background: at an interval, and as soon as the journal is half full.
  *
  *   1. Capture the number of the journal file being written, then the state of every log that has changed since the last
- *      checkpoint (all records in older files were submitted before, so the captured states cover them). What an unchanged
- *      log costs is one comparison; its row is still there from the last time. A partial checkpoint takes only some of the
- *      changed ones, those first whose last state is oldest: the others keep their rows, and the journal from there on.
+ *      checkpoint (all records in older files were submitted before, so the captured states cover them). An unchanged log
+ *      costs one comparison, and keeps its row. A partial checkpoint captures only the changed logs with the oldest rows;
+ *      the others keep their rows, and the journal files that they need.
  *   2. Flush the journal: what was captured is durable.
  *   3. Per changed log: sync its dirty segments, write the indexes of sealed ones, set aside files that truncations
  *      removed, write the producer snapshot that a roll made due and the epoch file, sync the directory. Now the segments
@@ -12,8 +12,7 @@
  *   4. Write the changed rows to the checkpoint files (checkpoint-files.ts).
  *   5. Recycle the journal files that no row needs, delete what was set aside.
  *
- * What can go wrong: a full disk is tried again at the next turn, and the old checkpoint stays in force until then; any other
- * failure fails the store.
+ * On a full disk the checkpoint is retried later, and the old one stays valid until then. Any other failure fails the store.
  */
 import { crashPoint } from '../crash-points.js';
 import type { Disk, Journal } from '../disk/disk.js';
@@ -154,15 +153,15 @@ export class Checkpointer {
     const { closing = false, inPart = false } = options;
     // The checkpoint names a journal file, which must exist first.
     await journal.started;
-    // Appends have stopped, so this flush also advances the high watermark of unreplicated logs to their end.
+    // At close, appends have stopped, so this flush also advances the high watermark of unreplicated logs to their end.
     if (closing) await journal.flush();
     const journalFile = journal.currentFileNumber;
     const ticket = journal.lastTicket;
     const { acceptedBytes } = queue;
     const sequence = this.#sequence;
     const slice = new TimeSlice(environment);
-    // Capturing yields to the event loop between logs. A later state covers more than `journalFile` requires, which is safe:
-    // replay skips what a state covers.
+    // Capturing the logs' states yields to the event loop, so a state may include records submitted after this position. That is
+    // safe, since replay skips the records that a state covers.
     const place: Place = { journalFile, coveredBytes: 0 };
     const work: LogWork[] = [];
     const unchanged: PartitionLog[] = [];
@@ -188,8 +187,8 @@ export class Checkpointer {
 
     try {
       await journal.flush();
-      // All that was captured is durable now, so its directly flushed bytes are known. Later direct flushes are subtracted too,
-      // which can only underestimate the coverage.
+      // All that was captured is durable now, so the bytes that bypassed the journal (direct flushes) are known. Later direct flushes
+      // are subtracted too, which can only underestimate what the checkpoint covers.
       place.coveredBytes = acceptedBytes - queue.directBytes;
       await this.#makeAllDurable(work, closing);
       invariant(this.#sequence === sequence, 'checkpoints do not overlap');
@@ -215,7 +214,7 @@ export class Checkpointer {
 
     this.#count++;
     if (left.length === 0) this.#coveredTicket = ticket;
-    // Pin the journal position of skipped logs, since they may be using the default, which is about to change.
+    // Record the journal position of each skipped log explicitly, since it defaults to `#covered`, which is about to change.
     for (const log of left) this.#places.set(log, this.#placeOf(log));
     this.#covered = covered;
     for (; this.#journalFile < covered.journalFile; this.#journalFile++) journal.recycle(this.#journalFile);
@@ -244,7 +243,7 @@ export class Checkpointer {
     let removed = 0;
     for (const [directory, lastFile] of this.#tombstones) {
       if (lastFile === undefined) {
-        // Allow for one more journal file, since a pending durable mark of the log may be written there.
+        // Keep the directory for one more journal file, since a pending record of the deleted log (a durable mark) may be written there.
         this.#tombstones.set(directory, journal.currentFileNumber + 1);
       } else if (lastFile < this.#covered.journalFile && removed++ < TOMBSTONES) {
         await removeDeleted(disk, directory, this.#sequence);

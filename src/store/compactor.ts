@@ -34,7 +34,7 @@ export class Compactor {
   /** Logs whose last pass found no space: tried again after the next checkpoint. */
   readonly #full = new Set<CompactibleLog>();
   readonly #turns = new SerialQueue();
-  /** The logs due at the last ranking, most urgent last. Ranking visits every log, so one serves many passes. */
+  /** The logs that were due for compaction when last ranked, most urgent last. Ranking visits every log, so many passes share the list. */
   #due: CompactibleLog[] = [];
   #isBusy = false;
   #passes = 0;
@@ -55,7 +55,7 @@ export class Compactor {
     this.look();
   }
 
-  /** Called when no checkpoint was due: records may still have become old enough to compact. */
+  /** Looks for logs to compact. Also called when no checkpoint was due, since records may have become old enough to compact. */
   look(): void {
     this.#due = [];
     this.#next();

@@ -59,7 +59,7 @@ export class DiskReserve {
   #lackedAt: number | undefined;
   /** The resource that was lacking when the reserve could not be allocated. */
   #reserveLacks: Shortage = 'space';
-  /** A transient shortage. `isRecent`: it occurred since the last timer tick. */
+  /** A recent lack of file descriptors or address space. `isRecent`: it occurred since the last timer tick. */
   #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
   readonly #waiters: Waiter[] = [];
   #restoring: Promise<void> | undefined;
@@ -181,8 +181,8 @@ export class DiskReserve {
     const { disk, bytes } = this.#parts;
     const { freeBytes } = await disk.freeSpace();
     if (this.#lackedAt !== undefined) {
-      // Refused appends retry once any space is freed. With plenty free, the cause was something else, such as a quota or inodes,
-      // which may have passed.
+      // Let refused appends retry once any space is freed. If plenty is free, the cause was something else, such as a quota or a lack
+      // of inodes, and may be over.
       const freed = freeBytes >= PLENTY_BYTES || (this.#lackedAt > 0 && freeBytes > this.#lackedAt);
       this.#lackedAt = freed ? undefined : Math.max(1, freeBytes);
     }
@@ -228,7 +228,7 @@ export class DiskReserve {
       this.#timer = undefined;
       if (this.#passing?.isRecent) this.#passing.isRecent = false;
       else this.#passing = undefined;
-      // Re-evaluate only while the reserve is held; before its first allocation there is nothing to evaluate.
+      // Update the refusal of appends only while the reserve is held; before its first allocation there is nothing to evaluate.
       if (this.#held) this.#judge();
       void this.restore();
       if (this.isFull) this.#askAgain();

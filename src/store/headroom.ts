@@ -19,7 +19,7 @@ const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
 /** How many journal files are in use in steady state. */
 const JOURNAL_FILES = 3;
-/** A running journal keeps every file it creates, so on a small disk a checkpoint runs before it exceeds this share. */
+/** The fraction of the disk that the journal may take. A running journal never deletes its files, so checkpoints must keep it smaller. */
 const JOURNAL_SHARE = 1 / 8;
 
 /**

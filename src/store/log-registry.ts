@@ -74,7 +74,7 @@ export class LogRegistry {
   readonly #reports: Map<string, RecoveryReport>;
   /** Directory listings of logs not opened since recovery. */
   readonly #listings: StoreRecovery['listings'];
-  /** Logs whose close or deletion failed on a full disk. The store still treats them as open. */
+  /** The keys of logs whose close or deletion failed on a full disk. The store still treats them as open. */
   readonly #kept = new Set<string>();
   /** Deleted logs that the journal may still mention. */
   readonly #deleted = new Set<string>();
@@ -108,8 +108,9 @@ export class LogRegistry {
       const inTurn = (): Promise<OpenedLog> => (this.logs.has(key) ? host.exclusive(open) : host.shared(open));
       // A new log need not wait for a running checkpoint, which keeps the journal files that will hold its records.
       const { log, wasRelaxed } = await (isNew ? this.#parts.overtake(open) : inTurn());
-      // The relaxed flag must be durable before the first unsynced acknowledgement, and is cleared only when everything is
-      // synced. A replicated log sets the flag only while it needs it (unsynced-tail.ts).
+      // The `relaxed` flag tells recovery that unsynced records may have been acknowledged. It must be durable before the first such
+      // acknowledgement, and is cleared only when everything is synced. A replicated log sets it only while it needs it
+      // (unsynced-tail.ts).
       const relaxed = options.flush !== 'sync' && given.replicated !== true;
       if (relaxed !== wasRelaxed) await log.record(RecordType.Relaxed, encodeRelaxed(relaxed));
       return log;

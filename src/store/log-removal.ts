@@ -8,7 +8,7 @@ import { isDiskFull } from '../disk/disk-errors.js';
 import { deletedDirectory } from '../segment/file-names.js';
 import { isLogFile } from './recovery/own-files.js';
 
-/** The longest directory name that is kept, leaving room for the suffix within the 255 bytes of a file name. */
+/** The length to which a directory name is cut before a suffix is added, so that the result fits the 255 bytes of a file name. */
 const KEPT_NAME_LENGTH = 232;
 
 /** Deletes a log that is no longer written to. @throws VarveError DISK_FULL: the log still exists */

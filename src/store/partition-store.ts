@@ -5,11 +5,11 @@
  *   store-opening   up to the first checkpoint      log-registry   which logs there are
  *   commit-queue    who waits for the journal       checkpointer   one checkpoint
  *   disk-reserve    space kept for a full disk      compactor      compactions, one at a time
- *   reclaimer       space that garbage holds
+ *   reclaimer       frees deleted, mapped segments
  *
- * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL,
- * CORRUPT_LOG (files gone) at opening. Later, the first failed write or sync latches the store: `failed` is set, appends
- * are refused with DISK_FAILED, reads go on, nothing is tried again. Reopening finds out what is really on disk.
+ * Opening may throw DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL or CORRUPT_LOG
+ * (missing files). Later, the first failed write or sync fails the store permanently: `failed` is set, appends are refused with
+ * DISK_FAILED, reads continue, and nothing is retried. Reopening recovers what is really on disk.
  */
 import type { Journal, JournalSpace, JournalStats, SegmentStats, Shortage } from '../disk/disk.js';
 import { systemEnvironment, type Timer } from '../environment.js';
@@ -60,7 +60,7 @@ export interface StoreStats {
     readonly evictions: number;
   };
   readonly compaction: CompactionStats;
-  /** True while appends are refused with DISK_FULL, or if the last append that needed space was. */
+  /** True while appends are refused with DISK_FULL, or if the last append that needed disk space failed to get it. */
   readonly full: boolean;
   /** While `full`: the resource that is lacking. */
   readonly shortage?: Shortage | undefined;

@@ -3,8 +3,8 @@
  *
  * - They are cut to their batches, because the tools take preallocated zeros for corruption. It cannot be done earlier, since a file
  *   is never shortened while the store has it mapped.
- * - Tagged ones get hard links with their plain names, where the tools look for the log that an index belongs to. The next opening
- *   removes the links before it removes the clean mark, so they never meet a running log.
+ * - Files with a tag in their name get hard links under the plain name, where the tools look for the log that an index belongs to.
+ *   The next opening removes the links before the clean-shutdown marker, so they never exist while a log is open.
  *
  * The store does not depend on either: the checkpoint has the names and lengths. So this asks for no fsync, and a failure is not
  * reported.

@@ -1,9 +1,9 @@
 /**
- * Opening a data directory, up to the point where a journal may begin. Each step is durable before the next: lock (whoever
- * made the disk holds it), meta.json, recovery, a checkpoint of what was found.
+ * Opens a data directory, up to the point where the journal can start. Each step is durable before the next: the lock (taken when the
+ * disk was opened), meta.json, recovery, and a checkpoint of the recovered state.
  *
- * The store then begins a journal file, writes that checkpoint once more and removes the clean mark (`markStarted`). Only then is
- * a log handed out. An opening that is broken off before leaves the mark to the next one.
+ * The store then starts a journal file, writes that checkpoint again and removes the clean-shutdown marker (`markStarted`). Only then
+ * can logs be opened. An opening that is interrupted earlier leaves the marker in place.
  *
  * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL, CORRUPT_LOG (files gone),
  * DISK_FULL, DISK_FAILED; INVALID_ARGUMENT for settings that do not fit the disk.
@@ -49,7 +49,7 @@ export interface OpenedDirectory {
   readonly found: StoreRecovery;
   /** The checkpoint files, for use after `markStarted`. */
   readonly files: CheckpointFiles;
-  /** To be called when the journal's first file is on disk. */
+  /** Records in the checkpoint that the journal has started. Call it once the journal's first file is on disk. */
   readonly markStarted: () => Promise<void>;
 }
 

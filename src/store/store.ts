@@ -36,7 +36,7 @@ export function openStore(path: string, options: Partial<StoreOptions> = {}): Pr
   return openChecked(path, options, checkEmpty);
 }
 
-/** As `openStore`, but foreign files do not prevent formatting: a node starts unattended, on the volume that it is given. */
+/** Like `openStore`, but foreign files do not prevent formatting, since a node starts unattended on whatever volume it is given. */
 export function openNodeStore(
   path: string,
   options: Partial<StoreOptions>,

@@ -115,7 +115,7 @@ export async function compactBatch(
   const { section, kept, hasTombstones, tombstonesRemovedTo } = judged;
   if (kept.count === 0) return withoutRecords(buf, pos, rules, tombstonesRemovedTo);
   const removed = count - kept.count;
-  // A tombstone must outlive the records it deletes, so those beyond the offset map wait for the next pass.
+  // A tombstone must outlive the records it deletes, so a batch beyond the offset map gets its delete horizon in a later pass.
   const isReached = lastOffsetAt(buf, pos) < rules.mapEnd;
   const setsHorizon = hasTombstones && isReached && deleteHorizonAt(buf, pos) === undefined;
   if (removed === 0 && !setsHorizon) return unchanged(buf, pos, end);
@@ -128,7 +128,7 @@ export async function compactBatch(
     bytes = await rewrite(buf, pos, section, kept, undefined, isLast, rules);
   }
   if (bytes.length > Math.max(maxBytes, end - pos)) {
-    // Skip setting the delete horizon. The tombstones then stay, which is harmless.
+    // Only the delete horizon made the batch too large, so leave it unset. The tombstones then stay, which is harmless.
     if (removed === 0) return unchanged(buf, pos, end);
     const what = `removing ${removed} of ${count} records grows it from ${end - pos} to ${bytes.length} bytes: the producer compressed it better`;
     throw new VarveError('BATCH_TOO_LARGE', `compaction of the batch at offset ${baseOffsetAt(buf, pos)}: ${what}`);

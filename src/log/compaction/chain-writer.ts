@@ -26,7 +26,10 @@ export class ChainWriter {
     return this.#next;
   }
 
-  /** Adds an input batch; `bytes` is undefined if it was removed. @param hadMarkers see `encodeEmptyBatch` */
+  /**
+   * Adds an input batch; `bytes` is undefined if it was removed.
+   * @param hadMarkers whether the removed batch stood for transaction markers
+   */
   add(bytes: Buffer | undefined, baseOffset: number, lastOffset: number, epoch: number, hadMarkers = false): void {
     invariant(baseOffset === this.#next, `compaction: a batch at offset ${baseOffset} follows offset ${this.#next}`);
     const fits = lastOffset - this.#runBase <= MAX_LAST_OFFSET_DELTA;

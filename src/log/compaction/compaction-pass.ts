@@ -125,7 +125,7 @@ export class CompactionPass {
   readonly #context: PassContext;
   /** Wall-clock time when the pass began. */
   readonly #now: number;
-  /** The log's `history` when the pass began. */
+  /** The log's reset counter (`history`) when the pass began, to detect that the log was emptied meanwhile. */
   readonly #history: number;
   readonly #producers = new ProducerBatches();
   /** Transactions open at the end of the output so far. */
@@ -284,7 +284,7 @@ export class CompactionPass {
     let inputCrc = 0;
     let skippedBytes = 0;
     let skippedCrc = 0;
-    /** Merging segments is a change in itself. */
+    /** Whether the output differs from the input. Merging several segments always counts as a change. */
     let isChanged = group.length > 1;
     const write = async (): Promise<void> => {
       isChanged ||= output.length !== inputBytes || output.crc !== inputCrc;

@@ -1,4 +1,4 @@
-/** Validates a run of batches as a whole, before any of it is appended. */
+/** Validates all batches of one append (a *run*) before any of them is stored. */
 import { VarveError } from '../../errors.js';
 import type { HardState } from '../../raft/types.js';
 import { asBuffer } from '../../record/bytes.js';
@@ -145,7 +145,7 @@ export function stampProduced(bytes: Buffer, start: number, end: number, baseOff
   return offset;
 }
 
-/** Checks the structure and CRC of batches that a leader has stamped. @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC */
+/** Checks the structure and CRC of batches received from a leader. @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC */
 export function validateStored(bytes: Buffer, start: number, end: number): void {
   // Check against the hard limit, not the configured one: lowering the setting must not block replication of batches that a leader
   // accepted.

@@ -73,7 +73,7 @@ export class CommitQueue {
   readonly #touched: CommitTarget[] = [];
   /** Bytes accepted since the store was opened, with an estimate of what the journal adds to them. */
   #acceptedBytes = 0;
-  /** The accepted bytes that were flushed directly. */
+  /** The part of `#acceptedBytes` that was synced in the segments instead of being journalled. */
   #directBytes = 0;
   /** `onAlarm` is called when `journalledBytes` reaches this value; the callback sets the next threshold. */
   alarmAtBytes = Number.POSITIVE_INFINITY;

@@ -45,7 +45,7 @@ export class EmbeddedAppends {
   readonly #parts: EmbeddedAppendsParts;
   readonly #flush: FlushMode;
   readonly #compacted: boolean;
-  /** The waiting appends, in offset order. */
+  /** The appends that are waiting to become durable, in offset order. */
   #waiters: Waiter[] = [];
   #bytesThisTurn = 0;
   /** The latest append that is still being compressed: later ones queue up behind it. */

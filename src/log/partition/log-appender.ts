@@ -187,8 +187,8 @@ export class LogAppender {
   }
 
   /**
-   * Makes the segment of an empty log begin at `base`, like its first batch. A refused append may have left a different base,
-   * because replicas can hold the log start in different batches.
+   * Makes an empty log's segment begin at `base`, the base offset of its first batch. An earlier, refused append may have left a
+   * different base, because the batch that holds the log start can differ between replicas.
    * @throws VarveError DISK_FULL
    */
   #beginAt(base: number): void {
@@ -256,8 +256,8 @@ export class LogAppender {
     const isConfiguration = holdsConfiguration(bytes, start, end);
     // A control batch that deletes all earlier records starts a new segment, or it would keep the old segment on disk.
     if (deletesAllBefore(bytes, start)) withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
-    // Recovery reads configurations and hidden-batch counts from the journal, since the segment may be deleted before a
-    // checkpoint. Repeat the log start record, because the batch after it is always journalled and never flushed
+    // Recovery reads configurations and hidden-batch counts from the journal, since the segment may be deleted before a checkpoint.
+    // To force such a batch into the journal, submit a redundant log start record first: the batch after one is never flushed
     // directly.
     const { configurations, hidden, startSubmitted } = this.#cursors;
     const hasStamp = hidden.check(bytes, start, end, this.#name);

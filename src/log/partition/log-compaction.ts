@@ -117,7 +117,7 @@ export class LogCompaction implements CompactibleLog {
       if (this.options.cleanup === 'delete') return false;
       invariant(replaced.at(-1)!.end <= highWatermark, `${name}: compaction above the high watermark ${highWatermark}`);
       if (markers !== undefined && !(await this.#saveProducers(markers.to))) return false;
-      // Raise this offset before the swap, so that no reader of the new segment sees the old value.
+      // Raise `#tombstonesRemovedTo` before the swap, so that no reader of the new segment sees the old value.
       this.#tombstonesRemovedTo = Math.max(this.#tombstonesRemovedTo, tombstonesRemovedTo);
       const counts = await swapSegments(this.#parts, this.#tail, replaced, compacted, { tombstonesRemovedTo });
       if (counts && markers !== undefined)
@@ -133,7 +133,8 @@ export class LogCompaction implements CompactibleLog {
     try {
       await producers.saveBefore(markersRemovedTo, host.journal);
     } catch (error) {
-      // Continue, since compaction frees space. Until the next checkpoint, recovery would read the whole log.
+      // Continue without the snapshot on a full disk, since compaction frees space. Until the next checkpoint, recovery would read
+      // the whole log.
       if (!isDiskFull(error)) throw error;
     }
     await producers.removeSnapshotsBelow(markersRemovedTo);
@@ -146,7 +147,7 @@ export class LogCompaction implements CompactibleLog {
    * @returns false when the segment is no longer there
    */
   async swapRepaired(segment: Segment, by: CompactedSegment, whole: Compaction): Promise<boolean> {
-    // The log was emptied or truncated meanwhile, and its new records have lost no tombstones.
+    // The segment is gone if the log was emptied or truncated meanwhile. The repair's compaction state then no longer applies.
     if (!this.#parts.segments.list.holds([segment])) return false;
     // Lower the compaction progress before the swap, which is harmless if the swap fails.
     this.#compactedTo = Math.min(this.#compactedTo, whole.compactedTo);

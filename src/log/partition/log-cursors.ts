@@ -115,8 +115,8 @@ export class LogCursors {
   }
 
   /**
-   * Called when the last truncation's journal record is durable. So are the appends below `cut`, whose completions were
-   * ignored as stale.
+   * Called when the last truncation's journal record is durable. That makes the appends below `cut` durable too; their own
+   * completions were ignored because they belong to an older generation.
    */
   truncationDurable(cut: number): void {
     this.durableUpTo(cut, this.#generation);
@@ -169,7 +169,7 @@ export class LogCursors {
     return true;
   }
 
-  /** @param physicalStart the first retained offset; the epoch before it stays known */
+  /** Advances the log start. @param physicalStart the first offset still stored; the leader epoch before it stays known */
   moveStart(to: number, physicalStart: number): void {
     invariant(
       this.#start <= to && to <= this.#highWatermark,

@@ -5,8 +5,8 @@
  *   2. A journal record says where the log starts: durable before anything is deleted.
  *   3. The log start moves, and whole segments below it are deleted. Views of them stay valid.
  *
- * An embedded log takes step 1 first. A replicated log takes step 2 first, in the turn of the call, because its order
- * relative to the high watermark matters.
+ * An embedded log takes step 1 first. A replicated log takes step 2 first, synchronously with the call, because its order relative to
+ * the high watermark matters.
  */
 import { isDiskFull } from '../../disk/disk-errors.js';
 import { VarveError } from '../../errors.js';
@@ -41,7 +41,7 @@ export async function deleteBefore(
   }
   cursors.startSubmitted = Math.max(cursors.startSubmitted, offset);
   const { resets } = cursors;
-  // After a reset, the offset refers to different records.
+  // The deletion is obsolete if the log start has reached the offset, or if the log was emptied and the offset now means other records.
   const isObsolete = (): boolean => offset <= cursors.start || resets !== cursors.resets;
   await journal.record(RecordType.LogStart, encodeLogStart(offset));
   await host.exclusive(async () => {
@@ -65,7 +65,8 @@ async function saveProducersBefore({ host, segments, producers }: LogParts, offs
   try {
     await producers.saveBefore(list.all[list.indexOf(offset)]!.base, host.journal);
   } catch (error) {
-    // Continue, since deletion frees space. A crash before the next checkpoint would forget producers seen only there.
+    // Continue without the snapshot on a full disk, since deletion frees space. A crash before the next checkpoint would lose the
+    // producers that appear only in the deleted segments.
     if (!isDiskFull(error)) throw host.fail(error);
   }
 }

@@ -90,7 +90,7 @@ export class LogHealth {
 
   #check(segment: Segment): void {
     const { gate, segments } = this.#log;
-    // The repair of a corrupted segment verifies all of it anyway.
+    // Skip a segment that is being verified, or is known to be corrupted: its repair verifies all of it anyway.
     const isKnown = segment.damaged.length > 0 || this.#suspects.has(segment);
     if (isKnown || gate.isClosed || !segments.list.all.includes(segment)) return;
     this.#suspects.add(segment);
@@ -99,7 +99,8 @@ export class LogHealth {
       // A closed log or failed disk is reported elsewhere.
       .catch(() => undefined)
       .finally(() => {
-        // The file may read back correctly by now, but the mapping keeps its zeros. The repair replaces both.
+        // After an unreadable page, the file may verify correctly while the mapping still holds zeros. Mark the whole segment as
+        // corrupted, so that a repair replaces both.
         if (segment.isPoisoned && segment.damaged.length === 0) {
           const { base, end, length } = segment;
           const reason = 'a page of the file could not be read';

@@ -68,7 +68,7 @@ interface Waiter {
 
 interface FoundViews {
   readonly result: ReadViewsResult;
-  /** The files behind the views, to check for unreadable pages after use. */
+  /** The segment files that the views point into, to check for unreadable pages after use. */
   readonly files: readonly SegmentFile[];
 }
 

@@ -109,7 +109,7 @@ export class LogRepair {
     await journal.flush();
     let lost = await this.#findLost(segment, signal);
     if (lost === undefined) return false;
-    // Reads and truncations rely on these ranges until the repair is done.
+    // Record the corrupted ranges on the segment, since reads and truncations rely on them until the repair is done.
     if (lost.length > 0) segments.replaceDamage(segment, lost);
     let result: boolean | Failure | undefined;
     if (!isCompacted(segment)) result = await this.#replace(segment, lost, 'original', source, signal);
@@ -253,7 +253,7 @@ export class LogRepair {
   }
 
   /**
-   * Whether the repaired segment matches its seal. Also true if no seal applies to the retained batches.
+   * Whether the repaired segment matches its recorded checksum (seal). Also true if it has none, or if all of it was replaced.
    * @throws VarveError CORRUPT_LOG if the length differs
    */
   async #isAsSealed(segment: Segment, lost: readonly LostRange[], output: CompactedFile): Promise<boolean> {

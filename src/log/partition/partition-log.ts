@@ -89,7 +89,7 @@ export interface PartitionLogParts {
   readonly replicated: boolean;
   readonly usesReserve: boolean;
   readonly recovery: RecoveryReport;
-  /** Makes the log durable in its own files and hands its state to the store. */
+  /** Syncs the log's segment files, so that it needs no journal, and hands its state to the store. */
   readonly close: (log: PartitionLog) => Promise<void>;
   /** Deletes the log, which no longer accepts writes. */
   readonly remove: () => Promise<void>;
@@ -180,7 +180,7 @@ export class PartitionLog implements Log, CommitTarget {
       () => !replicated || this.mayRemoveMarkers?.() === true,
     );
     this.#health = new LogHealth(this.#parts, this.#tail, this.#locator, this.compaction, () => {
-      // A repair may have restored a transaction marker.
+      // Wake long polls, since a repair may have restored a transaction marker and so advanced the last stable offset.
       this.#reader.wake();
       this.onHealth?.();
     });

@@ -14,7 +14,7 @@ import { faultText } from '../segments/segment-scan.js';
 import { epochFault } from '../segments/segment-verification.js';
 import type { LogParts } from './log-parts.js';
 
-/** Newly appended batches are read without a corruption check for between half of this time and all of it. */
+/** A newly appended batch is read without a corruption check for at least half of this time, and at most all of it. */
 export const FRESH_MS = 200;
 const ALL_BATCHES = 0x7fff_ffff;
 const NEVER = Number.NEGATIVE_INFINITY;
@@ -22,7 +22,10 @@ const NEVER = Number.NEGATIVE_INFINITY;
 export class ReadCheck {
   readonly #log: LogParts;
   readonly #locator: BatchLocator;
-  /** Two (offset, time) marks: every batch from the offset on was appended at or after the time, even across truncations. */
+  /**
+   * Two (offset, time) pairs, which date recent batches: every batch from the offset on was appended at or after the time, even
+   * across truncations.
+   */
   #olderOffset = 0;
   #olderMs = NEVER;
   #newerOffset = 0;
@@ -52,7 +55,7 @@ export class ReadCheck {
     const { from, to } = locator;
     if (from === to || this.#isFresh(offset)) return;
     const { list } = this.#log.segments;
-    // The base offset is −1 for a batch that is not recent, whose offset the locator has already checked.
+    // For an older batch this returns −1, which accepts any base offset: the locator has already checked it.
     let next = locator.recentBaseOf(offset);
     for (let i = list.indexOfPlace(from), place = from; place < to; i++) {
       const segment = list.all[i]!;

@@ -28,7 +28,10 @@ export class UnsyncedTail {
     log.cursors.countsUnsynced = false;
   }
 
-  /** The `relaxed` flag for the checkpoint row. False at a store's last checkpoint, which syncs everything. */
+  /**
+   * Whether the log may have acknowledged unsynced records, as the checkpoint's `relaxed` flag records it. False at a store's last
+   * checkpoint, which syncs everything.
+   */
   get isFlagged(): boolean {
     return this.#isFlagged && this.#log.host.refusal === undefined;
   }

@@ -59,7 +59,7 @@ export class AbortedTransactions {
   /** Aborted transactions that are not yet in a `.txnindex` file, in marker order. */
   #recent: AbortedTransaction[] = [];
   readonly #loaded: TxnIndexCache;
-  /** Entries of pruned or rebuilt files, to write with the next snapshot. */
+  /** The new contents of pruned or rebuilt `.txnindex` files, by segment base. They are written with the next producer snapshot. */
   readonly #repaired = new Map<number, readonly AbortedTransaction[]>();
 
   /** @param offset the offset of the snapshot that names the files */
@@ -102,7 +102,7 @@ export class AbortedTransactions {
     const files = this.#files;
     let first = files.length - 1;
     while (first > 0 && files[first]!.base > from) first--;
-    // A reader at the tail needs no file.
+    // A read that starts after the range covered by the `.txnindex` files needs none of them.
     let done = from >= this.#filed;
     for (let i = Math.max(first, 0); i < files.length && !done; i++) {
       done = collect(await this.#entriesOf(files[i]!), from, to, found);

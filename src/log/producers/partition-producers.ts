@@ -1,6 +1,5 @@
 /**
- * The producers and transactions of one log: their state in memory, and the files that make opening independent of the size of
- * the data.
+ * The producer and transaction state of one log, and the snapshots that let the log open without replaying all its batches.
  *
  * A snapshot is taken at the high watermark, when a checkpoint finds that the log has rolled or grown enough since the last one,
  * before retention removes what an older one would need, and at a clean close. A small one that only shortens the replay goes
@@ -81,7 +80,7 @@ interface Derived {
 type LogFiles = Pick<ProducersContext, 'disk' | 'directory' | 'segments' | 'memory'> &
   Pick<LogState, 'topicId' | 'partition'>;
 
-/** The active segment when a snapshot was taken. */
+/** The active segment's base offset and length when the last producer snapshot was taken. */
 interface SnapshotMark {
   readonly base: number;
   readonly length: number;
@@ -103,7 +102,7 @@ export class PartitionProducers implements LogProducers {
   readonly #segments: SegmentList;
   #state: ProducerState;
   #aborted: AbortedTransactions;
-  /** Where the replay began, if it had to skip corrupted batches. */
+  /** Set if the producer state is incomplete because the replay skipped corrupted batches: the point to replay from after a repair. */
   #gaps: Origin | undefined;
   /** Batches appended while `fillGaps` runs. Set to undefined if the buffer overflows or the log is truncated. */
   #meanwhile: Buffer[] | undefined;
@@ -209,7 +208,7 @@ export class PartitionProducers implements LogProducers {
   async fillGaps(now: number, hidden: OffsetTranslation): Promise<void> {
     while (this.#gaps !== undefined) {
       const first = this.#segments.all[0]!.base;
-      // The snapshot is stale if later batches were deleted meanwhile: see `open`.
+      // Ignore the snapshot if batches after it were deleted meanwhile: its stale state could refuse a valid producer.
       const { origin, state, aborted } = derive(
         this.#log,
         this.#gaps.from < first ? { from: first } : this.#gaps,
@@ -357,7 +356,7 @@ export class PartitionProducers implements LogProducers {
     return this.#inRow;
   }
 
-  /** The row's `producers` field. It is the same array while unchanged, so checkpoints do not write it again. */
+  /** The producer snapshot for the log's checkpoint row. An unchanged one is the same array, so checkpoints do not write it again. */
   row(generation: number): Pick<LogState, 'producers'> {
     if (this.#inRow === undefined) return {};
     if (this.#field?.[0] !== generation || this.#field[2] !== this.#inRow[1])
@@ -475,7 +474,7 @@ function originInRow(row: LogState, segments: SegmentList, lowest: number): Orig
   return { from, snapshot: Buffer.from(text, 'base64') };
 }
 
-/** The offset that the log start proves committed. If the log start lies inside a batch, that is the batch's end. */
+/** The offset below which records must be committed, given the log start: the log start itself, or the end of a batch that spans it. */
 async function committedWith(segments: SegmentList, { logStart, end, hwFloor }: LogState): Promise<number> {
   const segment = segments.all[segments.indexOf(logStart)]!;
   if (logStart >= end || logStart <= segment.base || logStart < hwFloor) return logStart;

@@ -38,7 +38,7 @@ export interface ProducerEntry {
   readonly seenAt: number;
 }
 
-/** The columns of a row. A marker's row has no first sequence, and repeats the last sequence of its epoch. */
+/** The columns of a history row (one batch or transaction marker). A marker has no first sequence, and repeats its epoch's last one. */
 const OFFSET = 0;
 const LAST_OFFSET = 1;
 const FIRST_SEQUENCE = 2;

@@ -25,7 +25,7 @@ export interface ProducerHolder {
 export interface ProducerAccount {
   /** Reports that the size of a log's producer state has changed by this many bytes. */
   add(bytes: number): void;
-  /** Evicts if the store is over its limit. Every holder must be in a consistent state. */
+  /** Evicts producers if the store is over its memory limit. Call it only while every log's producer state is consistent. */
   enforce(): void;
   isOverdrawn(): boolean;
   close(): void;
@@ -43,7 +43,7 @@ export class ProducerMemory {
   readonly txnIndexes: TxnIndexCache = new TxnIndexCache(() => this.#limitBytes / 4);
   readonly #topics = new Map<string, Topic>();
   readonly #defaultBytes = defaultMemoryLimitBytes();
-  /** The limit of the node's memory account. */
+  /** Returns the node's memory limit, of which producer state may take a share. A node replaces this default with its own. */
   memoryLimitBytes = (): number => this.#defaultBytes;
   #bytes = 0;
   /** After an eviction that freed too little, the next one waits until the state has grown by this much. */

@@ -14,14 +14,17 @@ import type { ProducerEntry } from './producer-history.js';
 import { decodeSnapshot, encodeSnapshot } from './producer-snapshot.js';
 
 const KEY = 'varve.producers';
-/** A seed takes at most this many bytes. */
+/** The largest encoded size of one producer's state. */
 const SEED_BYTES = 200;
 /** The most producers in one batch, which keeps it below half a MiB. */
 const SEEDS_PER_BATCH = 2500;
 /** A placeholder identity for the snapshot, since the batch's CRC already ties it to its log. */
 const ANY_LOG = { topicId: '0'.repeat(32), partition: 0, offset: Number.MAX_SAFE_INTEGER };
 
-/** One header for each batch that is needed. @param latest the producers' state at the log end */
+/**
+ * Encodes the state of producers with batches before `localStart` as record headers, one per control batch.
+ * @param latest the producers' state at the log end
+ */
 export function seedHeaders(latest: readonly ProducerEntry[], localStart: number): Header[] {
   const seeds = latest.filter(({ batches }) => (batches[0]?.baseOffset ?? -1) < localStart);
   const headers: Header[] = [];
@@ -33,8 +36,8 @@ export function seedHeaders(latest: readonly ProducerEntry[], localStart: number
 }
 
 /**
- * The fewest bytes that a move of the local start must delete. Seeds that need several batches can fill segments themselves, so an idle
- * log would otherwise upload and rewrite them for ever.
+ * The fewest bytes that a move of a tiered log's local start must delete. Producer state that needs several batches can fill segments
+ * by itself, so an idle log would otherwise upload and rewrite it forever.
  */
 export function minBytesToOffload(producers: number): number {
   return producers > SEEDS_PER_BATCH ? 2 * SEED_BYTES * producers : 0;

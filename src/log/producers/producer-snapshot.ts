@@ -15,7 +15,7 @@
  *            only in logs with dense offsets, per producer: hidden batches below its open transaction i64, and below each
  *            of its batches i64, oldest first
  *
- * `decodeSnapshot` answers undefined for anything that cannot be right, is of another partition, or has no trailer.
+ * `decodeSnapshot` returns undefined for a file that is invalid, belongs to another partition, or has no trailer.
  */
 import { crc32c } from '../../disk/addon.js';
 import { writeInt64 } from '../../record/record-batch.js';

@@ -58,7 +58,7 @@ export class ProducerState {
   #evictAt = MAX_PRODUCERS;
   #bytes = 0;
   #account: ProducerAccount | undefined;
-  /** No producer was last seen before this time, so `expire` can skip an idle log. −∞ after a change. */
+  /** A lower bound on all producers' `seenAt`, which lets `expire` skip its scan. Reset to −∞ by every change. */
   #oldestSeenAt = Number.NEGATIVE_INFINITY;
 
   /** @param entries committed state, which no truncation can undo */
@@ -150,8 +150,8 @@ export class ProducerState {
   }
 
   /**
-   * Checks the sequences of a validated run before it is stored. Its batches must be all new, or all adjacent duplicates, since
-   * the result is one range of offsets.
+   * Checks the sequence numbers of one append's validated batches before they are stored. They must be all new, or all duplicates of
+   * adjacent batches, since the result is one range of offsets.
    * @returns the range of the originals; undefined if the batches are new
    * @throws VarveError OUT_OF_ORDER_SEQUENCE, PRODUCER_FENCED, INVALID_BATCH, OVERLOADED
    */
@@ -247,7 +247,7 @@ export class ProducerState {
   seed(entries: readonly ProducerEntry[]): void {
     for (const entry of entries) {
       const known = this.#find(entry.producerId);
-      // An open transaction lies in the log's local part, so its producer is unknown only if that is corrupted.
+      // Skip an unknown producer with an open transaction. Open transactions are always in the local segments, so those must be corrupted.
       if (known === undefined && entry.txnFirstOffset >= 0) continue;
       const bytesBefore = known?.bytes ?? 0;
       const history = known ?? ProducerHistory.of(entry);

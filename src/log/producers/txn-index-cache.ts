@@ -6,7 +6,7 @@ const FILE_BYTES = 200;
 const ENTRY_BYTES = 100;
 
 export class TxnIndexCache {
-  /** Least recently used first. A file that changes gets a new key. */
+  /** The cached entries of each file, least recently used first. A file that changes gets a new key. */
   readonly #files = new Map<TxnFile, readonly AbortedTransaction[]>();
   readonly #limitBytes: () => number;
   #bytes = 0;

@@ -36,7 +36,7 @@ export class CompactedParts implements LostParts {
   readonly #source: BatchSource;
   readonly #chain: ChainWriter;
   readonly #markers: MarkerCheck;
-  /** The offset up to which the log before the next batch is compacted. */
+  /** The compaction progress (`compactedTo`) of the data that precedes the next batch. */
   #compactedBelow: number;
   #lastEpoch = 0;
   #compactedTo: number;
@@ -80,7 +80,7 @@ export class CompactedParts implements LostParts {
       this.bytes += bytes.length;
       await this.#output.writeSome();
     }
-    // The whole range is below the log start.
+    // If the whole range is below the log start, nothing was fetched, so fill it with empty batches.
     this.#fillTo(end, this.#lastEpoch);
   }
 

@@ -1,4 +1,4 @@
-/** Checks batches for readers that use them in place, with no later validation. */
+/** Checks batches for corruption, for readers such as backups that use the stored bytes without validating them later. */
 import { crc32c } from '../../disk/addon.js';
 import { batchSizeAt, CRC_START, crcAt, lastOffsetAt } from '../../record/record-batch.js';
 import { headerFault } from '../../segment/header-fault.js';

@@ -96,7 +96,7 @@ export class BatchLocator {
     return slot < 0 ? -1 : this.#tail.offsetAt(slot);
   }
 
-  /** Views of [from, to), one per segment. */
+  /** Views of the byte range that `extend` located, one per segment. */
   views(mayCopy: boolean): Buffer[] {
     const views: Buffer[] = [];
     let place = this.from;

@@ -18,9 +18,9 @@ const LAP_MS = 2000;
 
 export class BatchTail {
   #mask = INITIAL_CAPACITY - 1;
-  /** Base offset and place of each slot, side by side. */
+  /** Two numbers per batch: its base offset, and its byte position in the log as a whole. */
   #ring = new Float64Array(2 * INITIAL_CAPACITY);
-  /** Slot numbers [first, next) only grow; `slot & mask` is the index in the ring. */
+  /** The ring holds the slots [#first, #next). Slot numbers are never wrapped; `slot & #mask` is the index in the ring. */
   #first = 0;
   #next = 0;
   /** The slot at which the ring next wraps around, and the time of the previous wrap. */
@@ -40,7 +40,7 @@ export class BatchTail {
     let low = this.#first;
     let high = this.#next - 1;
     if (high < low) return -1;
-    // The newest batch is asked for most.
+    // Check the newest batch first, since most reads ask for it.
     if (offset >= this.offsetAt(high)) return high;
     if (offset < this.offsetAt(low)) return -1;
     while (low < high) {
@@ -63,7 +63,7 @@ export class BatchTail {
     return unboxed(this.#ring[2 * (slot & this.#mask) + 1]!);
   }
 
-  /** The last slot after `from` whose place is ≤ `place`; `from` if there is none. */
+  /** The last slot after `from` whose batch starts at or before byte `place` of the log; `from` if there is none. */
   lastSlotUpTo(place: number, from: number): number {
     let low = from;
     let high = this.#next - 1;

@@ -237,7 +237,7 @@ export class LogSegments {
     if (this.list.active.length > 0) this.#roll(generation);
   }
 
-  /** Reserves the first unused name for a rewrite of the segment. */
+  /** Reserves the first unused file name for a compacted or repaired copy of the segment. */
   takeName(segment: SegmentName, next: (name: SegmentName) => SegmentName): SegmentName {
     let name = next(segment);
     while (this.#names.has(logFileName(name))) name = next(name);
@@ -382,14 +382,14 @@ export class LogSegments {
       file,
     });
     const { sealMarks = [] } = row;
-    // Appends can extend a partial seal only if it reaches the end of the segment.
+    // Resume the segment's checksum from the checkpoint. For an active segment, the saved checksum must cover all its bytes so far.
     if (isActive ? (sealMarks.at(-1)?.[0] ?? 0) === length : sealMarks.length > 0) {
       segment.sealBuilder = new SealBuilder(this.identityOf(segment), sealMarks);
     }
     if (!isActive && row.maxTimestamp === undefined) await segment.findMaxTimestamp();
     if (!isActive || length === 0) return segment;
     if (indexes === undefined) await segment.prepareLookup();
-    // Also use the checkpoint's value, since the indexes may miss corrupted batches.
+    // Also use the checkpoint's max timestamp, since the indexes may omit corrupted batches.
     segment.maxTimestamp = Math.max(row.maxTimestamp ?? -1, (indexes ?? segment.indexes).maxTimestamp);
     return segment;
   }

@@ -5,8 +5,8 @@
 import type { Segment } from '../../segment/segment.js';
 
 /**
- * The data appended between two preallocations. Prefaulting megabytes at once takes a core for milliseconds, but each request
- * wakes a thread.
+ * How much is appended between two preallocations. The step is a compromise: prefaulting megabytes at once occupies a core for
+ * milliseconds, while every request wakes a thread.
  */
 const STEP = { bytes: 256 * 1024, appends: 8 };
 /** Preallocate what the log would append in this time, unless that is less than STEP.bytes. */

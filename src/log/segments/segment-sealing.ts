@@ -1,8 +1,8 @@
 /**
- * Writes a rolled segment's index files and then its seal, before a checkpoint records it as sealed.
+ * Writes a rolled segment's index files and then its seal (checksum file), before a checkpoint records it as sealed.
  *
- * The seal is built as batches are appended, because reading whole segments back would starve the writers. A truncated segment is
- * read from the seal's last mark on, and one without marks from its start, in pieces and off the event loop.
+ * The checksum is computed as batches are appended, because reading whole segments back would starve the writers. A truncated segment
+ * is read back from its last partial checksum on, or from its start if it has none, in chunks and off the event loop.
  *
  * Corruption does not fail the checkpoint: the segment stays unsealed, reads of the range fail, and `Log.verify` locates it.
  */
@@ -56,7 +56,7 @@ async function finishSeal(
   while (position < length) {
     if (position >= touchedTo && !isGone()) {
       touchedTo = Math.min(position + BYTES_PER_TURN, length);
-      // Use `touch`, not `warm`, which assumes that appended bytes are still in memory.
+      // Prefetch with `touch`, since `warm` assumes that appended bytes are still in memory and would skip them.
       await segment.file.touch(position, touchedTo - position);
     }
     if (isGone()) return undefined;

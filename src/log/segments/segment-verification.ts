@@ -171,7 +171,7 @@ class Verification {
     const end = { position: this.#length, offset: this.#end };
     const header = await this.#header(position);
     if (header !== undefined) {
-      // Try the batch's length first: usually another field is the corrupted one.
+      // First try the boundary that the batch's length field gives, since the corruption is usually in another field.
       const next = position + batchSizeAt(header, 0);
       if (next === end.position) return end;
       const found = next > position ? await this.#batchAt(next, offset) : undefined;

@@ -175,7 +175,7 @@ export class SegmentWriteback {
     const { disk, directory, mapped, identityOf, environment } = this.#parts;
     for (const segment of work.dirty) {
       if (!segment.isClosed) await segment.file.sync();
-      // Allow unmapping now, even if the rest fails: sealing may need the address space.
+      // Let the segment be unmapped now, even if the remaining work fails: sealing other segments may need the address space.
       segment.pins--;
       work.dirty.delete(segment);
     }

@@ -86,7 +86,7 @@ const VOLUME_ENTRY = /^(?:[.#@$].*|lost\+found|a?quota\.(?:user|group)|System Vo
 
 /** Refuses a directory with foreign files, to guard against a mistyped path. @throws VarveError DIRECTORY_MISMATCH */
 export function checkEmpty(names: readonly string[], path: string): void {
-  // Opening the disk creates LOCK; the rest is left by an interrupted format.
+  // Opening the disk creates LOCK, and an interrupted format may have left the journal directory or a meta file.
   const isOurs = (name: string): boolean => name === 'LOCK' || name === JOURNAL_DIRECTORY || name.startsWith(META_FILE);
   const other = names.find((name) => !isOurs(name) && !VOLUME_ENTRY.test(name));
   if (other !== undefined) throw notEmpty(path, other);

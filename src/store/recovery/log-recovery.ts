@@ -1,5 +1,5 @@
 /**
- * Opening one log after an unclean stop. The store has loaded the checkpoint and folded the journal into a `LogFold`.
+ * Recovers one log after an unclean stop. The store has loaded the checkpoint and replayed the journal into a `LogFold`.
  *
  *   1. `resolveFiles`: which file is which segment. Files that a durable truncation removed, that a truncation which never
  *      became durable created, or that lie outside the log are set aside by rename; they go after the next checkpoint.
@@ -7,12 +7,12 @@
  *   3. `recoverLog` scans from the checkpoint's durable mark on. A fault at or below the durable end is *damage*: kept,
  *      reported, never served. The first fault beyond it is a torn write: the log ends there. Indexes and seal continue
  *      from the checkpoint's row. The mark's segment is scanned from its start only if the row has no index mark, or it is damaged.
- *   4. Whole batches beyond the durable end are kept (they were in the page cache), but not on the word of a page cache
- *      whose history is unknown: they are read, written again and synced. What lies behind them is cut off the file.
+ *   4. Whole batches beyond the durable end are kept. They may exist only in the page cache, so they are read, written again
+ *      and synced. The file is truncated after them.
  *   5. New index entries are written, the generation goes up, and the result is a checkpoint row.
  *   6. Each file that was written or cut, in step 2 or here, is synced once; then the directory, if nothing has since.
  *
- * All of it may be repeated: a crash in the middle leaves the checkpoint and the journal as they were.
+ * Recovery can be repeated: a crash in the middle leaves the checkpoint and the journal as they were.
  */
 import type { DirectoryEntry, Disk } from '../../disk/disk.js';
 import { EpochIndex } from '../../index/epoch-index.js';
@@ -51,7 +51,7 @@ interface Resumption {
 export interface ResolvedFiles {
   /** The segments after journal replay, each with the file that it has or will get. */
   readonly segments: readonly FoldedSegment[];
-  /** Files after the last segment, which may continue the log. */
+  /** Segment files after the last known segment, which may continue the log. */
   readonly tail: readonly SegmentName[];
   /** Names of the files that were set aside. */
   readonly setAside: readonly string[];
@@ -92,7 +92,8 @@ export async function resolveFiles(
     if (name !== undefined) files.push(name);
   }
   const durableEnd = fold.durable?.offset ?? fold.state.end;
-  // A file's tag is its truncation generation. Ignore those beyond the journal's: that truncation was never durable.
+  // A file name's tag is the generation of the truncation that created it. Ignore files from a later generation than the journal's,
+  // since that truncation never became durable.
   const removed = new Set(fold.removed.map(logFileName));
   const candidates = files.filter((file) => file.tag <= fold.generation && !removed.has(logFileName(file)));
   const firstByBase = new Map(candidates.toReversed().map((file) => [file.base, file]));
@@ -229,15 +230,15 @@ class LogRecovery {
   result(context: RecoveryContext, witnessed: Witnessed): RecoveredLog {
     const fold = this.#fold;
     const end = this.#at.offset;
-    // Trim to the first segment, but keep the epoch that precedes it.
+    // Drop the leader epochs before the first segment, except the one that directly precedes it.
     this.#epochs.trimStart(this.#segments[0]?.base ?? fold.logStart);
     this.#configurations.trimStart(fold.logStart);
     this.#hidden.trimStart(this.#segments[0]?.base ?? fold.logStart);
     const lastEpoch = this.#epochs.lastEpoch;
     // A term's batches can reach the disk before the term itself does; in that case no vote was cast in it.
     const hardState = lastEpoch > fold.term ? { term: lastEpoch, vote: 0 } : { term: fold.term, vote: fold.vote };
-    // Data loss is recorded in the row until the replica has caught up with a leader. A replica at term 0 has acknowledged
-    // nothing.
+    // `forgot` records the term in which acknowledged data may have been lost, until the replica has caught up with a leader. A
+    // replica at term 0 has acknowledged nothing.
     const lost = (fold.relaxed && !this.#hasKeptTail(witnessed)) || fold.hwFloor > end;
     const forgot = fold.forgot ?? (lost && hardState.term > 0 ? hardState.term : undefined);
     const state: LogState = {
@@ -248,8 +249,8 @@ class LogRecovery {
       end,
       hwFloor: Math.min(fold.hwFloor, end),
       generation: fold.generation + 1,
-      // Everything is synced now, and `forgot` records any loss. A log at term 0 has no `forgot`, so it keeps the
-      // `relaxed` flag instead.
+      // Clear the `relaxed` flag (unsynced data may exist), since everything is synced now and `forgot` records any loss. A log at
+      // term 0 has no `forgot`, so it keeps the flag instead.
       relaxed: fold.relaxed && hardState.term === 0,
       compactedTo: Math.min(fold.compactedTo, end),
       tombstonesRemovedTo: fold.tombstonesRemovedTo,
@@ -288,7 +289,7 @@ class LogRecovery {
   /** Whether a log that may have acknowledged unsynced batches provably still has all of them. */
   #hasKeptTail(witnessed: Witnessed): boolean {
     if (witnessed === 'missing') return false;
-    // After a reboot, a recorded log end cannot have come from memory, so it may be stale.
+    // Shared memory does not survive a reboot, so a log end found there afterwards may be a stale copy.
     if (!this.#pageCacheSurvived) return false;
     if (witnessed === 'unsupported') return !this.#hasCutWrong && this.#segments.at(-1)?.damaged === undefined;
     const { generation, end, lastEpoch } = witnessed;
@@ -314,7 +315,7 @@ class LogRecovery {
     if (size < length && !damaged.some(({ from, to }) => from <= size && to >= length)) {
       damaged.push({ from: size, to: length, reason: `the file has ${size} of its ${length} bytes` });
     }
-    // A truncated segment keeps its saved index state, which opening the log cuts and uses for the max timestamp.
+    // A truncated segment keeps its saved index state. Opening the log truncates those indexes, and takes the max timestamp from them.
     const truncated = known?.index === undefined ? {} : { index: known.index };
     if (known?.sealMarks !== undefined) this.#seals.set(this.#path(segment), this.#checkpointedSeal(segment, length));
     this.#push(segment, length, damaged, isKnown ? known : compacted ? { ...compacted, sealed: true } : truncated);
@@ -440,8 +441,8 @@ class LogRecovery {
 
   /** Scans up to the first invalid or misplaced batch. */
   async #scanBehindMark(segment: SegmentName, start: ScanStart, indexes: SegmentIndexes): Promise<SegmentScan> {
-    // Usually only preallocated zeros follow, possibly more than the log holds. Batches are contiguous, so if the page cache
-    // survived, no data follows this many zeros.
+    // Usually only preallocated zeros follow, possibly more than the log holds. If the page cache survived, batches are contiguous,
+    // so checking the first LOOKED_BYTES for data is enough.
     const looked = this.#pageCacheSurvived ? LOOKED_BYTES : Number.POSITIVE_INFINITY;
     if (!(await this.#disk.hasBytes(this.#path(segment), start.position, looked))) {
       this.#wrong = undefined;
@@ -467,7 +468,10 @@ class LogRecovery {
     return `a batch has epoch ${epoch}, above this replica's term ${term}`;
   }
 
-  /** Scans a segment. With `durable`, every batch must match its epochs and boundaries; else new epochs may begin. */
+  /**
+   * Scans a segment and indexes its batches. With `durable`, each must match the known epochs and boundaries; otherwise it may start
+   * a new epoch.
+   */
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
     const path = this.#path(segment);
@@ -496,7 +500,7 @@ class LogRecovery {
     );
   }
 
-  /** Resumes the segment's seal from the checkpoint, which reflects what was appended even if the file is corrupt. */
+  /** Resumes the segment's checksum from the checkpoint, whose value reflects what was appended even if the file is now corrupted. */
   #checkpointedSeal(segment: SegmentName, covered: number): SealBuilder {
     const { state } = this.#fold;
     const marks = this.#rowOf(segment)?.sealMarks?.filter(([length]) => length <= covered);
@@ -504,8 +508,8 @@ class LogRecovery {
   }
 
   /**
-   * Truncates a segment file durably, or after another crash an old batch could seem to continue new appends. It syncs
-   * even if there is nothing to truncate, since an earlier recovery may have been killed before its sync.
+   * Truncates a segment file and schedules its sync; otherwise, after another crash, an old batch could seem to continue new appends.
+   * The file is synced even if there is nothing to truncate, since an earlier recovery may have been killed before its sync.
    */
   async #trim(segment: SegmentName, length: number): Promise<void> {
     const path = this.#path(segment);

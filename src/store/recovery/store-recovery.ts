@@ -1,13 +1,13 @@
 /**
- * Opening a data directory:
+ * Recovers a data directory when it is opened:
  *
  *   1. Read the checkpoint (or its second copy, if that is newer or the only valid one,
  *      while the journal files that it counts on are all there).
- *   2. Find the partition directories. One that the checkpoint or the journal knows and that is gone is an error: a
- *      replica whose files are missing is damaged, not new.
- *   3. After a clean stop that is all.
- *   4. Otherwise fold the journal from the checkpoint on, decide which file is which segment, write again what only
- *      the page cache has (unsure-pages.ts), write the journalled bytes that survive and sync, then scan each log from its durable mark (log-recovery.ts).
+ *   2. Find the partition directories. It is an error if one that the checkpoint or the journal refers to is missing: a
+ *      replica without its files is damaged, not new.
+ *   3. After a clean stop, recovery ends here.
+ *   4. Otherwise replay the journal from the checkpoint on, match files to segments, rewrite what only the page cache has
+ *      (unsure-pages.ts), write and sync the journalled bytes, then scan each log from its durable mark (log-recovery.ts).
  *
  * The caller then writes a checkpoint of the result, starts a new journal file, and only then lets anybody use the logs.
  *
@@ -379,7 +379,10 @@ function lostJournal(what: string): VarveError {
   );
 }
 
-/** Removes from the listings the files that were set aside or half written, aliases, and files derived from segments that are gone. */
+/**
+ * Removes obsolete files from the directory listings, and returns their paths: files set aside or half written, hard links made for
+ * Kafka's tools, and the indexes and seals of deleted segments.
+ */
 function takeLeftOver(states: ReadonlyMap<string, LogState>, listings: Map<string, Listing>): string[] {
   const files: string[] = [];
   for (const [key, state] of states) {

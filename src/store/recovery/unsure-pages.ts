@@ -15,7 +15,7 @@ const CHUNK_BYTES = 4 * 1024 * 1024;
 const FIRST_LOOK_BYTES = 4096;
 const LOOK_BYTES = 1024 * 1024;
 
-/** @returns the paths of the files that were written, and are to be synced */
+/** Rewrites a log's bytes that may exist only in the page cache. @returns the paths of the written files, which the caller must sync */
 export async function writeUnsurePages(
   disk: Disk,
   directory: string,
