@@ -11,13 +11,13 @@ export interface BackupTarget {
   sinkOf(log: Pick<BackupLog, 'topicId' | 'partition'>): LogSink;
   /** Makes the backup complete. @returns the manifest as it was written */
   finish(manifest: BackupManifest): Promise<BackupManifest>;
-  /** Called after a failure that came before `finish`. */
+  /** Cleans up after a backup that failed before `finish` was called. */
   abandon?(): Promise<void>;
 }
 
 /**
- * Stores the batches of one log. A result of false means that the log no longer matches the chunks inherited from an
- * earlier backup: call `remove`.
+ * Stores one log's batches. If `append` or `sync` returns false, the log no longer matches the chunks reused from an earlier backup, and
+ * the caller must call `remove`.
  */
 export interface LogSink {
   /** The size and checksum of the log's copy. Valid after `sync`. */
@@ -30,7 +30,7 @@ export interface LogSink {
   sync(): Promise<boolean>;
   /** Closes the file or awaits the uploads after a run of appends, even if that run failed. */
   pause(): Promise<void>;
-  /** Discards everything. The next call is `begin`. */
+  /** Discards the log's copy. The next call must be `begin`. */
   remove(): Promise<void>;
 }
 

@@ -31,7 +31,7 @@ export class ChunkSink implements LogSink {
   /** The earlier backup's chunks in order, keyed by their end offsets. */
   readonly #earlier: ReadonlyMap<number, Chunk>;
   #mayInherit: boolean;
-  /** Every chunk below this offset must equal that of the earlier backup. 0 if nothing is inherited. */
+  /** Chunks below this offset must equal the earlier backup's, or the chunks reused without reading are invalid. 0 if there are none. */
   #comparedEnd = 0;
   #pending = { pieces: [] as Buffer[], bytes: 0, start: 0, end: 0 };
   readonly #uploads: Promise<void>[] = [];

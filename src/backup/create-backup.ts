@@ -1,10 +1,10 @@
 /**
- * Copies the committed log of every partition from its leader, up to a consistent cut (cluster/session/backup-cut.ts), while the
- * cluster serves.
+ * Copies the committed log of every partition from its leader while the cluster keeps serving. All copies end at a consistent cut: the high
+ * watermarks of one instant (cluster/session/backup-cut.ts).
  *
- * The logs change meanwhile, and may lose what they held at the cut: a topic is deleted, a state machine trims its log, or
- * compaction drops a record for a later one. Then a new cut is taken and the files are extended to it. Each such pass copies only
- * what was written during the one before.
+ * The logs change meanwhile, and may lose what they held at the cut: a topic is deleted, a state machine trims its log, or compaction drops
+ * a record for a later one. Then a new cut is taken and the files are extended to it. Each such pass copies only what was written during
+ * the one before.
  */
 import { ClusterClient } from '../client/cluster-client.js';
 import type { NodeLink } from '../client/node-link.js';
@@ -94,7 +94,7 @@ async function copyCut(cluster: ClusterClient, target: BackupTarget, options: Ba
     }
     for (const copy of copies.values()) if (!cut.has(copy)) await copy.remove();
     let changed: Source | undefined;
-    // Copy the logs of state machines first, since they are kept only for a while.
+    // Copy the logs of state machines first, since their leaders postpone trimming them only for a limited time.
     const ordered = [...cut].sort(([, a], [, b]) => Number(b.isMachine) - Number(a.isMachine));
     await inParallel(ordered, PARALLEL_COPIES, async ([copy, bounds]) => {
       if (!(await unlessDeleted(cluster, copy, () => copy.extend(bounds, signal)))) changed = copy.source;
@@ -188,7 +188,7 @@ async function listSources(cluster: ClusterClient): Promise<Source[]> {
   }
 }
 
-/** @returns undefined if the topic has been deleted; its file is then removed */
+/** Runs a step of one partition's copy. If the topic has been deleted, removes the copy and returns undefined. */
 async function unlessDeleted<T>(cluster: ClusterClient, copy: LogCopy, work: () => Promise<T>): Promise<T | undefined> {
   try {
     return await work();

@@ -1,4 +1,4 @@
-/** One partition's copy in a backup that is being created. It grows from one cut to the next. */
+/** One partition's copy in a backup that is being created. It is extended each time the backup takes a new consistent cut. */
 import type { ClusterClient } from '../client/cluster-client.js';
 import type { LogPieceHeader } from '../cluster/session/backup-requests.js';
 import { VarveError } from '../errors.js';
@@ -17,7 +17,7 @@ export interface Source extends Pick<BackupLog, 'topic' | 'topicId' | 'partition
 }
 
 export interface Bounds extends Pick<BackupLog, 'start' | 'end' | 'hiddenBelow'> {
-  /** A state machine's log start depends on a snapshot in the log, so it cannot advance unless the end does. */
+  /** Whether the log is a state machine's. Its start depends on a snapshot in the log, so it cannot advance unless the end does. */
   readonly isMachine: boolean;
 }
 
@@ -30,12 +30,12 @@ interface Copied {
   epoch: number;
 }
 
-/** How often one partition's copy may restart because the log start overtook it. */
+/** How often a partition's copy may restart because records were deleted before they could be copied. */
 const MAX_RESTARTS = 10;
 
 export class LogCopy {
   readonly source: Source;
-  /** Retention or a deletion removed records before they could be copied. */
+  /** Whether retention or a deletion removed records before they could be copied. */
   isOvertaken = false;
   readonly #cluster: ClusterClient;
   readonly #sink: LogSink;
@@ -102,7 +102,7 @@ export class LogCopy {
       const offset = copied.end;
       const { header, body } = await patiently(() => this.#ask(FrameType.ReadLog, offset, copied.epoch, end), signal);
       const [highWatermark, isOriginal] = header as LogPieceHeader;
-      // Compaction may have removed a record in favour of one after `end`.
+      // Compaction may have replaced a record with one after `end`, so the copy is valid only if it reaches the high watermark.
       if (isOriginal === undefined && isCompacted) end = highWatermark;
       if (isOriginal === false && highWatermark > end) isFaithful = false;
       const corruption = body.length === 0 ? { offset, fault: 'it is missing' } : findCorruption([body], offset);
@@ -132,7 +132,7 @@ export class LogCopy {
 
   async #ask(type: FrameType, ...fields: number[]): ReturnType<ClusterClient['requestLeader']> {
     const { topic, topicId, partition } = this.source;
-    // The client may remember an earlier topic of this name.
+    // Refresh the topic id, since the client may have cached that of an earlier topic with this name.
     if (this.#cluster.topicIdOf(topic) !== topicId) await this.#cluster.currentTopicId(topic);
     return this.#cluster.requestLeader(topic, partition, type, (currentId) => {
       if (currentId === topicId) return [topic, partition, topicId, ...fields];

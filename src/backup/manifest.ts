@@ -15,7 +15,7 @@ import { onFiles, replaceFile } from './files.js';
 const MANIFEST_FILE = 'manifest.json';
 const FORMAT_VERSION = 1;
 
-/** One partition in a backup. Offsets are those of the stored batches, in which hidden control batches count. */
+/** One partition in a backup. Its offsets are raw: they also count the control batches that are hidden from clients. */
 export interface BackupLog {
   readonly topic: string;
   readonly topicId: string;
@@ -36,7 +36,7 @@ export interface BackupManifest {
   /** When the backup began, in ISO 8601. The backup has everything that was committed before this time. */
   readonly startedAt: string;
   readonly finishedAt: string;
-  /** All logs end at one instant. False or missing: the cluster had nodes of an older release, or such a release made the backup. */
+  /** Whether all logs end at one instant. False or missing if an older release made the backup or ran on some of the nodes. */
   readonly isConsistent?: boolean;
   /** The partitions in the backup, including the internal logs. */
   readonly logs: readonly BackupLog[];

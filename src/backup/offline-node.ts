@@ -1,6 +1,6 @@
 /**
- * Rewrites the data directory of a stopped node so that it is a cluster of one: the steps that a restore and continuing from a
- * survivor share. They bypass Raft, so no other node may know these logs afterwards. A node refuses to start on a directory whose
+ * Rewrites a stopped node's data directory into a single-node cluster, for a restore or for recovery from one surviving node.
+ * These steps bypass Raft, so no other node may know these logs afterwards. A node refuses to start on a directory whose
  * rewrite has begun and not finished.
  *
  * Each log gets a configuration with this node as its only voter, in a leader epoch 100,000 above its last, so that consumers
@@ -32,7 +32,7 @@ import { onFiles, syncDirectory } from './files.js';
  * consumer detects that the records it has read are gone only if their epoch is never used again.
  */
 const EPOCH_GAP = 100_000;
-/** The feature level that introduced target replication factors and retired directories. */
+/** The feature level that the rewritten state needs, since it has target replication factors and lists retired data directories. */
 const REWRITE_LEVEL = 4;
 
 /** Opens a store offline. It needs little space, whatever the node's own settings are, and fails on a full disk instead of waiting. */

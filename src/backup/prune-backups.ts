@@ -1,6 +1,6 @@
 /**
- * Deletes old backups from an object store, and the chunks that no backup needs. It takes no lock, and is safe beside a backup that
- * is being created and beside another pruning, because of the order of the steps:
+ * Deletes old backups from an object store, and the chunks that no backup needs. It takes no lock, and can run concurrently with
+ * a backup or with another pruning, because of the order of the steps:
  *
  *   creating   writes its `running` record, checks that the backup it builds on still exists, uploads, writes its manifest, and
  *              deletes the record

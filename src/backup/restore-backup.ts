@@ -78,7 +78,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<BackupMani
 }
 
 async function removeAllBut(directory: string, kept: readonly string[]): Promise<void> {
-  // The JSON files go last: they mark the directory as unfinished.
+  // Remove the JSON files last, since one of them marks the directory as unfinished.
   const names = (await readdir(directory)).sort((a, b) => Number(a.endsWith('.json')) - Number(b.endsWith('.json')));
   for (const name of names) if (!kept.includes(name)) await rm(join(directory, name), { recursive: true });
 }
@@ -142,8 +142,8 @@ async function copyInto(log: Log, backup: OpenBackup, source: BackupLog): Promis
 }
 
 /**
- * Keeps a topic's former id, because the states of state machines cannot be rewritten here and may refer to it:
- * docs/reference/broker-api.md.
+ * Records a topic's id from before the restore in its property `formerIds`, because state machines may refer to that id and cannot be
+ * rewritten here: docs/reference/broker-api.md.
  */
 function withFormerId({ topicId, properties = {} }: TopicRecord): Pick<TopicRecord, 'properties'> {
   const formerIds = [properties['formerIds'], topicId].filter((ids) => ids !== undefined).join(' ');

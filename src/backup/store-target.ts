@@ -59,7 +59,7 @@ export async function storeTarget(
       const chunks = Object.fromEntries(manifest.logs.map((log) => [fileOf(log), sinks.get(fileOf(log))!.chunks]));
       if (Date.now() - startedMs > RUNNING_MS_MAX - CLOCK_MARGIN_MS)
         throw new VarveError('TIMEOUT', 'the backup took more than 6 days, so pruning may have deleted its chunks');
-      // After a failure the manifest may still appear, so the `running` record stays.
+      // If this write fails, the manifest may still reach the store, so the `running` record is kept to protect its chunks.
       await patiently(() => writeRecord(store, recordKey(MANIFESTS, id), versioned({ ...manifest, chunks })));
       await release(store, id);
       return manifest;
@@ -69,8 +69,8 @@ export async function storeTarget(
 }
 
 /**
- * Writes the `running` record, which protects the chunks of the backup to build on. If that backup was pruned first, the next attempt
- * takes a new id: pruning reads each record only once, so a record must never change.
+ * Writes the `running` record, which keeps pruning from deleting the chunks of the base backup. If the base was pruned first, the next
+ * attempt takes a new id: pruning reads each record only once, so a record must never change.
  */
 async function beginBackup(
   store: ObjectStore,

@@ -57,7 +57,7 @@ export function chunkKeysOf({ chunks }: StoredBackup): string[] {
   return Object.values(chunks).flat().map(keyOf);
 }
 
-/** Retries a call while the store is unavailable. */
+/** Retries a call while the object store is unavailable. */
 export function patiently<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   const when = ({ code }: VarveError): boolean => code === 'OBJECT_STORE_UNAVAILABLE';
   return retry(

@@ -141,15 +141,15 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
 }
 
 /**
- * Applies the last version of a tiered log's remote log from the uncommitted tail. Making this node the only voter commits that tail, so
- * new replicas will apply the version too.
+ * Saves the latest list of uploaded segments (the remote log) found in a tiered log's uncommitted tail. Making this node the only voter
+ * commits that tail, so new replicas will apply the same list.
  */
 async function adoptRemote(log: Log): Promise<void> {
   try {
     const remote = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1)?.remote;
     if (remote !== undefined) await log.saveRemote!(remote);
   } catch (error) {
-    // With a corrupted tail, the committed version stays.
+    // If the uncommitted tail is corrupted, keep the committed list of uploaded segments.
     if (!(error instanceof VarveError && error.code === 'CORRUPT_LOG')) throw error;
   }
 }
@@ -168,7 +168,7 @@ function partitionsOf(node: OfflineNode, state: ControllerState): Partition[] {
 function describeLog(log: Log, configuration: Configuration, place: Partition, self: Member): SurvivingPartition {
   if (log.end === 0) return missing(place);
   const { topic, partition, replicas } = place;
-  // A replica that was moved away may never have seen the configuration without it.
+  // Check the controller's placement too, since a replica that was moved away may never have received its own removal.
   const isPlaced = replicas.length === 0 || replicas.some(([, directory]) => directory === self.directory);
   const isCurrent = isPlaced && isMember(configuration, self);
   return {

@@ -91,7 +91,7 @@ async function readChunks(store: ObjectStore, chunks: readonly Chunk[], log: Bac
     if (bytes === undefined)
       throw new VarveError('INVALID_BACKUP', `${name} is missing. Use another backup, or create a new one`);
     await readChecked(bodyOf(bytes), chunk, corrupted, async (batches) => {
-      // Retention may have moved the log start into a chunk of an earlier backup.
+      // Skip the batches below the log start, which retention may have moved into a chunk reused from an earlier backup.
       let position = 0;
       while (position < batches.length && lastOffsetAt(batches, position) < log.start)
         position += batchSizeAt(batches, position);

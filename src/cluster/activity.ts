@@ -120,8 +120,8 @@ export interface BindingDescription {
 }
 
 /**
- * The statistics of a queue, as a tuple since there may be very many. The last three are counters that are comparable only within one
- * `epoch`.
+ * A queue's statistics, as a tuple since there may be very many queues. The last three fields are counters, whose values can be compared
+ * only while `epoch` is unchanged.
  */
 export type QueueActivity = readonly [
   name: string,
@@ -176,13 +176,13 @@ export type LeaderActivity = readonly [
   records?: number,
 ];
 
-/** Names the fields of a `LeaderActivity`, which travels as a tuple because a node may send thousands. */
+/** Converts a `LeaderActivity` to an object. It is sent as a tuple because a node may send thousands. */
 export function leaderFigures([topic, partition, start, end, sizeBytes, records = end - start]: LeaderActivity) {
   return { topic, partition, start, end, sizeBytes, records };
 }
 export type LeaderFigures = ReturnType<typeof leaderFigures>;
 
-/** Names the fields of a `QueueActivity`. */
+/** Converts a `QueueActivity` tuple to an object. */
 export function queueFigures([name, id, epoch, ...figures]: QueueActivity) {
   const [ready, readyBytes, unacknowledged, delayed, consumers, oldestAt, published, delivered, acknowledged] = figures;
   const gauges = { ready, readyBytes, unacknowledged, delayed, consumers, oldestAt };

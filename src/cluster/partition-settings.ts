@@ -47,8 +47,8 @@ export interface PartitionSettings {
    */
   readonly localRetentionMs?: number;
   /**
-   * Uploaded segments leave the disks as long as the remaining local segments hold at least this many bytes: see `localRetentionMs`. −1:
-   * no limit by size.
+   * Uploaded segments are deleted locally as long as the remaining local segments hold at least this many bytes: see `localRetentionMs`.
+   * −1: no limit by size.
    */
   readonly localRetentionBytes?: number;
   /**

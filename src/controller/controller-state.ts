@@ -77,7 +77,7 @@ export interface TopicRecord {
   readonly isAltered: boolean;
   /** Properties that brokers store with the topic; absent if there are none. */
   readonly properties?: TopicProperties;
-  /** The topic was created with a replication factor of 1 on purpose. Only health checks read this: older snapshots lack it. */
+  /** Set if the topic was created with a replication factor of 1 on purpose. Older snapshots lack it, so only health checks use it. */
   readonly isUnreplicated?: true;
   /** A state machine has run on the topic, so it cannot have retention or compaction. */
   readonly holdsMachine?: true;
@@ -546,7 +546,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  /** Marks a topic as holding a state machine, and removes any retention that was set since the machine began. */
+  /** Marks a topic as holding a state machine, and removes any retention or compaction setting that it has. */
   #protectMachine(topicId: string): null {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return null;
@@ -612,8 +612,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const count = Math.max(partitions, known?.partitions.length ?? 0);
     const all = Array.from({ length: count }, (_, partition) => known?.partitions[partition] ?? founders);
     const isAltered = known?.isAltered === true;
-    // Store the configured settings, unless the topic was altered. They apply once no node's configuration names the
-    // topic.
+    // Store the configured settings, unless the topic was altered. The stored copy is used when a node's configuration lacks the topic.
     const given = isAltered ? known!.settings : settings;
     const latest = known?.holdsMachine || 'machine' in settings ? withoutCleanup(given) : given;
     const dense = known?.settings['offsets'] === 'dense' && { offsets: 'dense' };

@@ -114,8 +114,8 @@ function isHarmless(setting: string, value: string | number | null): boolean {
 }
 
 /**
- * Whether this is the partition count property that the topic's owner needs to start, and a client of an earlier
- * release has damaged it.
+ * Whether `property` holds the partition count that the internal topic's owner needs to start, and its value is invalid. A client of an
+ * earlier release could overwrite it.
  */
 function isLost(property: string, { name, properties, partitions }: TopicRecord): boolean {
   const count = Number(properties?.[property]);

@@ -14,8 +14,8 @@ import { invariant } from '../errors.js';
 export const NATIVE_PROTOCOL = 'varve';
 
 /**
- * A change of one partition's committed offset. Offset −1 commits nothing: it only takes the partition over, with a generation above the
- * present one.
+ * A change of one partition's committed offset. Offset −1 commits nothing: it only makes the sender the partition's owner, with a higher
+ * generation.
  */
 export type PositionChange = [
   topic: string,

@@ -47,9 +47,9 @@ export interface AbstentionParts {
 export class Abstention {
   readonly #parts: AbstentionParts;
   /**
-   * The highest term led since this process started or last lost data; 0 if none. Clearing it on data loss keeps the
-   * rule simple, but is not needed for safety (docs/internals/spec.md, `led-kept`): a replica that campaigns again
-   * holds a later leader's log.
+   * The highest term that this replica has led since its process started or it last lost data; 0 if none. Clearing it on data loss keeps
+   * the rule simple, but is not needed for safety (docs/internals/spec.md, `led-kept`): a replica that campaigns again holds a later
+   * leader's log.
    */
   #led = 0;
   /** The log end that this replica must reach to stop abstaining, as reported by this term's leader; −1 if unknown. */
@@ -78,7 +78,7 @@ export class Abstention {
     return !this.isAbstaining && !this.isDamaged;
   }
 
-  /** An operator's `longest-log` override is in effect. */
+  /** Whether an operator's `longest-log` override (unclean recovery) is in effect. */
   get isUncleanAllowed(): boolean {
     return this.#longest !== undefined;
   }

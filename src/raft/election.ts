@@ -47,7 +47,7 @@ export class ElectionTimer {
   }
 }
 
-/** The ticks between the early elections of successive voters. It is more than one, since the next tick may come at once. */
+/** The ticks between the early election attempts of successive voters. One is too few, since the next tick may come at once. */
 const HEAD_START_TICKS = 3;
 
 /**
@@ -59,7 +59,7 @@ export class EarlyElection {
   readonly #electionTicks: number;
   #elapsed: number;
 
-  /** @param rank how many voters go first */
+  /** @param rank how many other voters start their early election before this one */
   constructor(electionTicks: number, rank: number) {
     this.#electionTicks = electionTicks;
     this.#elapsed = 0 - rank * HEAD_START_TICKS;

@@ -44,7 +44,9 @@ export class Follower {
     this.#following = new Following(host.cursors, host.highWatermark());
   }
 
-  /** Discards what the last leader reported: after an unclean election the new leader's log may lack it (abstention.ts). */
+  /**
+   * Discards the offsets learned from the last leader: after an unclean election, the new leader's log may end below them (abstention.ts).
+   */
   newTerm(): void {
     this.#following = new Following(this.#host.cursors, this.#host.highWatermark());
     this.#host.abstention.newTerm();
@@ -152,7 +154,7 @@ export class Follower {
     if (leader !== undefined && this.#following.hasNews(durableCounts)) this.#acknowledge(leader);
   }
 
-  /** Starts abstaining if the leader has counted more than our log holds, which means that the disk lost acknowledged data. */
+  /** Starts abstaining if the leader has counted an acknowledgement beyond our log end, which means that the disk lost data. */
   #checkMemory(counted: number): void {
     if (counted > this.#host.log.end) this.#host.abstention.mark();
   }
@@ -201,7 +203,7 @@ export class Following {
   verified = 0;
   /** The offset known to be committed, which may be beyond the log end. */
   committed: number;
-  /** The cursors last reported to the leader. */
+  /** The offsets last reported to the leader. */
   #reportedCounted = 0;
   #reportedDurable = 0;
 
@@ -224,7 +226,7 @@ export class Following {
     return Math.min(this.#cursors.counted, this.verified);
   }
 
-  /** Whether there is progress to report. Under the relaxed flush modes, durable progress counts only while the leader needs it. */
+  /** Whether there is progress to report. @param durableCounts whether the leader needs the durable offset even under relaxed flush */
   hasNews(durableCounts: boolean): boolean {
     if (this.counted > this.#reportedCounted) return true;
     return durableCounts && Math.min(this.#cursors.durable, this.verified) > this.#reportedDurable;
@@ -244,8 +246,8 @@ export class Following {
       term,
       rejectedStart: NOT_REJECTED,
       hint: NO_HINT,
-      // Report only the counted offset. While the flush mode changes, the leader may still count `written`, and this
-      // replica would not detect its loss in a power cut.
+      // Report as `written` only the offset that counts for commits here. While the flush mode changes, the leader may still commit by
+      // `written`, and this replica would not detect losing those records in a power cut.
       written: this.counted,
       durable: Math.min(durable, this.verified),
       generation,
@@ -273,7 +275,7 @@ export function planAppend(log: LogView, highWatermark: number, message: AppendR
   for (const batch of message.batches) {
     // Batches that retention deleted here were committed, so they match.
     if (batch.end <= log.start) continue;
-    // A log that was reset ends inside this batch. A non-empty log holds only whole batches.
+    // After a reset, the empty log may end inside this batch. Store the whole batch, since a non-empty log holds only whole ones.
     if (batch.start < log.start && log.start === log.end) return { fits: true, truncateTo: -1, from: batch.start };
     if (holdsPartOf(log, batch)) return { fits: true, truncateTo: -1, from: log.end };
     if (batch.start < log.start) continue;
@@ -290,7 +292,7 @@ export function planAppend(log: LogView, highWatermark: number, message: AppendR
   return { fits: true, truncateTo: -1, from: -1 };
 }
 
-/** Whether our log ends among the batches that the leader has compacted into this one, so that only the rest is missing. */
+/** Whether our log ends inside this empty batch, which replaces several that the leader has compacted. Only its rest is then missing. */
 function holdsPartOf(log: LogView, { start, end, epoch, isEmpty = false }: BatchSpan): boolean {
   if (!isEmpty || start >= log.end || end <= log.end) return false;
   return log.epochAt(Math.max(start, log.start)) === epoch && log.epochAt(log.end - 1) === epoch;

@@ -152,8 +152,7 @@ export class Leadership {
   }
 
   /**
-   * If the group is idle and needs no ticks, the followers that are caught up and know the high watermark; otherwise
-   * undefined.
+   * The caught-up followers if the group is idle and needs no ticks; otherwise undefined.
    * @param isAbsent whether this member is unreachable at present
    */
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
@@ -183,11 +182,11 @@ export class Leadership {
     this.#replication.replicate();
   }
 
-  /** Commits and completes what it can. Called when this node's log or a follower has made progress. */
+  /** Advances the high watermark and any pending membership change, reads and transfer. Called when any replica has made progress. */
   advance(): void {
     const { cursors } = this.#host;
     if (!this.#holdsCommits) this.#host.advanceHighWatermark(this.#replication.committed(cursors));
-    // Hand over, so that the group need not wait for an election timeout.
+    // A leader that was removed from the group hands over, so that the others need not wait for an election timeout.
     if (this.#isRemoved) this.resign();
     if (this.#isOver) return;
     // Append nothing during a transfer, whose target needs the whole log. The next leader can end the joint phase.

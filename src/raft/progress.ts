@@ -105,7 +105,7 @@ export class Progress {
    * arrive later (docs/internals/spec.md, forgot-now).
    */
   abstaining = false;
-  /** The highest offset counted for this follower in this term, over all incarnations. */
+  /** The highest offset that has counted towards commits for this follower in this term, across its restarts. */
   countedMax = 0;
   /** The follower's truncation generation; −1 while unknown. */
   generation = -1;
@@ -124,7 +124,7 @@ export class Progress {
   isSpokenFor = false;
   /** Heartbeat intervals for which an acknowledgement has been outstanding. */
   owedBeats = 0;
-  /** `next` at the last heartbeat. */
+  /** The value of `next` at the last heartbeat, to tell whether anything was sent since. */
   nextAtBeat = 0;
   sentHighWatermark = 0;
   /** The high watermark that the follower last reported. */
@@ -168,7 +168,7 @@ export class Progress {
     this.inflight.clear();
   }
 
-  /** @param next a batch boundary at or below what is known to match */
+  /** Enters the 'replicate' state. @param next a batch boundary up to which the follower's log is known to match */
   becomeReplicate(next: number): void {
     this.state = 'replicate';
     this.next = next;
@@ -221,7 +221,7 @@ export class Progress {
       this.written = reply.written;
       this.durable = reply.durable;
     } else {
-      // Replies can be reordered, but within a generation cursors only rise.
+      // Replies can be reordered, but within one truncation generation the offsets only rise.
       this.written = Math.max(this.written, reply.written);
       this.durable = Math.max(this.durable, reply.durable);
     }

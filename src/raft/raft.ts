@@ -256,7 +256,7 @@ export class Raft {
       return;
     }
     this.#enter();
-    // Drop the configurations of an append that the log refused.
+    // Drop any configurations beyond the log end: they came in an append that the log refused.
     this.#configurations.truncateTo(this.#log.end);
     if (this.#leadership !== undefined) {
       this.#leadership.advance();

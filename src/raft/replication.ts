@@ -6,11 +6,11 @@
  *   probe or its answer lost        the probe is repeated
  *   append lost, others follow      they do not fit: the follower rejects, back to probe
  *   last append lost                an empty append at `next` does not fit: the same
- *   acknowledgement lost            that empty append is answered with the cursors
+ *   acknowledgement lost            that empty append is answered with the follower's offsets
  *   rejection lost                  either of the above rejects again
  *   reset or its answer lost        the reset is repeated
  *   high watermark lost             every heartbeat carries it
- *   no word that there is room      what is left is sent
+ *   in-flight room not signalled    the remaining batches are sent
  */
 import { invariant } from './invariant.js';
 import type { Configurations } from './configurations.js';
@@ -30,7 +30,7 @@ import type {
   Sender,
 } from './types.js';
 
-/** A follower covered by node-level heartbeats gets the group's own once a reply is overdue by this fraction of an election timeout. */
+/** A group's own heartbeats resume, in place of node-level ones, once a reply is overdue by this fraction of an election timeout. */
 const PATIENCE = 1 / 2;
 const NO_BATCHES: readonly BatchSpan[] = [];
 
@@ -156,7 +156,7 @@ export class Replication {
     return active;
   }
 
-  /** The caught-up followers, if they form a quorum with this node and all others are absent. Otherwise undefined. */
+  /** The caught-up followers, if they form a quorum with this node and all other followers are unreachable. Otherwise undefined. */
   levelFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
     const { end } = this.#host.log;
     const level: Progress[] = [];
@@ -180,7 +180,7 @@ export class Replication {
     const { log, term, configurations } = this.#host;
     const highWatermark = this.#host.highWatermark();
     let end = this.#reached((voter) => (voter === 'self' ? own.counted : voter.counted));
-    // Durable cursors matter only while a configuration is uncommitted, which is seldom.
+    // Durable offsets matter only while a configuration is uncommitted, which is seldom.
     if (this.#options.countBy === 'written' && configurations.firstFrom(highWatermark) !== undefined) {
       const durable = this.#reached((voter) => (voter === 'self' ? own.durable : voter.countedDurable));
       const waiting = configurations.firstFrom(Math.max(highWatermark, durable));
@@ -232,8 +232,8 @@ export class Replication {
     const peer = this.#heard(reply.from);
     if (peer === undefined) return;
     peer.active = true;
-    // A follower that has stopped abstaining counts only from its next acknowledgement, since its stored offsets are
-    // older.
+    // A follower that has stopped abstaining counts for commits only from its next acknowledgement, since the offsets known here are from
+    // before its recovery.
     const hasRecovered = peer.abstaining && !reply.abstaining;
     peer.abstaining ||= reply.abstaining;
     peer.readRound = Math.max(peer.readRound, reply.round);
@@ -383,7 +383,7 @@ export class Replication {
     if (peer.state === 'replicate') peer.sentHighWatermark = Math.min(highWatermark, peer.next);
   }
 
-  /** The log end that an abstaining follower must reach in its current incarnation. */
+  /** For an abstaining follower: the log end that its current process must reach to stop abstaining. */
   #recoveryOf({ abstaining, incarnation }: Progress): Recovery | undefined {
     return abstaining ? { incarnation, end: this.#host.log.end } : undefined;
   }

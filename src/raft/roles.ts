@@ -42,7 +42,7 @@ export interface RolesHost {
   readonly follower: Follower;
   /** Called when this node has won the election of the current term. */
   lead(): Leadership;
-  /** Reports an unclean start: this node, or one of its voters, may have lost data. */
+  /** Reports that this node won an unclean election: it, or a node that voted for it, may have lost data. */
   goOn(isAlone: boolean): void;
 }
 

@@ -72,7 +72,7 @@ export class SteadyLeader {
     this.#leastMatch = leastMatchOf(peers);
   }
 
-  /** Every follower has just acknowledged new records, so ticks can be skipped. */
+  /** Whether every follower has just acknowledged new records, so that the leader's ticks can be skipped. */
   get isBusy(): boolean {
     return this.#ticksToSkip > 0;
   }
@@ -82,8 +82,8 @@ export class SteadyLeader {
   }
 
   /**
-   * Whether every follower has been sent all committed records. If not, retention may delete what one needs, which
-   * takes the general path.
+   * Whether every follower has been sent all committed records. If not, retention may delete records that a follower needs, and only the
+   * general path handles that.
    */
   covers(highWatermark: number): boolean {
     for (const peer of this.#peers) if (peer.next < highWatermark) return false;

@@ -189,7 +189,7 @@ export interface Heartbeat extends MessageBase {
   readonly highWatermark: number;
   /** The latest read-index round that the leader has begun (read-index.ts). */
   readonly round: number;
-  /** The highest offset that the leader has counted for this follower in this term, over all incarnations. */
+  /** The highest offset that the leader has counted towards commits for this follower in this term, across the follower's restarts. */
   readonly counted: number;
   /** Sent only to an abstaining follower. */
   readonly recovery?: Recovery | undefined;
@@ -318,7 +318,7 @@ export interface UncleanStart {
   readonly lastEpoch: number;
   /** The last high watermark that this replica knew. */
   readonly highWatermark: number;
-  /** A sole voter recovers without an operator's permission. */
+  /** Whether the replica is the only voter, and so recovered without an operator's permission. */
   readonly isAlone: boolean;
 }
 

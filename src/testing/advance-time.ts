@@ -13,7 +13,7 @@ import type { TestCluster } from './test-cluster.js';
 import type { Duration } from './types.js';
 import { CLUSTER_WAIT_MS, waitFor } from './waiting.js';
 
-/** The most stops in one advance. Timers that are closer together than 1/MAX_STOPS of the duration fire together. */
+/** The most intermediate stops in one advance of the clock. Timers closer together than 1/MAX_STOPS of the duration fire together. */
 const MAX_STOPS = 1000;
 /** The longest advance: a hundred years. */
 const MAX_MS = 36_500 * 86_400_000;

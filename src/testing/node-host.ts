@@ -188,7 +188,7 @@ export class NodeHost {
   }
 
   #thaw(): void {
-    // Until the deferred tasks have run, the node still counts as frozen: one of them may cancel another's timer.
+    // Clear `#deferred` only after the tasks have run, so that one of them can still cancel another's timer.
     for (const task of this.#deferred ?? []) task();
     this.#deferred = undefined;
   }

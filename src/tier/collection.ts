@@ -1,6 +1,6 @@
 /**
  * Decides which of a partition's objects its leader may delete: those below the start, and orphans, which were uploaded but never
- * recorded. `spec/tier.pml` models the rule.
+ * recorded in the remote log. `spec/tier.pml` models the rule.
  *
  * Only the leader that uploaded an object ever records it, and only within its term. So a leader that has committed in its term, and
  * has no upload or proposal of its own under way, knows which objects of that term and earlier ones will ever be recorded. So its
@@ -17,7 +17,7 @@ export async function garbageAmong(keys: readonly string[], reader: RemoteReader
   const live: (ObjectName & { readonly key: string })[] = [];
   for (const key of keys) {
     const name = parseKey(key);
-    // Objects from before `since` may be the only copy of records that an unclean recovery has lost.
+    // Keep objects from terms before `since`: they may be the only copy of records that an unclean recovery has lost.
     if (name === undefined || name.term > term || name.term < since) continue;
     if (name.end <= start) garbage.push(key);
     else live.push({ ...name, key });
@@ -29,7 +29,8 @@ export async function garbageAmong(keys: readonly string[], reader: RemoteReader
     const next = live[i + 1];
     const overlaps = base < reached || (next?.level === level && next.base < end);
     reached = Math.max(reached, end);
-    // Recorded objects cover a page's range without gaps, so an object there that overlaps no other is recorded. Its page is not read.
+    // The objects that an index page lists cover its range without gaps. So an object in that range that overlaps no other must be listed,
+    // and the page need not be read.
     if (!overlaps && roots.some((root) => root.level > level && root.base <= base && root.end >= end)) continue;
     const recorded = await whenCached(() => reader.find((object) => object.end >= end, level));
     if (recorded?.nonce !== nonce) garbage.push(key);

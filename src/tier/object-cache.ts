@@ -1,9 +1,9 @@
 /**
- * The ranges of objects that a node has read, checked and decoded. Nothing here blocks: a reader gets a range or a promise, and asks
- * again when that has resolved. So a fetch of many partitions never waits for one of them.
+ * Caches the byte ranges of stored objects that a node has read, checked and decoded. Nothing here blocks: a reader gets a range or a
+ * promise, and asks again when that has resolved. So a fetch of many partitions never waits for one of them.
  *
- * The ranges that are held or being loaded never exceed the limit, except that a single one always fits. A load that finds no room
- * waits its turn. A loaded range is kept until its reader has come back, so every reader advances however many there are.
+ * The ranges that are held or being loaded never exceed the limit, except that a single one always fits. A load that finds no room waits
+ * its turn. A loaded range is kept until its reader has come back, so every reader advances however many there are.
  */
 import { crc32c } from '../disk/addon.js';
 import { sleep, type Timer } from '../environment.js';
@@ -11,7 +11,7 @@ import { VarveError } from '../errors.js';
 import { unavailable } from '../objects/object-store.js';
 import type { TimedStore } from './timed-store.js';
 
-/** How long a loaded range waits for its reader, and counts as in use after a read. */
+/** How long a loaded range is kept for the reader that requested it, and how long it counts as in use after a read. */
 const IN_USE_MS = 2000;
 /** How long a range, or its failure, stays cached between a reader's two lookups: one to end its long poll, and one to read. */
 const SECOND_LOOK_MS = 100;
@@ -103,7 +103,7 @@ export class ObjectCache {
     return slot.value as T;
   }
 
-  /** Loads a range if that takes no room from a reader. @returns false if there is no room */
+  /** Starts loading a range ahead of its reader, unless that would evict ranges in use. @returns false if there is no room */
   prefetch(range: ObjectRange<unknown>): boolean {
     if (this.#slots.has(idOf(range))) return true;
     const unusedSince = this.#now - IN_USE_MS;

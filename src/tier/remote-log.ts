@@ -33,11 +33,11 @@ export interface RemoteObject extends ObjectName {
   readonly owner: string;
   readonly denseBase: number;
   readonly denseEnd: number;
-  /** The total bytes of the batches before this object, from an arbitrary origin. */
+  /** The object's byte position: the total size of the batches before it, from an arbitrary origin. */
   readonly place: number;
   /** The bytes of this object's own batches. */
   readonly bytes: number;
-  /** The range and CRC of a segment's index, or of a whole page. */
+  /** The position, length and CRC of a segment's index. For an index page, they cover the whole object. */
   readonly indexAt: number;
   readonly indexBytes: number;
   readonly indexCrc: number;
@@ -56,7 +56,7 @@ export interface RemoteStart {
 }
 
 export interface RemoteLog extends RemoteStart {
-  /** The offset of the batch that carries this version. */
+  /** The offset of the control batch that carries this version of the remote log. */
   readonly at: number;
   /** The term in which the first version was written. Objects of earlier terms belong to a remote log that an unclean recovery lost. */
   readonly since: number;
@@ -96,7 +96,7 @@ export function withStart(remote: RemoteLog, { start, denseStart, startEpoch }: 
   return { ...moved, objects: moved.objects.filter(({ end }) => end > moved.start) };
 }
 
-/** The last FANOUT objects if they have the same level, so that a page must replace them. */
+/** The last FANOUT objects if they all have the same level, in which case one index page must replace them; otherwise undefined. */
 export function fullPageOf(objects: readonly RemoteObject[]): readonly RemoteObject[] | undefined {
   const last = objects.slice(-FANOUT);
   return last.length === FANOUT && last[0]!.level === last.at(-1)!.level ? last : undefined;

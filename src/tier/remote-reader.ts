@@ -26,7 +26,7 @@ export interface RemoteBlock extends BlockEntry, BlockData, Omit<SegmentIndex, '
 }
 
 interface LoadedBlock extends BlockData {
-  /** How far to read ahead of this block; 0 once that is done. */
+  /** How many bytes to read ahead after this block; 0 once that read-ahead has started. */
   aheadBytes: number;
 }
 
@@ -49,8 +49,8 @@ export class RemoteReader {
   }
 
   /**
-   * The first object of a level that ends above the start and passes a test.
-   * @param test must hold for a page if it holds for any of its objects
+   * Finds the first object at tree level `level` that ends above the remote log's start and passes `test`.
+   * @param test must hold for an index page if it holds for any object that the page lists
    */
   find(
     test: (object: RemoteObject) => boolean,
@@ -115,7 +115,7 @@ export class RemoteReader {
     }
   }
 
-  /** Where the first epoch above `epoch` begins, as a dense offset, and the epoch before it. Undefined if that is not in an object. */
+  /** The last leader epoch at or below `epoch`, and its dense end offset. Undefined if no uploaded object has a later epoch. */
   async endOfEpoch(epoch: number): Promise<{ readonly epoch: number; readonly end: number } | undefined> {
     const { start, denseStart } = this.remote;
     const object = await whenCached(() => this.find(({ lastEpoch }) => lastEpoch > epoch));

@@ -131,8 +131,8 @@ export class ClusterClock {
   }
 
   /**
-   * Advances the agreed time towards a timestamp found in a log. If the agreed time came from a clock that is behind,
-   * timers set by it would fire early once a third clock corrects it.
+   * Advances the agreed time towards a timestamp found in a log. If the agreed time came from a clock that is behind, timers based on it
+   * would fire early once another node's clock corrects it.
    */
   #observe(time: number): void {
     const floor = time - this.#machine.monotonic() - TOLERANCE_MS;

@@ -96,7 +96,7 @@ export class GroupClock {
     this.#nextAlarm = Math.min(this.#nextAlarm, time);
   }
 
-  /** Stops node-level heartbeats from covering a group under its former role, term or leader. */
+  /** Called when a group's role, term or leader has changed. Node-level heartbeats stop covering it under the former one. */
   onLeadership(replica: Replica): void {
     for (const [id, roll] of this.#rolls) {
       if (replica.leader !== id || !roll.covers(replica)) roll.refuse(replica);
@@ -136,7 +136,7 @@ export class GroupClock {
       this.wake(replica);
       replica.leaderHeard(0);
     }
-    // The peer does not follow this node in these groups. Their own heartbeats resume, and will find out why.
+    // The peer does not follow this node in these groups, so they resume their own Raft heartbeats to find out why.
     for (const replica of refused) replica.peerUnreachable(id);
   }
 

@@ -91,7 +91,7 @@ export class HeartbeatRoll {
     return this.#followed.get(replica) === replica.term;
   }
 
-  /** Records that this node no longer follows the peer in this group, to tell it in the next heartbeat. */
+  /** Records that this node no longer follows the peer in this group. The next heartbeat tells the peer. */
   refuse(replica: Replica): void {
     const term = this.#followed.get(replica);
     if (term === undefined) return;
@@ -145,7 +145,7 @@ export class HeartbeatRoll {
     }
     for (const [topicId, partition, term] of refused) {
       const replica = this.#partitions.find(topicId, partition);
-      // The refusal may be for an earlier term.
+      // Ignore a refusal that is for an earlier term.
       if (replica === undefined || this.#led.get(replica) !== term) continue;
       this.#led.delete(replica);
       uncovered.refused.push(replica);

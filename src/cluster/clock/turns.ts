@@ -1,10 +1,10 @@
 /**
- * Batches a node's work per event-loop turn. Input is stepped or appended as it arrives; at the end of the turn (in the check
- * phase, after the sockets were drained) every changed replica gets one `pass`, then each peer gets its frames, then each
+ * Batches a node's work per event-loop turn. Input goes to Raft or the log as it arrives; at the end of the turn (in the check
+ * phase, after the sockets were drained) `Replica.pass` runs once for every changed replica, then each peer gets its frames, then each
  * connection writes once. So the cost of a message shrinks as the load grows.
  *
  * An expired timer first lets one poll phase drain the sockets, and only then ticks: heartbeats that already wait in a socket
- * count before an election does. A late tick counts once.
+ * are handled before an election can time out. A late tick counts once.
  */
 import type { Environment, Timer } from '../../environment.js';
 import { WriteScheduler } from '../../rpc/write-scheduler.js';

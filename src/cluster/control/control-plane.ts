@@ -55,7 +55,7 @@ export interface ControlPlaneParts {
   initialVoters(): readonly Member[] | undefined;
   /** Called when a partition's leader, replicas or in-sync replicas may have changed. */
   onPartition(topicId: string, partition: number): void;
-  /** Called when nodes may have been added or removed, or have other addresses; or topics have changed. */
+  /** Called when the cluster's nodes, their addresses or the topics may have changed. */
   onNodes(): void;
   /** Called once the controller's state has caught up. @see Controller.wasCurrent */
   onCurrent(): void;
@@ -228,7 +228,7 @@ export class ControlPlane {
     return describeCluster(context, names, page);
   }
 
-  /** Whether the partition is led by another node, which says that this node is not a member. */
+  /** Whether the partition has moved away: its leader on another node has announced that this node is not a member. */
   isElsewhere({ log, term, leader }: Replica): boolean {
     const told = this.#leaderships.of(log.topicId, log.partition);
     return leader === 0 && told !== undefined && !told.isMember && told.term >= term;
@@ -313,8 +313,8 @@ export class ControlPlane {
   }
 
   /**
-   * Gives up leadership when a state machine stops, since a leader must apply its log. `isReplaced` tells whether a new
-   * machine takes over instead.
+   * Gives up leadership when a state machine stops, since a leader must apply its log.
+   * @param isReplaced whether a new machine replaces one that stopped with this error code, in which case leadership is kept
    */
   watchMachine(
     machine: Pick<RunningMachine<never>, 'stopped' | 'onSnapshotError'>,
@@ -340,7 +340,7 @@ export class ControlPlane {
     if (replica.stopped !== undefined) return;
     // Back off, or leadership would circle endlessly if the machines of all nodes have stopped.
     const nextMs = replica.isLeader ? Math.min(2 * pauseMs, LEAVE_PAUSE_MAX_MS) : pauseMs;
-    // Two nodes whose state machines have stopped must not keep transferring leadership to each other.
+    // Vary the transfer's target, so that two nodes with stopped state machines do not pass leadership back and forth.
     const nextAttempt = replica.isLeader ? attempt + 1 : attempt;
     void handOver([replica], attempt);
     this.#parts.environment.after(pauseMs, () => this.#leaveLead(replica, nextMs, nextAttempt)).unref();

@@ -134,7 +134,7 @@ function checkFields(value: unknown, checks: Readonly<Record<string, Check>>): v
   for (const name of names) checks[name]!((value as Record<string, unknown>)[name]);
 }
 
-/** @param name the name of a user-supplied value. Without it, an out-of-range value is a protocol error */
+/** Returns a range check. With the `name` of a user-supplied value it fails as an invalid argument, otherwise as a protocol error. */
 function integer(min: number, max: number, name?: string): Check {
   return (value) => {
     must(Number.isSafeInteger(value));
@@ -173,7 +173,7 @@ function topicName(value: unknown): void {
   throw new VarveError('INVALID_TOPIC', `"${value}" is reserved for an internal topic`);
 }
 
-/** @param besides further names to suggest for a misspelling */
+/** Validates a topic's settings. @param besides further names to suggest for a misspelled setting */
 function topicSettings(value: unknown, besides: readonly string[] = []): void {
   mustBePlain(value);
   must(Object.values(value).every((setting) => typeof setting === 'string' || typeof setting === 'number'));
@@ -187,7 +187,7 @@ function topicSettings(value: unknown, besides: readonly string[] = []): void {
   checkPartitionSettings(partition, log);
 }
 
-/** Also checks the names of the defaults that are removed, so that a misspelled one does not appear to succeed. */
+/** Validates a change of the topic defaults. Removed names are checked too, so that a misspelling does not appear to succeed. */
 function topicDefaults(value: unknown): void {
   mustBePlain(value);
   const names = SETTING_NAMES.filter((name) => !WITHOUT_DEFAULT.includes(name));

@@ -52,8 +52,8 @@ export class ControllerDuties {
   #isCurrent = false;
   #timer: Timer | undefined;
   /**
-   * Topics whose configured settings have reached the controller's state once. They are not resubmitted, since a node
-   * started later may have newer settings.
+   * The configured topics whose settings have already reached the controller's state. They are not resubmitted, since a node that started
+   * later may have newer settings.
    */
   readonly #told = new Set<string>();
   /** Configured topics that may still have to be registered with the controller, or updated there. */

@@ -74,7 +74,7 @@ export class Controller {
     return this.machine.machine;
   }
 
-  /** Whether the state has caught up at least once, so that it lacks only recent changes. */
+  /** Whether the local state has caught up with the controller's log at least once, so that it lacks only recent changes. */
   get wasCurrent(): boolean {
     return this.#wasCurrent;
   }
@@ -193,7 +193,7 @@ export class Controller {
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
-    // Skip configured topics ('adopt-topic'), which their node checked when it started.
+    // A tiered topic needs an object store. Configured topics ('adopt-topic') are exempt, since their node checked that at its start.
     const tiers =
       command.type !== 'adopt-topic' && 'settings' in command && isTiered(splitSettings(command.settings).partition);
     if (tiers && this.#parts.options.objectStore === undefined) {
@@ -262,7 +262,7 @@ export class Controller {
     );
   }
 
-  /** Refuses to remove a node that the controller still needs. */
+  /** Refuses to remove a node that is unknown, or that is a voter of the controller's log. */
   #checkMayGo(node: NodeId): void {
     const { all } = this.#nodes();
     // A mistyped id must not appear to succeed.
@@ -291,7 +291,7 @@ export class Controller {
     );
   }
 
-  /** New partitions of a configured topic start on the initial voters, and get no leader if most of those are gone. */
+  /** Refuses to add partitions to a configured topic if most of its initial voters are gone: they could never elect a leader. */
   #checkInitialVoters({ topicId, partitions }: ControllerCommand & { type: 'add-partitions' }): void {
     const { nodes, members } = this.state;
     const topic = this.state.topicOf(topicId);
@@ -310,8 +310,8 @@ export class Controller {
   }
 
   /**
-   * Requires connected nodes to have registered, which takes a moment after their start, so that no replica is placed on a former
-   * disk.
+   * Throws until every connected node has registered its data directory, which takes a moment after its start. Otherwise a replica could be
+   * placed on a disk that has been replaced.
    */
   #checkRegistered(): void {
     const { nodes } = this.state;
@@ -329,7 +329,8 @@ export class Controller {
   }
 
   /**
-   * The nodes that can take replicas now, with their current directories. Nodes below the feature level cannot learn of topics.
+   * The nodes that can take replicas now, with their current directories. It omits those below the cluster's feature level, which cannot
+   * learn of new topics.
    */
   get #present(): Member[] {
     const others = [...this.#parts.links.values()].flatMap(({ id, connectedDirectory: directory, featureLevel }) => {

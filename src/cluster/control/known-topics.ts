@@ -97,7 +97,7 @@ function fromRecord({ name, topicId, partitions, settings, properties = {}, assi
 function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefined): KnownTopic {
   const other = record && fromRecord(record);
   const { log, partitionSettings: given } = record?.isAltered ? other! : topic;
-  // Dense offsets are permanent, whatever the configuration says later.
+  // The controller's `targetReplicas`, `machine` and dense `offsets` take precedence over the node's configuration.
   const { targetReplicas } = other?.partitionSettings ?? {};
   const machine = other?.partitionSettings.machine ?? topic.partitionSettings?.machine;
   const partitionSettings = {
@@ -111,8 +111,7 @@ function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefin
     name: topic.name,
     topicId: topic.topicId,
     partitions: Math.max(topic.partitions, other?.partitions ?? 0),
-    // A tiered topic is never compacted, even if the configuration asks for it later: uploaded segments are out of
-    // reach.
+    // A tiered topic is never compacted, even if the configuration asks for it later, since uploaded segments cannot be rewritten.
     log: record?.holdsMachine
       ? withoutCleanup(log)
       : record?.tierOwner === undefined

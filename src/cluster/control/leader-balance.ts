@@ -25,7 +25,7 @@ export interface LeaderBalanceParts {
 /** The balancing state for one connection to a peer. */
 interface Presence {
   timer: Timer | undefined;
-  /** Partitions that need no further transfer. */
+  /** The partitions whose leadership needs no further transfer to this peer. */
   readonly settled: WeakSet<Replica>;
   readonly attempts: WeakMap<Replica, number>;
 }

@@ -11,9 +11,9 @@ import { unpackHeader } from '../../rpc/frame.js';
 import { type LeadershipsHeader, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
 import type { Replica } from '../replica/replica.js';
 
-/** A leader's announcement. */
+/** A partition's leader and replicas, as that leader has announced them. */
 export interface ToldLeadership extends Leadership {
-  /** This node is among the replicas. */
+  /** Whether this node is among the partition's replicas. */
   readonly isMember: boolean;
 }
 

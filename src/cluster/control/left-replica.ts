@@ -33,8 +33,8 @@ export function membersOf(replicas: Placement['replicas']): Member[] {
 }
 
 /**
- * The voters that a removed replica assumes until it hears from them. Duplicates are dropped: a node whose disk is
- * being replaced is listed twice, but has one vote.
+ * Converts a partition's placement to the voters that a removed replica assumes until a leader contacts it. Duplicates are dropped: a node
+ * whose disk is being replaced is listed twice, but has one vote.
  */
 export function votersOf(replicas: Placement['replicas']): Member[] {
   const members = membersOf(replicas);

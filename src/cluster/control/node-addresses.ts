@@ -4,7 +4,7 @@
  *   peer address         where other nodes connect: the last `add-node` command, else the entry in `peers`. A node whose own
  *                        entry in `peers` has changed sends that command itself.
  *   advertised address   where the clients of one listener connect. Each node publishes its own through the controller. For the
- *                        native listener the default is the peer address. A protocol's further listeners are named `kafka.external`.
+ *                        native listener the default is the peer address. Extra listeners have names like `kafka.external`.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { ControllerCommand, ControllerState, Listeners } from '../../controller/controller-state.js';
@@ -79,8 +79,8 @@ export class NodeAddresses {
   /** The command that publishes this node's advertised addresses; undefined if the controller already has them. */
   advertiseCommand(): ControllerCommand | undefined {
     const { nodeId } = this.#options;
-    // Hide named listeners below level 6: a node of an earlier release lacks them, and would report itself as not
-    // ready.
+    // Below feature level 6, omit extra listeners such as `kafka.external`: a node of an earlier release lacks them, and would report
+    // itself as not ready.
     const isPublic = ([name]: [string, Address]): boolean => this.#state.hasBegunLevel6 || !NAMED.test(name);
     const listeners = Object.fromEntries(Object.entries(this.#advertised).filter(isPublic));
     if (isDeepStrictEqual(this.#state.listenersOf(nodeId), listeners)) return undefined;

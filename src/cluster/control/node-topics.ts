@@ -94,7 +94,7 @@ export class NodeTopics {
     // The topics stay pending, since their moved replicas and their settings have yet to be checked.
     for (const topicId of topicIds) this.#pending.add(topicId);
     this.#isOn = true;
-    // A single node commits the rest of the controller's log while it opens the partitions, so the state may have changed.
+    // The state may have changed while the partitions were opened, since a single node commits the controller's log meanwhile.
     if (this.#mustLook || this.#lack !== undefined) this.#look();
   }
 
@@ -123,7 +123,7 @@ export class NodeTopics {
     }
   }
 
-  /** Rechecks a moved replica after a leader or membership change, since it could not be emptied while it led. */
+  /** Called after a leader or membership change. Rechecks a replica that was moved away, since it cannot be emptied while it leads. */
   groupChanged(replica: Replica): void {
     if (this.#newReplicasOf(replica) !== undefined) this.changed(replica.log.topicId);
   }
@@ -293,8 +293,8 @@ export class NodeTopics {
     if (placement === undefined || log.end === 0) return undefined;
     // Keep the data of a state machine without a factory, since it could not be restarted if the replica moved back.
     if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
-    // Use the local term if its leader has announced that this node is not a member. It would not resubmit an unchanged
-    // placement.
+    // A new leader does not resubmit an unchanged placement, so its term may be old. If the leader has announced that this node is not a
+    // member, treat the placement as valid for the replica's term.
     const latest = this.#parts.isElsewhere(replica) ? { ...placement, term } : placement;
     return mayGo(replica, latest, self) ? votersOf(placement.replicas) : undefined;
   }
@@ -309,7 +309,7 @@ export class NodeTopics {
     }
     const led = this.#reconfigure(topicIds);
     if (led.length === 0) return;
-    // Give the followers that were just reopened time to be able to take over.
+    // Wait one election timeout, so that the followers that were just reopened are able to take over.
     this.#handOverAt ??= environment.monotonic() + options.electionMs;
     const restMs = this.#handOverAt - environment.monotonic();
     const waiting = led.map(([{ topicId }]) => topicId);
@@ -389,8 +389,8 @@ export class NodeTopics {
   }
 
   /**
-   * The voters to open an empty log with. If this node was moved away, they are the current replicas, so that it does
-   * not bootstrap the group a second time.
+   * The voters to open an empty log with. If the partition has moved away from this node, they are its current replicas, so that this node
+   * does not bootstrap the Raft group a second time.
    */
   #initialVotersOf({ topicId, initialVoters }: KnownTopic, partition: number): readonly Member[] | undefined {
     const placement = this.#parts.state.placementOf(topicId, partition);
@@ -415,8 +415,8 @@ export class NodeTopics {
 }
 
 /**
- * Whether reopening this leader could leave the group without one. Abstaining replicas vote only for a former leader, and
- * reopening forfeits that status (raft/abstention.ts).
+ * Whether reopening this leader's log could leave the partition leaderless, because too few voters are healthy. Voters that may have lost
+ * data vote only for a previous leader whose log has stayed open since it led (raft/abstention.ts).
  */
 function wouldBeMissed(replica: Replica): boolean {
   if (!replica.isLeader) return false;
@@ -427,8 +427,8 @@ function wouldBeMissed(replica: Replica): boolean {
 }
 
 /**
- * Whether the replica has led or campaigned in its term, and no leader has followed. If it stepped down for lack of a quorum, it
- * may be the only candidate that abstaining replicas vote for, and reopening its log would end that.
+ * Whether the replica has led or campaigned in its term, and knows of no leader now. Its log must then stay open: voters that may have lost
+ * data vote only for a previous leader whose log has stayed open since it led (raft/abstention.ts).
  */
 function hasSteppedDown({ leader, stopped, log, host, membership }: Replica): boolean {
   if (leader !== 0 || stopped !== undefined) return false;

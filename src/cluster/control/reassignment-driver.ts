@@ -79,7 +79,7 @@ export class ReassignmentDriver {
     }
   }
 
-  /** @returns false if the move has ended, or waits for a node */
+  /** Takes the next step of one reassignment. @returns false if it has ended, or waits for a node to connect */
   async #advance(replica: Replica, row: ReassignmentRecord, copies: number): Promise<boolean> {
     const { topicId, partition, to } = row;
     const { controller, event } = this.#parts;

@@ -28,7 +28,7 @@ const PARALLEL_COPIES = 4;
 /** The delay before a growth step, so that one step handles the changes of many partitions. */
 const STEP_MS = 20;
 const RETRY_MS = 1000;
-/** Growth pauses this long after a failure, or after each request of an operator's move (several a second). */
+/** Adding replicas to a partition pauses this long after a failure, and after each poll of an operator's move (several a second). */
 const PAUSE_MS = 5000;
 
 export interface ReplicaGrowthParts {
@@ -181,7 +181,7 @@ export class ReplicaGrowth {
     return shortfalls.sort((a, b) => rank(a) - rank(b));
   }
 
-  /** The other nodes that are connected, registered, and able to follow the controller. */
+  /** The other nodes that can take a new replica: connected, registered, and at a high enough feature level. */
   #available(): (Member & { readonly rack: string })[] {
     const { controller, links } = this.#parts;
     return controller.state.nodes.filter(({ id, directory }) => {
@@ -198,7 +198,7 @@ export class ReplicaGrowth {
       const rack = controller.state.nodes.find((node) => node.id === id)?.rack ?? '';
       return { id, rack, load: load.get(id) ?? 0, isUp: true };
     };
-    // Keep the learners that an earlier step chose, unless there are more than needed, as in the controller's log.
+    // Keep the learners that an earlier step chose. If there are more than needed (as in the controller's log), choose among them.
     const learning = others.filter((member) => includes(learners, member));
     const chosen = learning.length <= count - voters.length ? [...voters, ...learning] : voters;
     const from = chosen === voters ? learning : others.filter((member) => !learning.includes(member));
@@ -207,8 +207,7 @@ export class ReplicaGrowth {
     );
     const added = others.filter(({ id }) => ids.includes(id)).map(({ id, directory }) => ({ id, directory }));
     for (const { id } of added) load.set(id, (load.get(id) ?? 0) + 1);
-    // The first voter is the preferred leader. Rotate the order when growing from one voter, or it would keep every
-    // leadership.
+    // The first voter is the preferred leader. When growing from one voter, rotate the order, or that node would lead every partition.
     const wanted =
       voters.length > 1
         ? [...voters, ...added]

@@ -3,7 +3,7 @@
  * does: its producers are throttled once too much waits for its disk. So a node whose writes keep waiting much longer than those of
  * most other nodes hands its partitions over, and gets them back when that has ended.
  *
- * Slowness is relative, so nothing moves when all disks are overloaded. Nodes are asked only while writes wait for long here.
+ * Slowness is relative, so nothing moves when all disks are overloaded. Peers are polled only while local writes are delayed.
  */
 import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import type { Environment, Timer } from '../../environment.js';
@@ -19,7 +19,7 @@ import type { PeerLink } from '../wire/peer-link.js';
 import type { LeaderBalance } from './leader-balance.js';
 
 const CHECK_MS = 500;
-/** A disk is slow if its writes wait this long, and this many times as long as on most other nodes, in so many checks in a row. */
+/** A disk is slow if, in `checks` consecutive checks, its writes wait `delayMs` and `factor` times as long as on most other nodes. */
 const SLOW = { delayMs: 100, factor: 4, checks: 6 };
 /** A disk has recovered after this many checks in which it was not slow. */
 const RECOVERY_CHECKS = 60;
@@ -108,7 +108,7 @@ export class SlowDisk {
     await this.#ask('recovered');
   }
 
-  /** @returns the write delay of each node that answered in time */
+  /** Asks the peers for their write delay. @returns the delay of each that answered in time */
   async #ask(state: DiskState): Promise<Map<NodeId, number>> {
     const delays = new Map<NodeId, number>();
     const links = [...this.#parts.links.values()].filter(({ featureLevel }) => featureLevel >= BOUNDED_STATE_LEVEL);

@@ -102,8 +102,8 @@ export class MachineRoute implements BatchTarget {
     if (running === undefined) {
       throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not running on node ${this.self.id}`);
     }
-    // A configured topic is served before it is registered. Wait for registration, which proves that no older node would misread
-    // requests.
+    // A configured topic is served before the controller has registered it. Refuse calls until then: only registration proves that no node
+    // is too old to read these requests.
     if (plane.controller.state.topicOf(topicId)?.settings['machine'] === undefined) {
       throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not registered with the controller yet`);
     }

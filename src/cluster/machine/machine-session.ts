@@ -2,7 +2,7 @@
  * The client side of a session (machine/session-table.ts). Batches are numbered and kept until they are answered. After any failure,
  * all unanswered ones are sent again in order; the machine applies only the next number, and repeats its answers for earlier ones.
  *
- * While a batch is unanswered, only full ones follow it: a Raft round costs as much for one command as for hundreds.
+ * While a batch is unanswered, further batches are sent only when full: a Raft round costs as much for one command as for hundreds.
  */
 import { VarveError } from '../../errors.js';
 import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
@@ -65,12 +65,12 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;
   }
 
-  /** Starts a new record batch for the next command, if the current one has this many. @internal */
+  /** Starts a new record batch for the next command, if the current batch already holds `commands` commands. @internal */
   limitBatch(commands: number): void {
     this.#batcher.flush(commands);
   }
 
-  /** Ends the session after its commands. Resolves when the machine has applied that, the topic is deleted or the node stops. */
+  /** Ends the session after its pending commands. Resolves when the machine has ended it, the topic is deleted or the node stops. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -92,7 +92,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     }
     this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
     this.#batcher.hold(true);
-    // With no call in flight, the send loop is about to send, or is waiting to retry.
+    // Send at once only if calls are in flight. Otherwise the send loop is about to send, or is waiting to retry.
     if (this.#inFlight.length > 0) this.#send();
     this.#pumping ??= this.#pump();
   }

@@ -19,7 +19,7 @@ import type { ClientAccess } from '../../access/broker-security.js';
 import type { NodeSecurity } from '../../access/node-security.js';
 
 export const ACCESS_CHANNEL = 'varve.access';
-/** How long a change waits for a node that is connected but does not answer. */
+/** How long an access change waits for a connected node to confirm that it has applied the change. */
 const SPREAD_MS = 2000;
 const ENFORCED_BY_RULE =
   'a stored ACL rule has switched enforcement on: clients may do only what a rule allows. To undo that, remove all rules and run ' +

@@ -1,7 +1,7 @@
 /**
  * `node.memory`: the memory that stored state takes on this node, and the alarm that stops it from growing.
  *
- * Holders estimate their own size. The heap is not measured, since it also holds garbage, other nodes and the embedding program.
+ * Components estimate their own size. The heap is not measured, since it also holds garbage, other nodes and the embedding program.
  * Clients of any node fill every replica, so a node that nears its limit tells the others, and all raise the alarm. The alarm differs
  * between nodes and over time: read it before submitting a command, never while applying one.
  */

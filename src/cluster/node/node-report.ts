@@ -162,9 +162,9 @@ interface PartitionFigures {
   readonly damaged: number;
   /** Replicas that have left replication. */
   readonly stopped: number;
-  /** Replicas that abstain from voting until they have all of a leader's log again. */
+  /** Replicas that may have lost data, and abstain from voting until they have caught up with a leader. */
   readonly abstaining: number;
-  /** The most uncommitted records in any log led here. */
+  /** The largest number of uncommitted records in any partition that this node leads. */
   readonly uncommittedMax: number;
   /** Truncations of uncommitted records since the node started. */
   readonly truncations: number;

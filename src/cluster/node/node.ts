@@ -294,9 +294,9 @@ export class Node {
   }
 
   /**
-   * Measures free disk space and reserves some for these topics, whose logs must write in order to shrink:
-   * docs/reference/queues.md. Call it a few times a second while the node runs. Once the reserve is used up too, the
-   * node hands over the leadership of their partitions.
+   * Measures free disk space and reserves some for these topics, whose logs must be written to before they can shrink:
+   * docs/reference/queues.md. Call it a few times a second while the node runs. Once the reserve is used up too, the node hands over the
+   * leadership of their partitions.
    * @throws VarveError DISK_FAILED, CLOSED
    */
   async keepHeadroom(topics: readonly string[]): Promise<DiskRoom> {

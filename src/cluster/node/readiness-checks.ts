@@ -127,8 +127,7 @@ export class ReadinessChecks {
       const lasting = [...nodes].filter(([, since]) => now - since >= LISTENER_GRACE_MS).map(([id]) => id);
       const isReason = nodes.has(this.#options.nodeId) || (name === NEEDED_ON_ALL_NODES && lasting.length > 0);
       const text = `the ${name} listener is not enabled on node ${[...nodes.keys()].join(', ')}: give every node the same listeners`;
-      // A missing named listener is only a warning: it is added by a rolling restart, which needs the other nodes to be
-      // ready.
+      // A missing extra listener (`kafka.external`) is only a warning: the rolling restart that adds it needs the other nodes ready.
       (isReason && !name.includes('.') ? reasons : warnings).push(text);
     }
     return { reasons, warnings };

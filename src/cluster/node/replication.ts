@@ -61,7 +61,7 @@ export class Replication {
   readonly clock: GroupClock;
   readonly care: LogCare;
   readonly peers: Peers;
-  /** `open` sets `founding` and `plane`. */
+  /** `founding` (the initial voters) and `plane` (the control plane) are set by `open`. */
   founding!: Founding;
   plane!: ControlPlane;
   diskFailure: VarveError | undefined;

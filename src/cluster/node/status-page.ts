@@ -9,7 +9,7 @@ import type { NodeStatus, PartitionStatus } from '../status.js';
 
 /** The size limit of a status page: half of the frame header limit. It is measured as JSON, which overestimates it. */
 const PAGE_BYTES = 512 * 1024;
-/** Limit on the unknown partitions listed. The event `unknown-topics` names them all. */
+/** The most partition directories of unknown topics that a status lists. The event `unknown-topics` names them all. */
 const MAX_UNKNOWN = 1000;
 
 type Described = Pick<Replica, 'status'> & { readonly log: Pick<Replica['log'], 'topic' | 'partition'> };

@@ -21,7 +21,7 @@ const MIB = 2 ** 20;
  * writing are refused when the node's total reaches `refused`.
  */
 const WAITING_BYTES = { partition: 4 * MIB, node: 32 * MIB, refused: 128 * MIB };
-/** The overhead that is added to each waiting write's size. */
+/** The bytes charged for each queued write in addition to its batches, to account for its bookkeeping. */
 const WRITE_BYTES = 1024;
 /** How many partitions compress at one time. The thread pool also serves file calls and logins. */
 const PARALLEL_GROUPS = 2;

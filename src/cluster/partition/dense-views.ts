@@ -124,7 +124,7 @@ function copyPatched({ view, start, end, hidden }: Run, copy: Buffer): void {
     fields.setUint32(at + 4, low);
     if (low < 0) fields.setInt32(at, fields.getInt32(at) + Math.floor(low / 2 ** 32));
     if (at + BATCH_HEADER_BYTES > copy.length) return;
-    // The minimum step matters only if the mapped page was lost between the two passes, and now reads as zeros.
+    // Advance by at least a batch header: a mapped page that was lost since the first pass reads as zeros, including this length.
     at += Math.max(BATCH_HEADER_BYTES, LENGTH_OVERHEAD + fields.getInt32(at + LENGTH_AT));
   }
 }

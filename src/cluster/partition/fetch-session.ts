@@ -172,7 +172,7 @@ export class FetchSession<Key = unknown> {
     entry.isFresh = true;
     this.#changed.add(entry);
     if (this.#waiter === undefined || this.#isCheckDue) return;
-    // Defer the check: this may run inside Raft, and one frame of acknowledgements moves many partitions.
+    // Defer the check to a microtask: this may run inside Raft, and one frame of acknowledgements can advance many partitions.
     this.#isCheckDue = true;
     queueMicrotask(() => {
       this.#isCheckDue = false;

@@ -115,8 +115,8 @@ export class ForwardedPartition implements Partition {
     const { bytes, acks, timeoutMs } = appendArguments(batches, options);
     const part: ProduceHeader[2][number] = [this.topic, this.index, bytes.length, this.topicId, this.epoch];
     if (options.expectedOffset !== undefined) {
-      // An older leader would ignore `expectedOffset`. A leader that is downgraded after this check loses this epoch,
-      // so it refuses.
+      // An older leader would ignore `expectedOffset`. If the leader is downgraded after this check, its restart ends the leader epoch that
+      // the request names, so the append is refused.
       this.#local.host.requireLevel(CONDITIONAL_APPEND_LEVEL);
       part.push(options.expectedOffset);
     }
@@ -170,7 +170,7 @@ export class ForwardedPartition implements Partition {
       this.topicId,
       isolation,
     ];
-    // The leader answers a fetch that has the field `continues` without waiting for the object store.
+    // Add the field `continues`, whose presence makes the leader answer without waiting for the object store.
     if (minBytes === 0) request.push(false);
     const reply = this.request(FrameType.Fetch, request, maxWaitMs + DEFAULT_TIMEOUT_MS);
     const { header, body } = await abortable(reply, options.signal);

@@ -36,7 +36,7 @@ export class LeaderCalls {
    * @throws VarveError as `reply`; if the leader was replaced, OUTCOME_UNKNOWN for a write and NOT_LEADER otherwise
    */
   add<T>(leader: NodeId, type: FrameType, reply: Promise<T>): Promise<T> {
-    // A transfer is expected to replace the leader.
+    // Do not track a leadership transfer, since replacing the leader is its purpose.
     if (type === FrameType.TransferLeadership) return reply;
     return new Promise((resolve, reject) => {
       const call = { leader, type, reject };

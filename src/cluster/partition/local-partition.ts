@@ -292,8 +292,8 @@ export class LocalPartition implements Partition, FetchSource {
     const { objectCache } = this.host;
     const { hidden, end } = replica.log;
     if (request.offset > hidden.toDense(end) && replica.isLeader) {
-      // Confirm leadership before reporting out of range: the consumer may come from a newer leader, and would reset its
-      // position.
+      // Confirm leadership before reporting OFFSET_OUT_OF_RANGE: the consumer may have read from a newer leader, and would wrongly reset
+      // its position.
       return replica.readIndex().then(() => readReplica(this.#readable(request), request, objectCache));
     }
     const cold = warm(replica, request);
@@ -349,7 +349,7 @@ export class LocalPartition implements Partition, FetchSource {
     return { offset: log.hidden.toDense(found.offset), timestamp: found.timestamp, epoch: log.epochAt(found.offset) };
   }
 
-  /** The end of the last record below an offset; the offset itself if the log no longer holds it. */
+  /** The offset after the last record below `offset`; `offset` itself if it lies outside the committed local log. */
   recordsEndBefore(offset: number): number {
     const { log } = this.#leading;
     const { hidden, start, highWatermark } = log;
@@ -360,7 +360,7 @@ export class LocalPartition implements Partition, FetchSource {
   async endOfEpoch(epoch: number): Promise<{ readonly epoch: number; readonly end: number }> {
     checkInteger('epoch', epoch, -1);
     const replica = this.#leading;
-    // Confirm leadership for the current epoch, which may have grown elsewhere. Too low an end would make consumers rewind.
+    // Confirm leadership before reporting the current epoch's end: a stale leader's could be too low, and make consumers rewind.
     if (epoch >= replica.term) await replica.readIndex();
     const { log } = replica;
     const found = log.endForEpoch(epoch);
@@ -421,7 +421,7 @@ export class LocalPartition implements Partition, FetchSource {
     throw replica.notLeader();
   }
 
-  /** The log, if this replica leads. Unlike reads, producer state is complete as soon as the leader is elected. */
+  /** The log, if this replica leads. It need not have committed in its term: producer state is complete from the election on. */
   get #leaderLog(): Log {
     const { replica } = this;
     if (replica.isLeader) return replica.log;
@@ -434,7 +434,7 @@ export class LocalPartition implements Partition, FetchSource {
     throw new VarveError('INVALID_ARGUMENT', `${replica.name} belongs to a state machine: clients can only read it`);
   }
 
-  /** Whether the log already has these batches' sequence. A retry gets its original offset, even if the settings have changed. */
+  /** Whether the producer has already written this sequence number. A retry gets its original offset, even if the settings changed. */
   #isRetry(batches: Buffer): boolean {
     const { producerId, producerEpoch, baseSequence } = readBatchHeader(batches, 0);
     const [known] = producerId < 0 ? [] : this.#leaderLog.producerState.describe(producerId);

@@ -26,7 +26,7 @@ export function remoteReaderOf({ log, remote }: Replica, cache: ObjectCache): Re
   return remote === undefined || remote.start >= log.start ? undefined : new RemoteReader(cache, log, remote);
 }
 
-/** Object store loads that already notify the partition's watchers when they complete. */
+/** The pending object store loads that already have a callback to notify the partition's watchers. */
 const watched = new WeakSet<Promise<void>>();
 
 /**
@@ -61,7 +61,7 @@ export function blockSource({ log }: Replica, block: RemoteBlock): BatchSource {
     partition: log.partition,
     hidden: block.hidden,
     epochAt: (offset) => block.epochs.epochAt(offset),
-    // Nothing to report: a remote block has passed its CRC check, and has no other copy to be repaired from.
+    // There is no corruption to report: a remote block has passed its CRC check, and has no other copy to be repaired from.
     suspect: () => {},
     viewsFrom: (offset, maxBytes = 1) => {
       const { view, next } = sliceOf(block, offset, maxBytes);

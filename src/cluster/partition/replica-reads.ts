@@ -89,7 +89,7 @@ export function readReplica(
   }
 }
 
-/** @param at where the read begins: the request's offset, or the end of a gap there */
+/** Reads from the local log. @param at the request's offset, or a later one if offsets without records were skipped */
 function readLog(
   replica: Replica,
   request: ReadRequest,
@@ -167,7 +167,10 @@ function readOf(
   };
 }
 
-/** Translates aborted transactions to client offsets. @param lowest earlier first offsets cannot be translated, and are raised to it */
+/**
+ * Translates aborted transactions to client offsets.
+ * @param lowest the lowest raw offset that can be translated; a transaction that began earlier is reported as beginning there
+ */
 function shownAborted(
   { hidden }: BatchSource,
   aborted: readonly (AbortedRange & { readonly lastOffset: number })[],

@@ -27,7 +27,7 @@ export async function readLostBatches(log: Log, wanted: WantedBatches): Promise<
   }
   if (views.length > 0 && (form === 'any' || baseOffsetAt(views[0]!, 0) === offset)) {
     const { compactedTo, tombstonesRemovedTo } = log.compaction;
-    // Report the lower `compactedTo`, since the views may predate a compaction that finished during the read.
+    // Report the lower `compactedTo`, since the batches may have been read before a concurrent compaction finished.
     return { views, compactedTo: Math.min(before, compactedTo), tombstonesRemovedTo };
   }
   throw new VarveError(

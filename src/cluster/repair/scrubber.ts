@@ -82,7 +82,7 @@ export class Scrubber {
     }
   }
 
-  /** Scrubs the logs that are not in `visited`, and adds them. */
+  /** Scrubs the logs that are not in `visited`, beginning at `start`, and adds them to `visited`. */
   async #goRound(start: Position, visited: WeakSet<Log>): Promise<void> {
     this.#savedAt = this.#options.environment.monotonic();
     const logs = this.#options

@@ -36,7 +36,7 @@ export async function handOverAll(
   } while (environment.monotonic() < deadline);
 }
 
-/** @param attempt each attempt picks a different node */
+/** Transfers each replica's leadership to a caught-up voter. @param attempt the retry count, so that a retry picks another node */
 export async function handOver(
   replicas: readonly Replica[],
   attempt = 0,
@@ -55,7 +55,7 @@ export async function handOver(
   );
 }
 
-/** Chooses the transferee of a leadership, so that neighbouring partitions go to different nodes. */
+/** Chooses the node to transfer a leadership to, so that neighbouring partitions go to different nodes. */
 function transfereeOf(replica: Replica, attempt: number, mayLead: (id: NodeId) => boolean): NodeId | undefined {
   if (!replica.isLeader) return undefined;
   const { followers, partition } = replica.status();

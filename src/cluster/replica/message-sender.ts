@@ -20,7 +20,7 @@ export class MessageSender {
   /** The pending disk read for each peer. */
   #reading: Map<NodeId, Promise<void>> | undefined;
 
-  /** @param later runs deferred work, unless it has become obsolete */
+  /** @param later runs a callback that was waiting for a disk read, unless the callback has become obsolete */
   constructor(log: Log, host: Pick<ReplicaHost, 'send'>, later: (run: () => void) => void) {
     this.#log = log;
     this.#host = host;
@@ -76,7 +76,7 @@ export class MessageSender {
     try {
       read = this.#log.viewsFrom(message.start, message.bytes, 'end');
     } catch (error) {
-      // The message is lost. The log has noticed the corruption, and the leadership moves once it is confirmed.
+      // Drop the message. The log has noticed the corruption, and this replica gives up leadership once that is confirmed.
       if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return;
       throw error;
     }

@@ -23,7 +23,7 @@ import type { ReplicaDeletion } from './replica-deletion.js';
 
 /** Interval of retention checks. All leaders of a node check in the same turn. */
 const RETENTION_CHECK_MS = 10_000;
-/** The shorter interval while the topic's current settings are not known yet. */
+/** The interval of retention checks while the topic's current settings are not known yet. */
 const SETTINGS_CHECK_MS = 1000;
 /** While a follower lags, the in-sync replicas are checked this often, or twice per `replicaLagMs`. */
 const IN_SYNC_CHECK_MS = 1000;
@@ -109,8 +109,8 @@ export class PartitionLeader {
   }
 
   /**
-   * Delays the refusal of a conditional append until the record that took its offset is committed. That record could
-   * still be truncated, and then no append would have got the offset.
+   * Delays the refusal of a conditional append (`expectedOffset`) until the record that took its offset is committed. Until then that
+   * record could be truncated, and the refusal would have been wrong.
    */
   #refuseWhenCommitted(request: ProduceRequest, part: number, { code, message }: VarveError): void {
     const replica = this.#replica;
@@ -144,7 +144,7 @@ export class PartitionLeader {
     this.#refuseWhileTransferring();
     const needsMore = request.acks === -1 && this.#checkInSync();
     const before = log.end;
-    // Assert this here, or the log would report the violation to the client as an invalid argument.
+    // Assert the epoch order here, or the log would report a violation to the client as an invalid argument.
     invariant(
       replica.term >= log.lastEpoch,
       () => `${replica.name}: leader of term ${replica.term}, epoch ${log.lastEpoch} in the log`,
@@ -391,7 +391,7 @@ export class PartitionLeader {
     if (!this.#produces.needsMoreReplicas) return;
     const reached = this.#followers().map((follower) => follower.reached);
     const [min, { highWatermark }] = [this.#minInSync, this.#replica];
-    // The leader counts towards `min`.
+    // The leader is one of the `min` replicas, so take the offset that `min` − 1 followers have reached.
     const end = min === 1 ? highWatermark : (reached.sort((a, b) => b - a)[min - 2] ?? 0);
     this.#produces.completeReplicated(Math.min(end, highWatermark));
   }

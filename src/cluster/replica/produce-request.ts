@@ -53,7 +53,7 @@ export class ProduceRequest {
 }
 
 interface Waiting {
-  /** The offset after the part's last record. The part completes when the cursor reaches it. */
+  /** The offset after the part's last record. The part is acknowledged when `completeTo` reaches it. */
   readonly end: number;
   readonly baseOffset: number;
   readonly request: ProduceRequest;
@@ -82,7 +82,7 @@ export class ProduceQueue {
     else entries.splice(at, 0, entry);
   }
 
-  /** Completes everything that ends at or below `cursor`. */
+  /** Acknowledges the parts that end at or below the offset `cursor`. */
   completeTo(cursor: number, logStart: number): void {
     const entries = this.#entries;
     let head = this.#head;
@@ -110,8 +110,8 @@ export class ProduceQueue {
   }
 
   /**
-   * Fails the parts whose deadline has passed. They stay in the queue, which is ordered by offset, until they are
-   * passed.
+   * Fails the parts whose deadline has passed. Their entries stay in the queue, which is ordered by offset, until `completeTo` reaches
+   * them.
    * @returns the next deadline; Infinity if there is none
    */
   expire(now: number, message: string): number {
@@ -136,7 +136,7 @@ export class WaitingProduces {
   readonly #forLeader = new ProduceQueue();
   readonly #forAll = new ProduceQueue();
   readonly #forMore = new ProduceQueue();
-  /** Whether any queue other than `#forAll` has been used. */
+  /** Whether any part has waited in a queue other than `#forAll`, the one for the high watermark. */
   #hasOthers = false;
 
   constructor(replica: { readonly log: Log; readonly firstOffset: number }) {

@@ -22,7 +22,7 @@ export class ReadAhead {
   /** The end offset of the last span returned, if that span had to be prefetched; otherwise Infinity. */
   coldEnd = Number.POSITIVE_INFINITY;
 
-  /** @param onRead called when a span that was cold has been read */
+  /** @param onRead called when a prefetch from disk has finished */
   constructor(log: Pick<Log, 'span' | 'warm'>, onRead: () => void) {
     this.#log = log;
     this.#onRead = onRead;
@@ -34,8 +34,8 @@ export class ReadAhead {
     if (left < maxBytes && this.#isCold(start)) return undefined;
     const span = this.#log.span(start, maxBytes);
     this.coldEnd = left > 0 ? span.end : Number.POSITIVE_INFINITY;
-    // Carry the remaining prefetched bytes over, unless the span is short: then both it and the prefetch hit the
-    // segment limit.
+    // Record what remains of the prefetched bytes after this span. A short span ended at its segment's end, as the prefetch did, so nothing
+    // remains.
     if (left > span.bytes && 2 * span.bytes >= maxBytes) this.#note(span.end, left - span.bytes);
     return span;
   }

@@ -1,4 +1,4 @@
-/** How many committed records a log holds, without reading it. Compaction and transaction markers make that an upper bound. */
+/** Counts a log's committed records without reading it. With compaction or transaction markers, the count is an upper bound. */
 import type { Log } from '../../log/log.js';
 import { gapBefore } from './trailing-gap.js';
 

@@ -16,7 +16,7 @@ import type { Replica } from './replica.js';
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['CHANGE_FAILED', 'INVALID_ARGUMENT']);
 /**
- * A failed step is reported only within this time. Callers poll several times a second, so an older failure is from an
+ * A failed reassignment step is reported only for this long. Callers poll several times a second, so an older failure belongs to an
  * abandoned move.
  */
 const TOLD_WITHIN_MS = 5000;

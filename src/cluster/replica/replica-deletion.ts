@@ -36,7 +36,7 @@ export class ReplicaDeletion {
   readonly #onDeleted: () => void;
   readonly #onFailure: (error: unknown) => void;
   readonly #controls = new ControlTracker();
-  /** The range above the stored high watermark at opening, still to be scanned for log start batches. */
+  /** The offsets still to be scanned for log start batches: those that were above the stored high watermark when the log was opened. */
   #unread: { readonly from: number; readonly to: number } | undefined;
   #waiting: WaitingDelete[] = [];
   #running: Promise<void> = Promise.resolve();
@@ -61,8 +61,8 @@ export class ReplicaDeletion {
   }
 
   /**
-   * The committed description of the remote (tiered) log. After a reset it is undefined until a version that reaches
-   * the local start is replicated.
+   * The committed list of uploaded segments (the remote log). After the local log was reset, it is undefined until a version that reaches
+   * the local log start is replicated.
    */
   get remote(): RemoteLog | undefined {
     const remote = this.#storedRemote;
@@ -144,7 +144,7 @@ export class ReplicaDeletion {
     const movesStart = offset > log.start;
     const seeds =
       movesStart && remote !== undefined && remote.start < offset ? log.producerState.seedHeaders(offset) : [];
-    // Only the last batch moves the start, so that all seeds are committed by then.
+    // Producer state (`seeds`) may need several batches. Only the last moves the log start, so all of it is committed by then.
     for (const seed of seeds.slice(0, -1)) appendBatch(log.start, [seed]);
     appendBatch(offset, movesStart ? [...gapHeaders(log, offset), ...seeds.slice(-1)] : []);
     const { end } = log;
@@ -190,7 +190,7 @@ export class ReplicaDeletion {
     }
   }
 
-  /** Settles the deletions committed below the high watermark `to`. */
+  /** Resolves the waiting deletions that the high watermark `to` has committed, once they are done on this disk. */
   complete(to: number): void {
     while (this.#waiting.length > 0 && this.#waiting[0]!.end <= to) {
       const { offset, done } = this.#waiting.shift()!;

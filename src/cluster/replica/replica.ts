@@ -67,11 +67,11 @@ export class Replica {
   isAwake = false;
   /** A state machine runs on this log: clients may read it, and nobody else writes to it. */
   isMachine = false;
-  /** Until this time of the host's clock, clients may be waiting for records on followers. */
+  /** Until this monotonic time, clients may be reading from followers, so the leader announces each commit at once. */
   followerReadsUntil = Number.NEGATIVE_INFINITY;
-  /** Ticks since `followerReadsUntil` was set. The replica is not quiesced until the core has seen that, at its next heartbeat. */
+  /** Ticks since `followerReadsUntil` was set. The replica keeps ticking until the Raft core picks that up at its next heartbeat. */
   ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
-  /** Set while a backup copies this log: its state machine does not trim it. */
+  /** Set while a backup copies this log, to keep its state machine from trimming it. */
   trimHold: { readonly ended: Promise<void>; renew(): void; end(): void } | undefined;
 
   #raft: Raft;
@@ -299,8 +299,8 @@ export class Replica {
       this.#raft.step(message);
       this.#drain();
       if (type === 'append-reply' && this.#role === 'leader') this.#leading.onAcknowledged(from.id);
-      // The replica abstains until the leader's log is durable here, so request an fsync, which flush=none would not. The store reports
-      // any failure.
+      // Abstention ends only when the leader's log is durable here, and flush=none would never fsync it, so request an fsync. The store
+      // reports any failure.
       if (type === 'heartbeat' && this.isAbstaining && this.log.durable < this.log.end)
         this.log.flush().catch(() => {});
     } catch (error) {
@@ -665,7 +665,7 @@ export class Replica {
     this.host.onLeadership(this);
   }
 
-  /** Wraps calls into the core (some callers inline this). A core is never used again after it or its log has thrown. */
+  /** Runs a call into the Raft core and handles its errors (some callers inline this). A core is not reused after it or its log throws. */
   #guard(action: () => void): void {
     this.#enter(false);
     try {
@@ -729,8 +729,8 @@ export class Replica {
   }
 
   /**
-   * Discards the log in order to copy it again. Nothing is lost: the leader has committed and compacted beyond the end of this log, so a
-   * majority has all of it.
+   * Discards the log in order to replicate it again. Nothing is lost: the leader has committed and compacted beyond the end of this log, so
+   * a majority has all of it.
    */
   #copyAnew(error: MissedMarkerError): void {
     this.host.warn(this, 'reset', error);

@@ -86,7 +86,7 @@ class BudgetShare implements InflightBudget {
   #messages = 0;
   #bytes = 0;
   readonly #group: BudgetGroup;
-  /** Counts the messages sent. */
+  /** The number of messages sent so far. */
   #sent = 0;
   /** The catch-up messages in flight, oldest first. */
   readonly #old: { readonly number: number; readonly sentMs: number }[] = [];
@@ -144,8 +144,8 @@ class BudgetShare implements InflightBudget {
   }
 
   /**
-   * Lets the longest-waiting group send one message beyond the window. Otherwise the group just acknowledged would
-   * always refill it first.
+   * Lets the longest-waiting group send one message beyond the catch-up window. Otherwise the group whose message was just acknowledged
+   * would always refill the window first.
    */
   #passTurn(): void {
     const { paced, catchUp } = this.#budget;

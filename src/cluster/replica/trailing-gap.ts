@@ -43,7 +43,7 @@ export function gapBefore(log: Log, offset: number): number {
   return measure(log, offset, NO_RECORDS);
 }
 
-/** The part of the gap directly below an offset that Raft's control batches take. */
+/** How many of the offsets directly below `offset` are taken by Raft's control batches. */
 export function raftBatchesBefore(log: Log, offset: number): number {
   return measure(log, offset, RAFT_BATCHES);
 }

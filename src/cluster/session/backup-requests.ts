@@ -89,7 +89,7 @@ async function readLog(host: Host, header: Buffer): Promise<{ header: LogPieceHe
   }
   try {
     const { views, nextOffset } = log.viewsFrom(offset, MAX_BATCH_BYTES);
-    // The log does not verify batches that it has just appended.
+    // Check the CRCs here, since the log does not verify batches that it has just appended.
     const corruption = findCorruption(views, offset);
     if (corruption === undefined) {
       if (nextOffset >= end || host.shortage() !== '') replica.trimHold?.end();

@@ -97,7 +97,7 @@ const POSITION_NAMES_MAX = 1000;
 const MAX_WAITING = 1024;
 /** Per-client limit on the header bytes of waiting requests. Decoded, they take many times as much. */
 const MAX_WAITING_BYTES = 2 * 1024 * 1024;
-/** The overhead that is added to each produce request's size. */
+/** The bytes charged for each produce request in addition to its own size, to account for its bookkeeping. */
 const REQUEST_BYTES = 1024;
 const DEFAULT_PRODUCE_TIMEOUT_MS = 30_000;
 
@@ -405,7 +405,7 @@ export class ClientSession {
   async #commitPositions(frame: Frame): Promise<void> {
     const [name, owner, sequence, changes] = commitPositionsHeader(frame.header);
     for (const [topic] of changes) this.#access.require('consume', topic);
-    // Drop the offsets of deleted topics, so that they do not block the others.
+    // Drop the offsets of deleted topics, so that they do not fail the commit of the other offsets.
     const kept = changes.filter(([, topicId]) => !this.#host.isDeleted(topicId));
     for (const [topic, topicId, partition] of kept) {
       if (this.#host.hasPartition(topic, topicId, partition)) continue;

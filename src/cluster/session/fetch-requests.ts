@@ -86,8 +86,8 @@ export class FetchRequests {
         this.#host.authorize(topic);
         const from = (continues === true ? this.#ends.get(partition) : undefined) ?? offset;
         const read = await partition.readNow({ offset: from, ...limits });
-        // If the data is still in the object store, a pipelined fetch gets an empty reply, to keep the order. Others
-        // wait outside the queue.
+        // If the data is still loading from the object store, a pipelined fetch gets an empty reply, to keep replies in order. Any other
+        // fetch waits for the load without blocking later ones.
         loading = continues === undefined ? read.loading : undefined;
         if (loading !== undefined) return;
         if (continues !== undefined) this.#ends.set(partition, read.nextOffset);

@@ -34,12 +34,12 @@ const RETENTION_CHECK_MS = 10_000;
 /** Garbage collection lists every object, so the pause before the next one grows with their number. */
 const COLLECTION_PAUSE = { minMs: 5000, perObjectMs: 20 };
 /**
- * Without a known reason to collect unreferenced objects, the pause doubles within these bounds. Collection never stops, since a deposed
- * leader's upload may arrive at any time.
+ * The pause between garbage collections while no garbage is expected; it doubles within these bounds. Collection never stops, since a
+ * deposed leader's upload may arrive at any time.
  */
 export const SWEEP_PAUSE = { minMs: 10_000, maxMs: 24 * 3600 * 1000 };
 
-/** Objects that the remote log does not name, as of the version whose batch ends at `logEnd`. */
+/** Objects that the remote log no longer refers to, as of its version in the control batch that ends at `logEnd`. */
 interface Garbage {
   readonly keys: readonly string[];
   readonly logEnd: number;
@@ -49,7 +49,7 @@ export class TierLeader {
   readonly term: number;
   readonly #replica: Replica;
   readonly #cache: ObjectCache;
-  /** The `place` of the first object that is not deleted, as of the last retention check. */
+  /** The byte position (`RemoteObject.place`) of the first retained object, as of the last retention check. */
   #startPlace = 0;
   #retention = { dueAt: 0, start: -1 };
   #collection = { allowedAt: 0, dueAt: 0, pauseMs: SWEEP_PAUSE.minMs, start: -1 };
@@ -105,7 +105,7 @@ export class TierLeader {
       const first = { at: 0, since: this.term, ...startAt(log, start), objects: [] };
       await this.#propose(() => first, start);
     }
-    // A damaged page must not stop uploads, or the disk would fill.
+    // Defer errors of retention and garbage collection: a corrupted index page must not stop uploads, or the disk would fill.
     const failures: unknown[] = [];
     await this.enforceRetention().catch((error: unknown) => failures.push(error));
     await this.#collect(owner).catch((error: unknown) => failures.push(error));
@@ -143,7 +143,7 @@ export class TierLeader {
     if (segments.length === 0 || log.health !== 'sound') return false;
     const { end } = segments.at(-1)!;
     const { body, summary, hasRecords } = await segmentObjectOf(log, endOf(remote), end, store.environment);
-    // Recording an upload appends a batch, so an idle log would otherwise upload for ever.
+    // Skip segments without records. Recording an upload appends a control batch, so an idle log would otherwise upload for ever.
     if (!hasRecords && !isFull) {
       this.#emptyTo = end;
       return false;
@@ -163,11 +163,11 @@ export class TierLeader {
         objects.splice(-full.length, full.length, await put({ ...summaryOf(full), ...index }, bodyOf(page)));
       }
       crashPoint('upload');
-      // During the upload, other changes can only have moved the start of the remote log.
+      // Keep the latest start of the remote log, which is all that can have changed during the upload.
       await this.#propose((latest) => withStart({ ...latest!, objects }, latest!));
       return true;
     } catch (error) {
-      // A failed upload may have left an orphan, so the next collection is due early.
+      // A failed upload may have left an unreferenced object, so run the next garbage collection early.
       this.#collection.start = -1;
       throw error;
     }
@@ -187,7 +187,7 @@ export class TierLeader {
     return { segments: segments.at(-1)?.end === this.#emptyTo ? [] : segments, isFull: false };
   }
 
-  /** Moves the local start of all replicas, but never beyond what is recorded as uploaded. */
+  /** Applies local retention: moves the local log start of all replicas, but never beyond what is recorded as uploaded. */
   async #deleteLocal({ localRetentionMs = -1, localRetentionBytes = -1 }: PartitionSettings): Promise<void> {
     const { log } = this.#replica;
     const { now, testClock } = this.#cache.store.environment;
@@ -199,7 +199,7 @@ export class TierLeader {
       await this.#propose((latest) => latest!, point);
   }
 
-  /** Moves the start past expired objects. Once the disks hold every remaining record, the log's own retention applies instead. */
+  /** Moves the remote log's start past expired objects. Once all remaining records are local, the log's own retention applies instead. */
   async enforceRetention(): Promise<void> {
     const { log } = this.#replica;
     const remote = this.#remote;
@@ -222,8 +222,8 @@ export class TierLeader {
   }
 
   /**
-   * Deletes garbage once every replica has durably stored the remote log that made it garbage. An unclean recovery may continue from any
-   * replica, and an older or uncommitted version there could still name those objects.
+   * Deletes unreferenced objects once every replica has durably stored the version of the remote log that omits them. An unclean recovery
+   * may continue from any replica, and an older or uncommitted version there could still refer to those objects.
    */
   async #collect(owner: string): Promise<void> {
     this.#garbage ??= await this.#findGarbage(owner);
@@ -234,12 +234,12 @@ export class TierLeader {
       await this.#cache.store.delete(keys);
       this.#garbage = undefined;
     } else if (this.#replica.haveAllReached(this.#replica.log.end, 'written')) {
-      // Under a relaxed flush mode, followers report their durable offsets only when they acknowledge another batch.
+      // Append an unchanged version: with a relaxed flush mode, followers report durable offsets only when they acknowledge a batch.
       await this.#propose((latest) => latest!);
     }
   }
 
-  /** Lists the partition's objects, if that is due. */
+  /** Lists the partition's objects and returns the unreferenced ones; undefined if no garbage collection is due. */
   async #findGarbage(owner: string): Promise<Garbage | undefined> {
     const { log } = this.#replica;
     const { store } = this.#cache;
@@ -249,7 +249,7 @@ export class TierLeader {
     const last = this.#collection;
     const hasReason = last.start !== remote.start;
     if (this.#now < (hasReason ? last.allowedAt : last.dueAt)) return undefined;
-    // The start must be durable here before the objects below it are deleted.
+    // The new log start must be durable here before the objects below it are deleted.
     await this.#replica.idle();
     const prefix = partitionPrefix(log, owner);
     const keys = await store.list(prefix);

@@ -155,7 +155,7 @@ export class Tiering {
       leader.noteRolls();
       if (job.dueAt <= now && leader.isLeading) this.#enqueue(job);
     }
-    // Only a few sweeps start in each tick, so that thousands of deleted topics delay no upload.
+    // Clean up only a few deleted topics per tick, so that thousands of them do not delay uploads.
     const sweeps = [...this.#sweeps.values()];
     for (const job of sweeps.filter(({ dueAt }) => dueAt <= now).slice(0, PARALLEL_STEPS)) this.#enqueue(job);
     if (hasWork) this.look();

@@ -29,7 +29,7 @@ export interface LogStartControl {
   readonly start: number;
   readonly end: number;
   readonly logStart: number;
-  /** The encoded remote log. */
+  /** For a tiered log: the encoded list of uploaded segments (the remote log). */
   readonly remote: string | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
  * The two connections to one peer, and what waits to be sent over them.
  *
- * Messages of all groups are collected during a pass and leave at its end: one Raft frame for the control connection (votes,
+ * Messages of all groups are collected in an event-loop turn and sent at its end: one Raft frame for the control connection (votes,
  * heartbeats, acknowledgements), and frames of at most DATA_FRAME_BYTES (unless one batch is larger) for the data connection. A
  * message for a connection that is down or full is dropped: Raft tolerates loss. So is one that is addressed to another directory
  * than the one at the other end.
@@ -172,7 +172,7 @@ export class PeerLink {
     if (message.to.directory !== this.#peer?.directory) return;
     const recovery = message.type === 'append' || message.type === 'heartbeat' ? message.recovery : undefined;
     if (recovery !== undefined && recovery.incarnation !== this.#peer.incarnation) return;
-    // Resets take the data connection, to stay in order with appends.
+    // Appends take the data connection, and so do log resets, to stay in order with them. The rest take the control connection.
     if (message.type !== 'append' && message.type !== 'reset') {
       if (this.#connections.control === undefined) return;
       this.#control.add(topicId, partition, packMessage(message), 0);

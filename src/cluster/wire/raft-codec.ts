@@ -118,7 +118,10 @@ export function appendStart(packed: unknown): number | undefined {
   return typeOf(packed) === 'append' ? ((packed as unknown[])[2] as number) : undefined;
 }
 
-/** Whether only a leader sends this message. Heartbeats are included, since the last append may precede the replica's opening. */
+/**
+ * Whether only a leader sends this message, so that a missing replica should be opened. Heartbeats count too, since the leader may have
+ * sent its last append before the replica could be opened.
+ */
 export function isFromLeader(packed: unknown): boolean {
   return ['append', 'reset', 'heartbeat'].includes(typeOf(packed) ?? '');
 }

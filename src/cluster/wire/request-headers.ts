@@ -72,7 +72,7 @@ export function fetchManyHeader(bytes: Buffer): FetchManyHeader {
   return header as FetchManyHeader;
 }
 
-/** The marker's fields are checked by the partition. */
+/** Parses an EndTransaction header. The transaction marker's fields are validated later, by the partition. */
 export function endTransactionHeader(bytes: Buffer): EndTransactionHeader {
   const header = unpackHeader(bytes);
   const [topic, partition, topicId, epoch] = header;
@@ -150,7 +150,7 @@ export function listLogsHeader(bytes: Buffer): ListLogsHeader {
   return [after];
 }
 
-/** Also parses LogBounds, which has the first three fields. */
+/** Parses a ReadLog header, or a LogBounds header, which has only the first three fields. */
 export function readLogHeader(bytes: Buffer): ReadLogHeader {
   const header = unpackHeader(bytes);
   const [topic, partition, topicId, offset = 0, previousEpoch = -1] = header;
