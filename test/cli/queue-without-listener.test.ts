@@ -14,10 +14,11 @@ test('varve queue says that a node which holds queues was started without their 
     listen: { host: '127.0.0.1', port: 0 },
   });
   onTestFinished(() => node.close());
-  await expect
-    .poll(() => node.cluster.view.isCurrent && !('amqp' in node.cluster.view.nodes[0]!.advertised))
-    .toBe(true);
-  expect(await varve('queue', 'list', '--broker', `127.0.0.1:${node.port}`)).toMatchObject({
+  const broker = ['--broker', `127.0.0.1:${node.port}`];
+  // The controller keeps the AMQP address of the last run until the node has withdrawn it.
+  const describe = async () => JSON.parse((await varve('cluster', 'describe', '--json', ...broker)).stdout);
+  await expect.poll(async () => 'amqp' in (await describe()).nodes[0].advertised).toBe(false);
+  expect(await varve('queue', 'list', ...broker)).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(/^varve: UNKNOWN_QUEUE: .* no running node serves them: .*--stomp-listen\n$/),
   });
