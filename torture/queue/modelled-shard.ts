@@ -79,7 +79,8 @@ export class ModelledShard extends ShardMachine {
     const { last, holds, outbox, transactions, timers } = this.state;
     const numbers = Array.from(holds.values(), ({ number, message }) => [number, message.offset]);
     const sources = Array.from(outbox.sources, ([id, { letters, round }]) => [id, [...letters].map(brief), round]);
-    const rest = [last, numbers, sources, [...outbox.arrived.keys()], [...transactions.keys()], timers.due];
+    const ids = Array.from(this.state.queues.values(), (queue) => [...queue.ids]);
+    const rest = [last, numbers, sources, ids, [...outbox.arrived.keys()], [...transactions.keys()], timers.due];
     const hash = hashOf(view + JSON.stringify(rest));
     assert.equal(hash, first ?? hash, `replicas differ after ${name}`);
     hashes.set(name, hash);
