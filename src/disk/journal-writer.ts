@@ -71,7 +71,7 @@ export class JournalWriter {
   #draining = false;
   #abandoned = false;
 
-  // Records that the writer has collected.
+  // Records that have left the submission queue. Those from `#takenNext` on are not yet written to the journal.
   #taken: PendingRecord[] = [];
   #takenNext = 0;
   #collectedTicket = 0;

@@ -84,7 +84,7 @@ export class ShadowedMachine implements StateMachine {
     this.#report(this.#differenceIn('releaseTo()', (machine) => machine.releaseTo?.()));
     const echo = this.#shadow && take(this.#shadow.machine, withoutEffects(entry));
     const answer = take(this.original, entry);
-    // Only plain data can be compared; an answer may also be a function.
+    // Compare the two machines' results of this entry, unless the result is not plain data, such as a function.
     if (isPlain(answer))
       this.#report(this.#differenceIn('answer', (machine) => (machine === this.original ? answer : echo)));
     return answer;

@@ -70,7 +70,7 @@ describe('append of views', () => {
     await store.close();
   });
 
-  test('a log accepts its own views, also partial ones, and views of a closed log', async () => {
+  test('a log can append zero-copy buffers that were read from itself, parts of them, and those of a closed log', async () => {
     const store = await openStore(temporaryDirectory(), { create: true });
     const log = await store.openLog('events', 0);
     await log.append([{ value: 'a' }]);
