@@ -26,6 +26,6 @@ export const mqttMutants = [
         'if (session.holder?.id === id) session.holder = undefined;',
       ],
     ],
-    killer,
+    killer: { files: ['test/brokers/mqtt/wills-and-virtual-hosts.test.ts'], test: 'node is lost' },
   },
 ];

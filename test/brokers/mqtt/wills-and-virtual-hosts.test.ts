@@ -16,7 +16,7 @@ function setUp(packet = new Uint8Array(1)) {
     const answer = apply('connect', client, true, 1000, { vhost, clientId, packet, delayMs: 0 });
     return typeof answer === 'object' && (() => apply('disconnect', client, answer.connection, 1000, true));
   };
-  return { machine, apply, connect };
+  return { machine, entry, apply, connect };
 }
 
 test('a deleted virtual host leaves no session, and none of its wills is published or retained', () => {
@@ -29,6 +29,17 @@ test('a deleted virtual host leaves no session, and none of its wills is publish
   expect([...machine.sessions.keys()]).toEqual(['@ab/gone']);
   expect(Array.from(machine.dueWills(), ({ client }) => client)).toEqual(['@ab/gone']);
   expect(machine.retained.all.map(({ key }) => key)).toEqual(['ab\0t']);
+});
+
+test("when a node is lost, its clients' wills become due, and those on other nodes do not", () => {
+  const { machine, entry, connect } = setUp();
+  const lost = entry.session;
+  connect('/', 'on-lost-node');
+  Object.assign(entry, { session: { id: 2, node: 2 } });
+  connect('/', 'elsewhere');
+  expect([...machine.dueWills()]).toEqual([]);
+  machine.sessionEnded(lost, entry);
+  expect(Array.from(machine.dueWills(), ({ client }) => client)).toEqual([qualifyName('/', 'on-lost-node')]);
 });
 
 test('while too many wills are unpublished, only clients without a will can connect', () => {
