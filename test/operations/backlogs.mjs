@@ -2,7 +2,7 @@
  * Three processes with a small heap, and each kind of backlog: it grows until the memory alarm, all nodes are killed and restarted,
  * and consuming it must end the alarm and yield every confirmed message.
  *
- * On two cores, `delayed` takes over ten minutes to fill and an hour to drain; `--limit` shortens it.
+ * On two cores, `delayed` takes about a quarter of an hour to fill, and longer to drain; `--limit` shortens it.
  */
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
