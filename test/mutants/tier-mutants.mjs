@@ -54,7 +54,7 @@ export const tierMutants = [
     says: "a deposed leader takes its successor's objects for orphans",
     file: 'src/tier/collection.ts',
     changes: [['name.term > term ||', 'term < 0 ||']],
-    killer: uploads("successor's objects"),
+    killer: { files: ['test/tier/collection.test.ts'] },
   },
   {
     name: 'tier-collects-without-a-replica',
