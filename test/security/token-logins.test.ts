@@ -18,7 +18,7 @@ import { RawClient } from '../brokers/kafka/support/client.js';
 import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
 import { GrpcClient } from '../brokers/rocketmq/grpc-client.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { freePorts, TestCluster, until } from '../cluster/harness.js';
+import { freePorts, sleep, TestCluster, until } from '../cluster/harness.js';
 import { Issuer, newKey } from './issuer.js';
 
 const LISTENERS = {
@@ -199,6 +199,8 @@ test('a Kafka listener that requires a password offers no OAUTHBEARER, and admit
 });
 
 test('a connection is closed when its token expires', async () => {
+  // A listener logs each kind of error at most once a second, and the tests above were refused with the same code.
+  await sleep(1100);
   const since = cluster.events.length;
   const token = await shortLived({ ...ops, sub: 'brief' });
   const dropped = () => {
