@@ -43,7 +43,6 @@ const CLOCK_MARGIN_MS = 1000;
 export interface Encoded {
   readonly bytes: Buffer;
   readonly envelope: Envelope;
-  readonly isDelayed: boolean;
 }
 
 /** A recipient of deliveries: a consumer, or a single `get` call. */
@@ -193,8 +192,10 @@ export class ShardSession {
   }
 
   /** Submits all pieces of a message but the last. @returns the last piece, for the command that stores the message */
-  sendChunks({ bytes, envelope: [chunks], isDelayed }: Encoded): Buffer {
-    if (isDelayed) this.#session.limitBatch(DELAYED_BATCH_COMMANDS);
+  sendChunks({ bytes, envelope }: Encoded): Buffer {
+    const [chunks] = envelope;
+    const delayMs = envelope[4] ?? 0;
+    if (delayMs > 0) this.#session.limitBatch(DELAYED_BATCH_COMMANDS);
     for (let i = 0; i < chunks; i++)
       this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
     return chunks === 0 ? bytes : bytes.subarray(chunks * CHUNK_BYTES);
@@ -347,7 +348,7 @@ export function encode(message: Message, limits?: MessageLimits, room?: Buffer, 
   // Omit the id of a returning dead letter, so that it is not dropped as a duplicate of itself.
   const id = needsId && message.deadLetterQueue === undefined ? (message.id ?? '') : '';
   if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '' && producer === '') {
-    return { bytes, envelope: [chunks, body.length], isDelayed: false };
+    return { bytes, envelope: [chunks, body.length] };
   }
   const envelope = [
     chunks,
@@ -358,7 +359,6 @@ export function encode(message: Message, limits?: MessageLimits, room?: Buffer, 
     group === undefined ? 0 : hashOf(group),
     id,
   ] as const;
-  const isDelayed = delayMs > 0;
-  if (producer === '') return { bytes, envelope, isDelayed };
-  return { bytes, envelope: [...envelope, producer, sequence, message.isProducerUnique === true], isDelayed };
+  if (producer === '') return { bytes, envelope };
+  return { bytes, envelope: [...envelope, producer, sequence, message.isProducerUnique === true] };
 }
