@@ -18,6 +18,10 @@ const vitest = 'npx vitest run --testTimeout=0';
 const randomSeed = Math.floor(Math.random() * 2 ** 31);
 
 const CAMPAIGNS = {
+  'full-size': {
+    about: 'the tests of `npm test` with their large sizes and counts',
+    commands: [`FULL_SIZE=1 ${vitest} --project 'product*'`],
+  },
   properties: {
     about: 'property tests and models with a new seed and more cases',
     commands: [

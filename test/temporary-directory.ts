@@ -2,11 +2,14 @@
 import { accessSync, constants, mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll } from 'vitest';
+import { afterAll, expect } from 'vitest';
 
 const MEMORY = '/dev/shm';
 /** An in-memory file system is used only if it has this much free space. */
 const NEEDED_BYTES = 2 * 1024 * 1024 * 1024;
+
+/** These tests are about the file system, so their directories are on the disk. Those of all others are in memory. */
+const STORAGE_TESTS = /\/test\/(disk|journal|segment|store|harness|bench|torture)\//;
 
 const ofTest: string[] = [];
 
@@ -14,8 +17,8 @@ const ofTest: string[] = [];
  * Creates a directory that is removed when the test has ended and its nodes and stores are closed, in whichever order they were
  * made.
  */
-export function temporaryDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'varve-test-'));
+export function temporaryDirectory({ onDisk = isStorageTest() } = {}): string {
+  const directory = onDisk ? diskDirectory() : fastDirectory();
   ofTest.push(directory);
   return directory;
 }
@@ -26,7 +29,7 @@ export function removeTemporaryDirectories(): void {
 
 /** Creates a directory that is removed when the tests of the file, or of the `describe` around the call, have ended. */
 export function sharedDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'varve-test-'));
+  const directory = isStorageTest() ? diskDirectory() : fastDirectory();
   afterAll(() => removeDirectory(directory));
   return directory;
 }
@@ -38,6 +41,14 @@ export function fastDirectory(): string {
 
 export function removeDirectory(path: string): void {
   rmSync(path, { recursive: true, force: true });
+}
+
+function diskDirectory(): string {
+  return mkdtempSync(join(tmpdir(), 'varve-test-'));
+}
+
+function isStorageTest(): boolean {
+  return STORAGE_TESTS.test(expect.getState().testPath ?? '');
 }
 
 function hasRoomInMemory(): boolean {
