@@ -28,7 +28,7 @@ beforeAll(() => {
 /** Runs the `node` command of a shell block until its ready line. Ports of four digits become free ones. */
 async function start(block: string, ...more: string[]) {
   const [, words] = /node (.*?)(?: &)?$/m.exec(block.replaceAll('\\\n', '').replaceAll(/:\d{4}\b/g, ':0'));
-  const child = spawn(process.execPath, [...words.split(/ +/), '--journal-file-bytes', '4MiB', ...more], {
+  const child = spawn(process.execPath, [...words.split(/ +/), '--journal-file-bytes', '1MiB', ...more], {
     cwd: project,
   });
   const [exited, log] = [once(child, 'exit'), text(child.stderr)];

@@ -1,13 +1,14 @@
 // The commands of docs/guides/security.md make certificates with which nodes start and commands are answered.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
+import { varve } from '../cli/varve.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const program = join(root, 'dist/src/cli/main.js');
@@ -32,8 +33,7 @@ function startNode(
 }
 
 test('the commands in the security guide make certificates that a node and `varve status` accept, and SIGHUP reloads them', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-certificates-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const folder = temporaryDirectory();
   writeFileSync(join(folder, 'varve'), `#!/bin/sh\nexec ${process.execPath} ${program} "$@"\n`);
   chmodSync(join(folder, 'varve'), 0o755);
   const page = readFileSync(join(root, 'docs/guides/security.md'), 'utf8');
@@ -48,18 +48,8 @@ test('the commands in the security guide make certificates that a node and `varv
     });
 
   await shell(blocks.join('\n'));
-  const settings = [
-    '--id',
-    '1',
-    '--cluster-id',
-    'demo',
-    '--data',
-    'd1',
-    '--listen',
-    '127.0.0.1:0',
-    '--topic',
-    'events',
-  ];
+  const settings =
+    '--id 1 --cluster-id demo --data d1 --listen 127.0.0.1:0 --topic events --journal-file-bytes 1MiB'.split(' ');
   const { child, logged } = startNode(folder, ...settings, '--format-if-missing', ...files);
   onTestFinished(async () => {
     child.kill('SIGKILL');
@@ -67,7 +57,13 @@ test('the commands in the security guide make certificates that a node and `varv
   });
   const [line] = (await once(createInterface({ input: child.stdout! }), 'line')) as [string];
   const { port } = JSON.parse(line) as { port: number };
-  await shell(status.replace('9101', String(port)));
+  const alice = Object.entries({ cert: 'alice.pem', key: 'alice.key', ca: 'ca.pem' }).flatMap(([kind, file]) => [
+    `--tls-${kind}-file`,
+    join(folder, file),
+  ]);
+  const askStatus = () => varve('status', '--broker', `127.0.0.1:${port}`, ...alice);
+  // The command reports a problem until the partitions have leaders.
+  await expect.poll(askStatus).toMatchObject({ code: 0 });
 
   await shell(blocks[1]!);
   child.kill('SIGHUP');

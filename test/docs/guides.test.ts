@@ -1,37 +1,35 @@
 // Runs the guides' code and commands. Those that need hosts or other brokers are in test/deploy and test/migration.
-import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { startAmqp } from '../../src/exports/amqp.js';
 import { varve, varveWithInput } from '../cli/varve.js';
+import { createProject } from '../example-project.js';
+import { sharedDirectory } from '../temporary-directory.js';
 import { blocksOf, commandsOf, root } from './pages.js';
+import { documentedOutput, runPrograms } from './programs.js';
 
-let folder: string;
+const folder = sharedDirectory();
 let broker: Awaited<ReturnType<typeof startAmqp>>;
 let address: string;
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'varve-guides-'));
-  await mkdir(join(folder, 'node_modules'));
-  await symlink(fileURLToPath(root), join(folder, 'node_modules/varve'));
+  await createProject(folder);
   await symlink(fileURLToPath(new URL('node_modules/amqplib', root)), join(folder, 'node_modules/amqplib'));
   broker = await startAmqp();
   address = `127.0.0.1:${broker.node.port}`;
 });
-afterAll(async () => {
-  await broker?.close();
-  await rm(folder, { recursive: true, force: true });
-});
+afterAll(() => broker?.close());
 
-test.each(['testing', 'tuning'])('the program in %s.md prints its documented output', async (guide) => {
-  const [program] = blocksOf(`docs/guides/${guide}.md`, 'js');
-  await writeFile(join(folder, 'guide.mjs'), program!.replace('127.0.0.1:9101', address));
-  const { stdout } = await promisify(execFile)(process.execPath, ['guide.mjs'], { cwd: folder });
-  expect(stdout).toBe(Array.from(program!.matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join(''));
+test('the programs in testing.md and tuning.md print their documented output', async () => {
+  const documented = {};
+  for (const guide of ['testing', 'tuning']) {
+    const [program] = blocksOf(`docs/guides/${guide}.md`, 'js');
+    await writeFile(join(folder, `${guide}.js`), program.replace('127.0.0.1:9101', address));
+    documented[guide] = documentedOutput(program);
+  }
+  expect(await runPrograms(folder, Object.keys(documented))).toEqual(documented);
 });
 
 test('the commands for operating and troubleshooting a running node succeed', async () => {

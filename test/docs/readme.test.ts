@@ -1,85 +1,58 @@
-// The TypeScript examples of the README, docs/reference/embedding.md and docs/reference/machines.md compile against the
-// published types and print their documented output.
-import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+// The TypeScript examples of the README and docs/reference compile against the published types and print their documented output.
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 import { freePorts } from '../cluster/harness.js';
-import { blocksOf } from './pages.js';
+import { createProject, tsc } from '../example-project.js';
+import { sharedDirectory } from '../temporary-directory.js';
+import { blocksOf, read } from './pages.js';
+import { documentedOutput, runPrograms } from './programs.js';
 
-const run = promisify(execFile);
-const root = fileURLToPath(new URL('../..', import.meta.url));
+const project = sharedDirectory();
+const reference = (page: string) => blocksOf(`docs/reference/${page}.md`, 'ts');
+const [embedded, replicated] = blocksOf('README.md', 'ts');
+let programs: Record<string, string>;
+let outputs: Record<string, string>;
 
-let project: string;
-beforeEach(async () => {
-  project = await mkdtemp(join(tmpdir(), 'varve-readme-'));
-  await mkdir(join(project, 'node_modules', '@types'), { recursive: true });
-  await symlink(root, join(project, 'node_modules', 'varve'));
-  await symlink(join(root, 'node_modules/@types/node'), join(project, 'node_modules/@types/node'));
-  await writeFile(join(project, 'package.json'), '{"type":"module"}');
-  await writeFile(
-    join(project, 'tsconfig.json'),
-    JSON.stringify({ compilerOptions: { target: 'ES2023', module: 'NodeNext', strict: true, types: ['node'] } }),
-  );
-});
-afterEach(() => rm(project, { recursive: true, force: true }));
-
-test('the embedded example of the README is at most 15 lines, compiles and prints its documented output', async () => {
-  const readme = await readFile(join(root, 'README.md'), 'utf8');
-  const example = /```ts\n([\s\S]*?)```/.exec(readme)?.[1];
-  expect(example, 'README.md has a ```ts block').toBeDefined();
-  expect(example!.trim().split('\n').length).toBeLessThanOrEqual(15);
-  await expectToPrintWhatItSays(example!);
-});
-
-test('the replicated example of the README prints its documented output, and exits', async () => {
-  const [, example] = blocksOf('README.md', 'ts');
-  await expectToPrintWhatItSays(example!.replace('9101, 9102, 9103', (await freePorts(3)).join()));
-});
-
-test('the blocks of docs/reference/embedding.md, concatenated, are a program that prints its documented output', async () => {
-  const page = await readFile(join(root, 'docs/reference/embedding.md'), 'utf8');
-  const blocks = [...page.matchAll(/```(\w*)\n([\s\S]*?)```/g)];
-  expect(blocks.map(([, language]) => language)).toEqual(blocks.map(() => 'ts'));
-  await expectToPrintWhatItSays(blocks.map(([, , code]) => code).join('\n'));
-});
-
-test('the example of docs/reference/machines.md prints its documented output, and exits', async () => {
-  const page = await readFile(join(root, 'docs/reference/machines.md'), 'utf8');
-  const example = /```ts\n([\s\S]*?)```/.exec(page)![1]!;
-  const [port] = await freePorts(1);
-  await expectToPrintWhatItSays(example.replace('9301', String(port)));
-});
-
-test('the blocks of docs/reference/queues.md are a program whose consumer is idempotent', async () => {
-  const page = await readFile(join(root, 'docs/reference/queues.md'), 'utf8');
-  await expectToPrintWhatItSays([...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code).join('\n'));
-});
-
-test('the examples of docs/reference/clients.md compile, and so do the published declarations', async () => {
-  const page = await readFile(join(root, 'docs/reference/clients.md'), 'utf8');
-  const blocks = [...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code!);
-  const surroundings = [
+beforeAll(async () => {
+  const [port, ...ports] = await freePorts(4);
+  programs = {
+    embedded,
+    replicated: replicated.replace('9101, 9102, 9103', ports.join()),
+    embedding: reference('embedding').join('\n'),
+    machines: reference('machines')[0].replace('9301', String(port)),
+    queues: reference('queues').join('\n'),
+  };
+  // These examples need a cluster, so they are only compiled.
+  const clients = [
     'const brokers: string[] = [];',
     'async function bill(_key: Buffer | null, _value: Buffer | null): Promise<void> {}',
-  ];
-  await compile(["import 'varve/queue';", ...surroundings, ...blocks].join('\n'));
+    ...reference('clients'),
+  ].join('\n');
+  await createProject(project);
+  for (const [name, code] of Object.entries({ ...programs, clients })) writeFileSync(join(project, `${name}.ts`), code);
+  // Without skipLibCheck, the published declarations are checked too.
+  const compilerOptions = { target: 'ES2023', module: 'NodeNext', strict: true, types: ['node'] };
+  writeFileSync(join(project, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
+  await tsc(project, '--skipDefaultLibCheck');
+  outputs = await runPrograms(project, Object.keys(programs));
 });
 
-async function compile(program: string, ...flags: string[]): Promise<void> {
-  await writeFile(join(project, 'example.ts'), program);
-  await run(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', project, ...flags], {
-    cwd: project,
-  });
-}
+test.each([
+  ['the embedded example of the README', 'embedded'],
+  ['the replicated example of the README', 'replicated'],
+  ['the program in the blocks of docs/reference/embedding.md', 'embedding'],
+  ['the example of docs/reference/machines.md', 'machines'],
+  ['the idempotent consumer of docs/reference/queues.md', 'queues'],
+])('%s compiles, prints its documented output, and exits', (_, name) => {
+  expect(outputs[name]).not.toBe('');
+  expect(outputs[name]).toBe(documentedOutput(programs[name]));
+});
 
-async function expectToPrintWhatItSays(program: string): Promise<void> {
-  await compile(program, '--skipLibCheck');
-  const { stdout } = await run(process.execPath, ['example.js'], { cwd: project });
-  const promised = [...program.matchAll(/\/\/ prints: (.*)$/gm)].map((match) => match[1]);
-  expect(promised.length).toBeGreaterThan(0);
-  expect(stdout.trim().split('\n')).toEqual(promised);
-}
+test('the embedded example of the README is at most 15 lines', () => {
+  expect(embedded.trim().split('\n').length).toBeLessThanOrEqual(15);
+});
+
+test('every block of docs/reference/embedding.md is part of its program', () => {
+  expect(read('docs/reference/embedding.md').match(/```.*?```/gs)).toHaveLength(reference('embedding').length);
+});
