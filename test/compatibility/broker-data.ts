@@ -181,9 +181,14 @@ export async function readBrokers({ node, engine }: Brokers) {
   const topics = node.cluster.view.topics.map(({ name, topicId, settings, properties }) => {
     return { name, topicId, settings, properties };
   });
-  const plain = (_key: string, value) => {
-    if (value?.type === 'Buffer') return Buffer.from(value.data).toString('latin1');
-    return typeof value === 'bigint' ? `${value}n` : value;
-  };
-  return JSON.parse(JSON.stringify({ queues, entries: [...engine.topology.entries()], topics }, plain));
+  return JSON.parse(JSON.stringify(plain({ queues, entries: [...engine.topology.entries()], topics })));
+}
+
+/** Turns buffers and big integers into strings. A replacer would get each buffer as an array of numbers, which is slow. */
+function plain(value) {
+  if (Buffer.isBuffer(value)) return value.toString('latin1');
+  if (typeof value === 'bigint') return `${value}n`;
+  if (Array.isArray(value)) return value.map(plain);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, plain(item)]));
 }

@@ -21,9 +21,10 @@ const INTERNAL = new Set([
 
 /**
  * @param entryPoints specifier → path of its declaration file
- * @param isPinned whether the release exports a name; a type that is exported only since then is still spelled out
+ * @param releases for each release, whether it exports a name; a type that is exported only since then is still spelled out
+ * @returns the facts for each release
  */
-export function declaredTypes(root, entryPoints, scratch, isPinned) {
+export function declaredTypes(root, entryPoints, scratch, releases) {
   const config = join(scratch, 'tsconfig.json');
   const typeRoots = [join(root, 'node_modules/@types')];
   const compilerOptions = { strict: true, module: 'nodenext', lib: ['es2023'], types: ['node'], typeRoots };
@@ -31,20 +32,35 @@ export function declaredTypes(root, entryPoints, scratch, isPinned) {
   const api = new API({ cwd: scratch });
   try {
     const { program, checker } = api.updateSnapshot({ openProject: config }).getProject(config);
+    rememberAnswers(api.client);
     const exported = Object.entries(entryPoints).flatMap(([specifier, file]) =>
       checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file))).map((symbol) => ({
         name: specifier === 'varve' ? symbol.name : `${specifier.slice('varve/'.length)}:${symbol.name}`,
         symbol: symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol,
       })),
     );
-    return flatten(
-      checker,
-      exported.filter(({ name }) => isPinned(name)),
-      join(root, 'dist').toLowerCase(),
+    const dist = join(root, 'dist').toLowerCase();
+    return releases.map((isPinned) =>
+      flatten(
+        checker,
+        exported.filter(({ name }) => isPinned(name)),
+        dist,
+      ),
     );
   } finally {
     api.close();
   }
+}
+
+/** Each question to the checker is a round trip to the compiler's process, and most are asked many times. */
+function rememberAnswers(client) {
+  const ask = client.apiRequest.bind(client);
+  const answers = new Map();
+  client.apiRequest = (method, parameters) => {
+    const question = method + JSON.stringify(parameters);
+    if (!answers.has(question)) answers.set(question, ask(method, parameters));
+    return answers.get(question);
+  };
 }
 
 function flatten(checker, exported, dist) {

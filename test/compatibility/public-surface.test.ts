@@ -3,24 +3,41 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import { beforeAll, describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test, vi } from 'vitest';
 import { SETTINGS } from '../../src/cli/settings.js';
+import { varve } from '../cli/varve.js';
+import { COMPILER_ENV } from '../example-project.js';
 import { sharedDirectory } from '../temporary-directory.js';
 import { FIXTURES, RELEASES, ROOT } from './release.mjs';
 import { brokenFacts, describeSurface, describeTypes } from './surface.mjs';
 
 const scratch = sharedDirectory();
+const pinned = RELEASES.map((release) =>
+  gunzipSync(readFileSync(join(FIXTURES, release, 'surface.txt.gz')))
+    .toString()
+    .split('\n'),
+);
 let current: Record<string, string[]>;
+let types: string[][];
+
+async function run(...args: string[]): Promise<string> {
+  const ended = await varve(...args);
+  expect(ended, args.join(' ')).toMatchObject({ code: 0 });
+  return ended.stdout;
+}
 
 beforeAll(async () => {
-  current = await describeSurface(ROOT, SETTINGS, scratch);
+  current = await describeSurface(ROOT, SETTINGS, scratch, run);
+  for (const [name, value] of Object.entries(COMPILER_ENV)) vi.stubEnv(name, value);
+  types = describeTypes(
+    ROOT,
+    scratch,
+    pinned.map((facts) => new Set(facts)),
+  );
+  vi.unstubAllEnvs();
 });
 
-describe.each(RELEASES)('release %s', (release) => {
-  const pinned = gunzipSync(readFileSync(join(FIXTURES, release, 'surface.txt.gz')))
-    .toString()
-    .split('\n');
-
+describe.each(RELEASES.map((release, i) => [release, i]))('release %s', (_, i) => {
   test.each([
     ['exports and error codes', 'export'],
     ['types, methods and options', 'type'],
@@ -30,9 +47,9 @@ describe.each(RELEASES)('release %s', (release) => {
     ['metrics', 'metric'],
     ['JSON fields', 'json'],
   ])('its public %s still exist', (_, section) => {
-    const facts = pinned.filter((fact) => fact.startsWith(`${section} `));
+    const facts = pinned[i].filter((fact) => fact.startsWith(`${section} `));
     expect(facts).not.toEqual([]);
-    const found = section === 'type' ? describeTypes(ROOT, scratch, new Set(pinned)) : current[section];
+    const found = section === 'type' ? types[i] : current[section];
     expect(brokenFacts(facts, found)).toEqual([]);
   });
 });

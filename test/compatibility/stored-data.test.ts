@@ -1,26 +1,36 @@
 // Data written by a release opens intact, and can be written to. generate.mjs made the fixtures.
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import fs, { readFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
-import { bootId } from '../../src/disk/boot-id.js';
 import * as varve from '../../src/main.js';
-import { fastDirectory, removeDirectory } from '../temporary-directory.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 import { lead, onLeadingLedger, produce, readCluster, readPartition, startCluster } from './cluster-data.mjs';
 import { openEmbedded, PRODUCERS, readEmbedded, readRecords, writeRound } from './embedded-data.mjs';
 import { FIXTURES, RELEASES } from './release.mjs';
 import { writeLedger } from './workload.mjs';
 
-// Recovery depends on whether the machine has rebooted since the data was written.
-vi.mock('../../src/disk/boot-id.js');
+/** Recovery depends on whether the machine has rebooted since the data was written. src/disk/boot-id.ts reads these files. */
+function setBootId(id: string): void {
+  const read = fs.readFileSync;
+  const spy = vi.spyOn(fs, 'readFileSync').mockImplementation((path, options) => {
+    if (path === '/proc/sys/kernel/random/boot_id') return id;
+    return String(path).endsWith('/journal_task') ? '' : read(path, options);
+  });
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    spy.mockRestore();
+    syncBuiltinESMExports();
+  });
+}
 
 function unpack(name: string, store: string, rebooted = false) {
-  const folder = fastDirectory();
-  onTestFinished(() => removeDirectory(folder));
+  const folder = temporaryDirectory();
   execFileSync('tar', ['--no-same-owner', '-xzf', join(FIXTURES, `${name}.tar.gz`), '-C', folder]);
   const [, writtenIn] = /"bootId":"(.*?)"/.exec(readFileSync(join(folder, store, 'checkpoint'), 'latin1'))!;
-  vi.mocked(bootId).mockReturnValue(rebooted ? 'another boot' : writtenIn!);
+  setBootId(rebooted ? 'another boot' : writtenIn!);
   return { folder, expected: JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8')) };
 }
 

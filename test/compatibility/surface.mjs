@@ -29,27 +29,31 @@ function entryPoints(root) {
 /**
  * Describes every section of the public surface except the types.
  * @param settings the checkout's table of configuration file settings
+ * @param run runs a command of the checkout and returns its output; by default in a new process
  */
-export async function describeSurface(root, settings, scratch) {
+export async function describeSurface(root, settings, scratch, run) {
   const program = join(root, loadPackage(root, 'varve/package.json').bin.varve);
   const commands = await node('--require', fileURLToPath(new URL('list-commands.cjs', import.meta.url)), program);
   const sections = {
     export: entryPoints(root).flatMap(([specifier]) => runtimeExports(specifier, loadPackage(root, specifier))),
     command: commands.trim().split('\n'),
     setting: settings.map(({ key }) => key),
-    ...(await describeNode(root, program, join(scratch, 'data'))),
+    ...(await describeNode(root, program, join(scratch, 'data'), run)),
   };
   return Object.fromEntries(Object.entries(sections).map(([section, facts]) => [section, labelled(section, facts)]));
 }
 
 /**
  * The package's types, and the routes and fields of the JSON API.
- * @param pinned a release's facts; undefined when the release itself is described
+ * @param releases the facts of each release to compare with; omitted when a release itself is described
+ * @returns the facts for each release
  */
-export function describeTypes(root, scratch, pinned) {
+export function describeTypes(root, scratch, releases = [undefined]) {
   const files = [...entryPoints(root), ['varve/http', join(root, 'dist/src/http/api/contract.d.ts')]];
-  const isPinned = (name) => pinned?.has(`type ${name}`) ?? (!name.startsWith('http:') || name === 'http:Routes');
-  return labelled('type', declaredTypes(root, Object.fromEntries(files), scratch, isPinned));
+  const isPinnedBy = (pinned) => (name) =>
+    pinned?.has(`type ${name}`) ?? (!name.startsWith('http:') || name === 'http:Routes');
+  const described = declaredTypes(root, Object.fromEntries(files), scratch, releases.map(isPinnedBy));
+  return described.map((facts) => labelled('type', facts));
 }
 
 /** The pinned facts that no longer hold. Requiring less than the release did is compatible. */
@@ -92,7 +96,7 @@ function metrics(text) {
 }
 
 /** Routes, metrics and JSON output of a running one-node cluster. */
-async function describeNode(root, program, data) {
+async function describeNode(root, program, data, run = (...args) => node(program, ...args)) {
   const flags = `--id 1 --cluster-id surface --listen 127.0.0.1:0 --metrics-listen 127.0.0.1:0 --topic ${TOPIC}
     --format-if-missing --journal-file-bytes 1MiB --heartbeat-ms 20 --election-ms 200 --log-level error`.split(/\s+/);
   const child = spawn(process.execPath, [program, 'node', '--data', data, ...flags], {
@@ -116,11 +120,10 @@ async function describeNode(root, program, data) {
 
     const found = { route: [], metric: [], json: jsonFields('node', ready) };
     const queries = ['status', 'cluster describe', 'topic list', 'topic describe created', 'partition list'];
-    const ask = async (query) => {
-      const output = await node(program, ...query.split(' '), '--json', '--broker', broker);
+    for (const query of [...queries, 'partition describe created-0', 'consume created --count 1']) {
+      const output = await run(...query.split(' '), '--json', '--broker', broker);
       found.json.push(...jsonFields(query, JSON.parse(output)));
-    };
-    await Promise.all([...queries, 'partition describe created-0', 'consume created --count 1'].map(ask));
+    }
     for (const route of ['/metrics', '/healthz', '/readyz']) {
       for (const method of ['HEAD', 'GET']) {
         const response = await fetch(`http://127.0.0.1:${ready.metricsPort}${route}`, { method });
@@ -132,7 +135,7 @@ async function describeNode(root, program, data) {
     }
     child.kill('SIGTERM');
     await exited;
-    found.json.push(...jsonFields('inspect', JSON.parse(await node(program, 'inspect', data, '--json'))));
+    found.json.push(...jsonFields('inspect', JSON.parse(await run('inspect', data, '--json'))));
     return found;
   } finally {
     child.kill('SIGKILL');
