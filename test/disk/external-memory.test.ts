@@ -4,11 +4,12 @@ import { NativeSegment } from '../../src/disk/native-segment.js';
 const MIB = 2 ** 20;
 vi.mock('node:v8', () => ({ getHeapStatistics: () => ({ heap_size_limit: 2 ** 32 }) }));
 const v8 = vi.hoisted(() => ({ advance: 0, surges: 0 }));
+const window = new ArrayBuffer(16 * MIB);
 
 vi.mock('../../src/disk/addon.js', () => ({
   addon: () => ({
     segmentSize: () => 1,
-    segmentWindow: () => new ArrayBuffer(16 * MIB),
+    segmentWindow: () => window,
     adjustExternalMemory(added, deducted) {
       v8.advance += added - deducted;
       if (added > 0) v8.surges++;

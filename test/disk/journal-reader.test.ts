@@ -2,6 +2,7 @@ import { beforeAll, expect, test } from 'vitest';
 import type { Disk } from '../../src/disk/disk.js';
 import { JOURNAL_BLOCK_BYTES, journalFileName } from '../../src/disk/journal-format.js';
 import { type JournalEnd, JournalReader } from '../../src/disk/journal-reader.js';
+import { sized } from '../size.js';
 import { DIRECTORY_ID, openTestJournal, withDisk } from './temporary-disk.js';
 
 const KIB = 1024;
@@ -43,6 +44,18 @@ async function read(files: Files, firstFile = 0): Promise<Reading> {
 function copyOf(files: Files): Files {
   return new Map([...files].map(([number, bytes]) => [number, Buffer.from(bytes)]));
 }
+
+/** Positions in a block: each of the first `used` bytes, and a sample of the padding that includes both of its ends. */
+function positionsInBlock(used: number): number[] {
+  const all = Array.from({ length: JOURNAL_BLOCK_BYTES }, (_, at) => at);
+  return sized(
+    all.filter((at) => at < used + 8 || at % 127 === 0 || at >= JOURNAL_BLOCK_BYTES - 8),
+    all,
+  );
+}
+
+/** A group of `single` has a header of 48 bytes, and one record with a header of 80 and a payload of 100. */
+const IN_GROUP = positionsInBlock(48 + 80 + 100);
 
 interface WriteOptions {
   readonly fileBytes: number;
@@ -129,7 +142,7 @@ test('the last group, torn at any byte, is dropped whole', async () => {
   const whole = single.get(1)!;
   // The bytes under a torn write: zeros in a fresh file, or stale data in a recycled one.
   for (const fill of [0, 0xa5]) {
-    for (let cut = last; cut < last + 4096; cut++) {
+    for (const cut of IN_GROUP.map((at) => last + at)) {
       const torn = Buffer.from(whole);
       torn.fill(fill, cut, last + 4096);
       const result = await read(new Map([[1, torn]]));
@@ -152,7 +165,7 @@ test('a file that is cut short in its last group ends before it', async () => {
 test('a flipped bit in any group but the last is reported as corruption, with file and position', async () => {
   const { groups } = await read(single);
   for (const { position } of groups.slice(0, -1)) {
-    for (let byte = position; byte < position + 4096; byte++) {
+    for (const byte of IN_GROUP.map((at) => position + at)) {
       const files = copyOf(single);
       files.get(1)![byte]! ^= 1 << (byte % 8);
       const outcome = await read(files).catch((error: unknown) => error);
@@ -167,7 +180,7 @@ test('a flipped bit in any group but the last is reported as corruption, with fi
 test('a flipped bit in the last group drops it: it looks like a torn write', async () => {
   const { groups } = await read(single);
   const last = groups.at(-1)!.position;
-  for (let byte = last; byte < last + 4096; byte += 5) {
+  for (const byte of IN_GROUP.map((at) => last + at)) {
     const files = copyOf(single);
     files.get(1)![byte]! ^= 0x10;
     expect((await read(files)).epochs).toEqual([100, 101, 102]);
@@ -175,7 +188,7 @@ test('a flipped bit in the last group drops it: it looks like a torn write', asy
 });
 
 test('an unreadable file header loses nothing if the first group is readable', async () => {
-  for (let byte = 0; byte < JOURNAL_BLOCK_BYTES; byte += 3) {
+  for (const byte of positionsInBlock(48)) {
     const files = copyOf(several);
     files.get(2)![byte]! ^= 1;
     expect((await read(files)).epochs, `byte ${byte}`).toHaveLength(8);

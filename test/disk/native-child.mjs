@@ -1,9 +1,10 @@
 // Scenarios for child processes (native-process.test.ts): they crash, hold memory, or kill themselves. They use the addon
 // directly, since a child runs plain JavaScript; VARVE_TEST_ADDON names another build of it. Usage: native-child.mjs <scene>
-// <data directory>
+// <data directory> [<worker threads to terminate>]
 import { mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 
 const native = createRequire(import.meta.url)(process.env['VARVE_TEST_ADDON'] ?? '../../build/Release/varve.node');
@@ -63,10 +64,10 @@ function emptyBatches(count) {
 }
 
 /** Terminates a worker thread while it repeats one operation and counts its iterations. */
-async function terminateAtWork(scene, root) {
+async function terminateAtWork(scene, root, batches) {
   const turns = new Int32Array(new SharedArrayBuffer(4));
-  const worker = new Worker(new URL(import.meta.url), { workerData: { scene, root, turns } });
-  while (Atomics.load(turns, 0) < 3) await new Promise((resolve) => setImmediate(resolve));
+  const worker = new Worker(new URL(import.meta.url), { workerData: { scene, root, turns, batches } });
+  while (Atomics.load(turns, 0) < 3) await sleep(2);
   await worker.terminate();
 }
 
@@ -238,13 +239,14 @@ const scenes = {
   },
 
   /** Worker threads are terminated while native code scans batches for them. */
-  async 'terminated-scans'(root) {
-    for (let i = 0; i < 5; i++) await terminateAtWork('worker-scans', root);
+  async 'terminated-scans'(root, count = 5) {
+    const batches = emptyBatches(100_000);
+    for (let i = 0; i < count; i++) await terminateAtWork('worker-scans', root, batches);
     report({ lives: true });
   },
 
   'worker-scans'() {
-    const batches = emptyBatches(100_000);
+    const batches = Buffer.from(workerData.batches.buffer);
     for (;;) {
       native.scanBatches(batches, 0, batches.length, 0, -1, batches.length);
       Atomics.add(workerData.turns, 0, 1);
@@ -252,8 +254,8 @@ const scenes = {
   },
 
   /** Worker threads are terminated while native code makes segments for them. */
-  async 'terminated-creations'(root) {
-    for (let i = 0; i < 20; i++) {
+  async 'terminated-creations'(root, count = 20) {
+    for (let i = 0; i < count; i++) {
       mkdirSync(join(root, `${i}`));
       await terminateAtWork('worker-creates', join(root, `${i}`));
     }
@@ -268,12 +270,14 @@ const scenes = {
     }
   },
 
-  /** Worker threads are terminated inside calls that throw, make a promise, a buffer or an object, or run a callback. */
-  async 'terminated-calls'(root) {
-    for (let i = 0; i < 4 * CALLS.length; i++) {
+  /** Worker threads are terminated inside calls that throw, make a promise, a buffer or an object, or run a callback: `count` in each. */
+  async 'terminated-calls'(root, count = 4) {
+    for (let i = 0; i < count * CALLS.length; i++) {
       mkdirSync(join(root, `${i}`));
       await terminateAtWork('worker-calls', join(root, `${i}`));
     }
+    // A thread that was joined may still be listed for a moment.
+    await collectUntil(() => nativeThreads() === 0);
     report({ threads: nativeThreads() });
   },
 
@@ -308,5 +312,5 @@ const scenes = {
   },
 };
 
-if (isMainThread) await scenes[process.argv[2]](process.argv[3]);
+if (isMainThread) await scenes[process.argv[2]](process.argv[3], ...process.argv.slice(4).map(Number));
 else await scenes[workerData.scene](workerData.root);

@@ -5,17 +5,23 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { JournalReader } from '../../src/disk/journal-reader.js';
+import { sized } from '../size.js';
 import { DIRECTORY_ID, openTestDisk, temporaryDirectory } from './temporary-disk.js';
 
 const script = fileURLToPath(new URL('native-child.mjs', import.meta.url));
 
-function start(scene: string, root: string): ChildProcess {
-  return spawn(process.execPath, ['--expose-gc', script, scene, root], { stdio: ['ignore', 'pipe', 'inherit'] });
+function start(scene: string, root: string, ...counts: number[]): ChildProcess {
+  return spawn(process.execPath, ['--expose-gc', script, scene, root, ...counts.map(String)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
 }
 
 /** Runs a scenario of native-child.mjs to its end. */
-async function play(scene: string): Promise<{ code: number | null; signal: string | null; reports: unknown[] }> {
-  const child = start(scene, await temporaryDirectory());
+async function play(
+  scene: string,
+  ...counts: number[]
+): Promise<{ code: number | null; signal: string | null; reports: unknown[] }> {
+  const child = start(scene, await temporaryDirectory(), ...counts);
   const reports: unknown[] = [];
   const closed = once(child, 'close') as Promise<[number | null, string | null]>;
   for await (const line of createInterface({ input: child.stdout! })) reports.push(JSON.parse(line));
@@ -72,15 +78,15 @@ test('worker threads have stores of their own, and terminating one joins its thr
 });
 
 test('terminating a worker thread in the middle of a scan does not end the process', async () => {
-  expect(await play('terminated-scans')).toEqual({ ...fine, reports: [{ lives: true }] });
+  expect(await play('terminated-scans', sized(3, 5))).toEqual({ ...fine, reports: [{ lives: true }] });
 });
 
 test('terminating a worker thread that is making a segment leaves no mapping of it behind', async () => {
-  expect(await play('terminated-creations')).toEqual({ ...fine, reports: [{ mapped: false }] });
+  expect(await play('terminated-creations', sized(8, 20))).toEqual({ ...fine, reports: [{ mapped: false }] });
 });
 
 test('terminating a worker thread inside any kind of call does not end the process', async () => {
-  expect(await play('terminated-calls')).toEqual({ ...fine, reports: [{ threads: 0 }] });
+  expect(await play('terminated-calls', sized(2, 4))).toEqual({ ...fine, reports: [{ threads: 0 }] });
 });
 
 test('everything that was reported durable is in the journal after kill -9', async () => {

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { addon } from '../../src/disk/addon.js';
 import { crc32c, scanBatches, walkRecords } from '../../src/disk/portable-scans.js';
+import { sized } from '../size.js';
 
 const SCAN_ENDS = ['complete', 'short', 'malformed', 'bad-crc', 'out-of-order'];
 const EDGES = [0n, 1n, 63n, 64n, 2n ** 31n, 2n ** 52n, 2n ** 53n - 1n, 2n ** 53n, 2n ** 63n - 1n];
@@ -44,7 +45,7 @@ test('walking records gives the same result as the addon', () => {
     expect(walkRecords(...range, needsKeys)).toBe(expected);
     verdicts.add(expected === undefined);
   });
-  fc.assert(property, { numRuns: 3000 });
+  fc.assert(property, { numRuns: sized(1000, 3000) });
   expect(verdicts.size).toBe(2);
 });
 
@@ -86,6 +87,6 @@ test('scanning batches gives the same result as the addon', () => {
     ]);
     ends.add(found.end);
   });
-  fc.assert(property, { numRuns: 3000 });
+  fc.assert(property, { numRuns: sized(1000, 3000) });
   expect(ends).toEqual(new Set(SCAN_ENDS));
 });

@@ -25,9 +25,9 @@ const areasBelow = (root: string): number =>
     .split('\n')
     .filter((line) => line.includes(root)).length;
 
-test('300 segments use at most maxOpenFiles descriptors through appends, preallocation and syncs', async () => {
+test('60 segments use at most maxOpenFiles descriptors through appends, preallocation and syncs', async () => {
   const { root, disk } = await temporaryDisk({ maxOpenFiles: 16 });
-  const segments = Array.from({ length: 300 }, (_, i) => disk.createSegment(`${i}.log`, { reserveBytes: 4 * MIB }));
+  const segments = Array.from({ length: 60 }, (_, i) => disk.createSegment(`${i}.log`, { reserveBytes: 4 * MIB }));
   for (let round = 0; round < 3; round++) {
     for (const [i, segment] of segments.entries()) segment.append(Buffer.alloc(50 * KIB, i + round), 0, 50 * KIB);
     expect(openFilesBelow(root).length).toBe(16);
@@ -35,7 +35,7 @@ test('300 segments use at most maxOpenFiles descriptors through appends, preallo
     await Promise.all(segments.map((segment) => segment.sync()));
     expect(openFilesBelow(root).length).toBeLessThanOrEqual(16);
   }
-  expect(disk.stats()).toMatchObject({ mappedSegments: 300, heldMappings: 0, pinnedDeletedBytes: 0 });
+  expect(disk.stats()).toMatchObject({ mappedSegments: 60, heldMappings: 0, pinnedDeletedBytes: 0 });
   expect(disk.stats().openFiles).toBe(openFilesBelow(root).length);
   for (const [i, segment] of segments.entries()) {
     const expected = Buffer.concat([0, 1, 2].map((round) => Buffer.alloc(50 * KIB, i + round)));

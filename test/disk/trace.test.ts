@@ -154,9 +154,10 @@ test.each(HARMLESS)('a store keeps working when every call meets $error', async 
 test('a trace serves only one opening of a store, and other objects are refused as traces', async () => {
   const root = await temporaryDirectory();
   const trace = new Trace();
-  await (await openStore(root, { create: true, trace })).close();
+  const small = { journalFileBytes: 64 * 1024, reserveBytes: 0 };
+  await (await openStore(root, { ...small, create: true, trace })).close();
   await expect(openStore(root, { trace })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
-  await (await openStore(root)).close();
+  await (await openStore(root, small)).close();
   await expect(openStore(root, { trace: {} as never })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
   const refuse = (fault: object): void => expect(() => trace.fail(fault as never)).toThrow('trace: ');
   refuse({ error: 'EPERM', call: 1 });
