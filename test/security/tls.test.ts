@@ -1,5 +1,7 @@
 /** Mutual TLS between nodes and clients: which peers are admitted or refused, and with which errors. */
+import { execFileSync } from 'node:child_process';
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';
 import { Node } from '../../src/cluster/node/node.js';
@@ -10,9 +12,11 @@ import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport, TlsTransport } from '../../src/rpc/tls-transport.js';
 import type { Transport } from '../../src/rpc/transport.js';
 import { batchOf, CLIENT, startCluster, type TestCluster, until } from '../cluster/harness.js';
-import { sharedDirectory } from '../temporary-directory.js';
+import { sharedDirectory, temporaryDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
+/** Timeouts with which a busy machine causes no election. */
+const STEADY = { heartbeatMs: 150, electionMs: 3000 };
 const NODE_2: Handshake = {
   kind: 'node',
   channel: 'data',
@@ -33,11 +37,19 @@ function shameless({ certFile, keyFile, caFile }: TlsOptions): Transport {
   return new TlsTransport({ ...({} as TlsTransport['credentials']), cert, key, ca });
 }
 
-test('a cluster with certificates replicates, and serves clients with a certificate from its CA', async () => {
-  const authority = new Authority();
-  const cluster = await startCluster(3, (id) => ({ tls: authority.node(id) }));
+test("a cluster with the guide's openssl certificates replicates, and serves clients with a certificate from its CA", async () => {
+  const guide = readFileSync(new URL('../../docs/guides/security.md', import.meta.url), 'utf8');
+  const commands = guide.match(/(?<=```sh\n)[^`]*openssl req[^`]*/g)!.join('');
+  const cwd = temporaryDirectory();
+  execFileSync('sh', ['-ec', commands.replace('.demo', '.test')], { cwd, stdio: 'pipe' });
+  const filesOf = (name: string) => ({
+    certFile: join(cwd, `${name}.pem`),
+    keyFile: join(cwd, `${name}.key`),
+    caFile: join(cwd, 'ca.pem'),
+  });
+  const cluster = await startCluster(3, (id) => ({ tls: filesOf(`node-${id}`), ...STEADY }));
   await cluster.leader();
-  const tls = authority.client('orders');
+  const tls = filesOf('alice');
   const producer = new Producer({ brokers: cluster.brokers, tls });
   await Promise.all(Array.from({ length: 100 }, (_, i) => producer.send({ topic: 'events', value: `${i}` })));
   await producer.close();
@@ -170,8 +182,11 @@ test('certificates and the CA itself are renewed under load, and no connection n
   const renewed = new Map([1, 2, 3].map((id) => [id, next.node(id)]));
   const [earlyClient, lateClient] = [authority.client('early'), next.client('late')];
   const old = { ...authority.client('old'), caFile: next.caFile };
-  const cluster = await startCluster(3, (id) => ({ tls: files.get(id)!, electionMs: 3000 }));
+  const cluster = await startCluster(3, (id) => ({ tls: files.get(id)!, ...STEADY }));
   const leader = await cluster.leader();
+  await until('all nodes are connected', () =>
+    cluster.nodes.every((node) => node.status().peers.every(({ control, data }) => control && data)),
+  );
   const early = await cluster.client(leader, earlyClient);
   let sent = 0;
   let isLoaded = true;
