@@ -1,13 +1,13 @@
-/** The client against real nodes: three of them in this process, over TCP, on disk. */
-import { afterEach, describe, expect, it } from 'vitest';
+/** The client against real nodes: three of them in this process, over TCP. */
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { Admin } from '../../src/client/admin/admin.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
 import type { ConsumerOptions, ProducerOptions, SendResult } from '../../src/client/options.js';
 import { Producer } from '../../src/client/producer/producer.js';
-import type { NodeOptions } from '../../src/cluster/node-options.js';
 import type { VarveError } from '../../src/errors.js';
 import { COMPRESSIONS, type Record } from '../../src/record/types.js';
-import { TestCluster } from '../cluster/harness.js';
+import { TestCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 const open: { close(): Promise<void> }[] = [];
 
@@ -15,25 +15,24 @@ afterEach(async () => {
   for (const each of open.splice(0).reverse()) await each.close();
 });
 
-async function start(overrides: Partial<NodeOptions> = {}): Promise<TestCluster> {
-  const cluster = await TestCluster.start(3, overrides);
-  open.push(cluster);
-  return cluster;
-}
+/** The cluster of the tests that stop no node. Its timeouts are so long that a busy machine causes no election. */
+let cluster: TestCluster;
 
-function brokersOf(cluster: TestCluster): string[] {
-  return cluster.peers.map(({ host, port }) => `${host}:${port}`);
-}
+beforeAll(async () => {
+  const topics = [{ name: 'deleted' }, { name: 'events', partitions: 2 }, { name: 'limited', maxBatchBytes: 16_384 }];
+  cluster = await TestCluster.start(3, { topics, heartbeatMs: 150, electionMs: 3000 });
+});
+afterAll(() => cluster.close());
 
 function producerOf(cluster: TestCluster, options: Partial<ProducerOptions> = {}): Producer {
-  const producer = new Producer({ brokers: brokersOf(cluster), clusterId: 'test', ...options });
+  const producer = new Producer({ brokers: cluster.brokers, clusterId: 'test', ...options });
   open.push(producer);
   return producer;
 }
 
 function consumerOf(cluster: TestCluster, options: Partial<ConsumerOptions> = {}): Consumer {
   const consumer = new Consumer({
-    brokers: brokersOf(cluster),
+    brokers: cluster.brokers,
     clusterId: 'test',
     topic: 'events',
     partition: 0,
@@ -44,7 +43,7 @@ function consumerOf(cluster: TestCluster, options: Partial<ConsumerOptions> = {}
 }
 
 function adminOf(cluster: TestCluster): Admin {
-  const admin = new Admin({ brokers: brokersOf(cluster), clusterId: 'test' });
+  const admin = new Admin({ brokers: cluster.brokers, clusterId: 'test' });
   open.push(admin);
   return admin;
 }
@@ -57,9 +56,8 @@ async function readUntil(consumer: Consumer, enough: (records: readonly Record[]
 
 describe('produce and consume', () => {
   it.each(COMPRESSIONS)('acknowledged records are read back unchanged, compression %s', async (compression) => {
-    const cluster = await start({ topics: [{ name: 'events', partitions: 2 }] });
     const producer = producerOf(cluster, { compression, batchBytes: 4096 });
-    const sent = Array.from({ length: 500 }, (_, n) => ({
+    const sent = Array.from({ length: sized(200, 500) }, (_, n) => ({
       topic: 'events',
       partition: n % 2,
       key: n % 3 === 0 ? null : `key ${n}`,
@@ -76,71 +74,68 @@ describe('produce and consume', () => {
         const { timestamp, headers } = record;
         return [{ offset, timestamp, key, value: Buffer.from(record.value), headers }];
       });
-      const records = await readUntil(consumerOf(cluster, { partition }), ({ length }) => length >= expected.length);
+      const consumer = consumerOf(cluster, { partition, from: expected[0]!.offset });
+      const records = await readUntil(consumer, ({ length }) => length >= expected.length);
       expect(records).toEqual(expected.map((record) => expect.objectContaining(record)));
     }
   });
 
   it.each([0, 1, 'all'] as const)('acks %s: records reach the consumer in order', async (acks) => {
-    const cluster = await start();
     const producer = producerOf(cluster, { acks });
-    await adminOf(cluster).waitForLeader('events', 0);
-    for (let n = 0; n < 100; n++) {
-      const { offset } = await producer.send({ topic: 'events', value: String(n) });
+    const { offset: from } = await adminOf(cluster).listOffsets('events', 0, 'latest');
+    const count = sized(25, 100);
+    for (let n = 0; n < count; n++) {
+      const { offset } = await producer.send({ topic: 'events', partition: 0, value: String(n) });
       expect(offset < 0).toBe(acks === 0);
     }
-    const records = await readUntil(consumerOf(cluster), ({ length }) => length >= 100);
-    expect(records.map(({ value }) => String(value))).toEqual(Array.from({ length: 100 }, (_, n) => String(n)));
+    const records = await readUntil(consumerOf(cluster, { from }), ({ length }) => length >= count);
+    expect(records.map(({ value }) => String(value))).toEqual(Array.from({ length: count }, (_, n) => String(n)));
   });
 
   it('a consumer that waits is woken by the next record', async () => {
-    const cluster = await start();
     const consumer = consumerOf(cluster, { from: 'latest', maxWaitMs: 60_000 });
     const next = consumer[Symbol.asyncIterator]().next();
     const producer = producerOf(cluster);
     // The first poll resolves 'latest', so records sent before then are not delivered.
-    while (consumer.position === undefined) await producer.send({ topic: 'events', value: 'tick' });
-    await producer.send({ topic: 'events', value: 'tick' });
+    while (consumer.position === undefined) await producer.send({ topic: 'events', partition: 0, value: 'tick' });
+    await producer.send({ topic: 'events', partition: 0, value: 'tick' });
     expect(String((await next).value!.value)).toBe('tick');
   });
 });
 
 describe('bad requests', () => {
   it('get typed errors', async () => {
-    const cluster = await start();
     const producer = producerOf(cluster);
     await expect(producer.send({ topic: 'nowhere', value: 'a' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
     await expect(producer.send({ topic: 'events', partition: 9 })).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
-    const stranger = new Producer({ brokers: brokersOf(cluster), clusterId: 'another' });
+    const stranger = new Producer({ brokers: cluster.brokers, clusterId: 'another' });
     open.push(stranger);
     await expect(stranger.send({ topic: 'events', value: 'a' })).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
-    await expect(consumerOf(cluster, { from: 10 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+    await expect(consumerOf(cluster, { from: 1e6 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   });
 
   it('an oversized record fails without affecting the other records', async () => {
-    const cluster = await start();
     const producer = producerOf(cluster);
     const [before, large, after] = await Promise.allSettled([
-      producer.send({ topic: 'events', value: 'before' }),
-      producer.send({ topic: 'events', value: Buffer.alloc(2 * 1024 * 1024) }),
-      producer.send({ topic: 'events', value: 'after' }),
+      producer.send({ topic: 'events', partition: 0, value: 'before' }),
+      producer.send({ topic: 'events', partition: 0, value: Buffer.alloc(2 * 1024 * 1024) }),
+      producer.send({ topic: 'events', partition: 0, value: 'after' }),
     ]);
     expect([before.status, after.status]).toEqual(['fulfilled', 'fulfilled']);
     expect(large).toMatchObject({ reason: { code: 'BATCH_TOO_LARGE' } });
   });
 
   it('small records are not refused for the size of their batch, nor stored twice when the topic is altered', async () => {
-    const cluster = await start({ topics: [{ name: 'events', maxBatchBytes: 16_384 }] });
     const producer = producerOf(cluster);
     const sent: Promise<SendResult>[] = [];
     const send = (): unknown =>
-      sent.push(producer.send({ topic: 'events', value: `${sent.length}:${'x'.repeat(100)}` }));
-    for (let n = 0; n < 1000; n++) send();
+      sent.push(producer.send({ topic: 'limited', value: `${sent.length}:${'x'.repeat(100)}` }));
+    for (let n = 0; n < sized(400, 1000); n++) send();
     await Promise.all(sent);
-    const altered = adminOf(cluster).alterTopic('events', { maxBatchBytes: 2048 });
+    const altered = adminOf(cluster).alterTopic('limited', { maxBatchBytes: 2048 });
     const isInForce = async (): Promise<boolean> => {
       try {
-        return cluster.node(await cluster.leader()).replica('events', 0).log.options.maxBatchBytes === 2048;
+        return cluster.node(await cluster.leader('limited')).replica('limited', 0).log.options.maxBatchBytes === 2048;
       } catch {
         // The log is being reopened.
         return false;
@@ -150,10 +145,10 @@ describe('bad requests', () => {
       for (let n = 0; n < 50; n++) send();
       await new Promise((resolve) => setTimeout(resolve, 5));
     } while (!(await isInForce()));
-    for (let n = 0; n < 1000; n++) send();
+    for (let n = 0; n < sized(400, 1000); n++) send();
     const offsets = (await Promise.all(sent)).map(({ offset }) => offset);
     await altered;
-    const records = await readUntil(consumerOf(cluster), ({ length }) => length >= sent.length);
+    const records = await readUntil(consumerOf(cluster, { topic: 'limited' }), ({ length }) => length >= sent.length);
     expect(records.map(({ value }) => Number.parseInt(String(value), 10))).toEqual([...sent.keys()]);
     expect(records.map(({ offset }) => offset)).toEqual(offsets);
   });
@@ -161,32 +156,42 @@ describe('bad requests', () => {
 
 describe('Admin', () => {
   it('describes the cluster, lists offsets, and deletes records', async () => {
-    const cluster = await start();
     const admin = adminOf(cluster);
-    const leader = await admin.waitForLeader('events', 0);
-    expect(leader).toBe(await cluster.leader());
+    const leader = await admin.waitForLeader('deleted', 0);
+    expect(leader).toBe(await cluster.leader('deleted'));
     const metadata = await admin.metadata();
     expect(metadata.nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
-    expect(metadata.topics.map(({ name }) => name)).toEqual(['events', '__controller', '__positions']);
+    expect(metadata.topics.map(({ name }) => name)).toEqual([
+      'deleted',
+      'events',
+      'limited',
+      '__controller',
+      '__positions',
+    ]);
     expect(await admin.status(leader)).toMatchObject({ nodeId: leader });
 
     const producer = producerOf(cluster);
-    const { offset } = await producer.send({ topic: 'events', value: 'a', timestamp: 1000 });
-    await producer.send({ topic: 'events', value: 'b', timestamp: 2000 });
-    expect(await admin.listOffsets('events', 0, 'latest')).toMatchObject({ offset: offset + 2 });
-    expect(await admin.listOffsets('events', 0, 1500)).toEqual({ offset: offset + 1, timestamp: 2000 });
-    expect(await admin.listOffsets('events', 0, 3000)).toMatchObject({ offset: -1 });
+    const { offset } = await producer.send({ topic: 'deleted', value: 'a', timestamp: 1000 });
+    await producer.send({ topic: 'deleted', value: 'b', timestamp: 2000 });
+    expect(await admin.listOffsets('deleted', 0, 'latest')).toMatchObject({ offset: offset + 2 });
+    expect(await admin.listOffsets('deleted', 0, 1500)).toEqual({ offset: offset + 1, timestamp: 2000 });
+    expect(await admin.listOffsets('deleted', 0, 3000)).toMatchObject({ offset: -1 });
 
-    expect(await admin.deleteRecords('events', 0, offset + 1)).toBe(offset + 1);
-    expect(await admin.listOffsets('events', 0, 'earliest')).toMatchObject({ offset: offset + 1 });
-    await expect(consumerOf(cluster, { from: 0 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
-    expect(String((await readUntil(consumerOf(cluster), ({ length }) => length > 0))[0]!.value)).toBe('b');
+    expect(await admin.deleteRecords('deleted', 0, offset + 1)).toBe(offset + 1);
+    expect(await admin.listOffsets('deleted', 0, 'earliest')).toMatchObject({ offset: offset + 1 });
+    await expect(consumerOf(cluster, { topic: 'deleted', from: 0 }).poll()).rejects.toMatchObject({
+      code: 'OFFSET_OUT_OF_RANGE',
+    });
+    expect(
+      String((await readUntil(consumerOf(cluster, { topic: 'deleted' }), ({ length }) => length > 0))[0]!.value),
+    ).toBe('b');
   });
 });
 
 describe('a leader that stops under load', () => {
   it('loses nothing that was acknowledged, repeats nothing, and the consumer sees only a delay', async () => {
-    const cluster = await start();
+    const cluster = await TestCluster.start(3);
+    open.push(cluster);
     const producer = producerOf(cluster, { batchBytes: 8192 });
     const consumer = consumerOf(cluster, { maxWaitMs: 100 });
     const acknowledged = new Map<number, string>();
@@ -217,16 +222,16 @@ describe('a leader that stops under load', () => {
     })();
     const acknowledges = async (more: number): Promise<void> => {
       const goal = acknowledged.size + more;
-      while (acknowledged.size < goal && failures.length === 0) await new Promise((resolve) => setTimeout(resolve, 5));
+      await until('more are acknowledged', () => acknowledged.size >= goal || failures.length > 0);
     };
-    await acknowledges(1000);
+    await acknowledges(sized(300, 1000));
     const first = await cluster.leader();
     await cluster.stopNode(first);
-    await acknowledges(1000);
+    await acknowledges(sized(300, 1000));
     await cluster.startNode(first);
     const second = await cluster.leader();
     await cluster.stopNode(second);
-    await acknowledges(1000);
+    await acknowledges(sized(300, 1000));
     expect(failures).toEqual([]);
     stop = true;
     await load;
@@ -235,9 +240,9 @@ describe('a leader that stops under load', () => {
     const values = records.map(({ value }) => Number(value));
     expect(values).toEqual([...new Set(values)].sort((a, b) => a - b));
     const read = new Map(records.map(({ offset, value }) => [offset, String(value)]));
-    for (const [offset, value] of acknowledged) expect(read.get(offset)).toBe(value);
+    expect([...acknowledged].filter(([offset, value]) => read.get(offset) !== value)).toEqual([]);
     const known = new Set(acknowledged.values());
-    for (const value of values) expect(known.has(String(value)) || unknown.has(String(value))).toBe(true);
+    expect(values.map(String).filter((value) => !known.has(value) && !unknown.has(value))).toEqual([]);
     expect(acknowledged.size + unknown.size).toBe(sent);
   });
 });

@@ -1,7 +1,8 @@
 /** An idempotent producer loses nothing, duplicates nothing and fails no send while real nodes stop. */
 import { expect, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';
-import { startCluster, until } from '../cluster/harness.js';
+import { eventually, startCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 test.each(['none', 'lz4'] as const)(
   'every record is stored once and in order though its leader stops twice (compression %s)',
@@ -14,7 +15,7 @@ test.each(['none', 'lz4'] as const)(
     const sent = await Promise.all([
       ...producers.map(async (producer, p) => {
         const sends: Promise<number>[] = [];
-        for (let n = 0; !stopped || n < 500; n++) {
+        for (let n = 0; !stopped || n < sized(200, 500); n++) {
           sends.push(producer.send({ topic: 'events', value: `${p}:${n}` }).then(({ offset }) => offset));
           if (n % 25 === 24) await sends.at(-1);
           acknowledged++;
@@ -24,7 +25,7 @@ test.each(['none', 'lz4'] as const)(
       (async () => {
         for (let round = 0; round < 2; round++) {
           const before = acknowledged;
-          await until('there is load', () => acknowledged > before + 300);
+          await until('there is load', () => acknowledged > before + sized(100, 300));
           const leader = await cluster.leader();
           await cluster.stopNode(leader);
           await cluster.leader();
@@ -36,8 +37,8 @@ test.each(['none', 'lz4'] as const)(
     ]);
     await Promise.all(producers.map((producer) => producer.close()));
 
-    const client = await cluster.client(await cluster.leader());
-    const values = await client.readAll();
+    let values: string[] = [];
+    await eventually(async () => (values = await (await cluster.client(await cluster.leader())).readAll()));
     for (const [p, offsets] of sent.slice(0, 3).entries()) {
       const mine = values.filter((value) => value.startsWith(`${p}:`));
       expect(mine).toEqual(offsets.map((_, n) => `${p}:${n}`));

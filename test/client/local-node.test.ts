@@ -3,6 +3,7 @@ import { Socket } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Admin, Consumer, Producer } from '../../src/main.js';
 import { startCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 test('in-process clients produce to and read from a single node without a connection', async () => {
   const connect = vi.spyOn(Socket.prototype, 'connect');
@@ -13,7 +14,7 @@ test('in-process clients produce to and read from a single node without a connec
   const consumer = new Consumer({ node, topic: 'events', name: 'billing' });
   for (const client of [admin, producer, consumer]) onTestFinished(() => client.close());
   expect(await admin.waitForLeader('events', 0)).toBe(1);
-  const values = Array.from({ length: 2000 }, (_, n) => `${n} ${'x'.repeat(n)}`);
+  const values = Array.from({ length: sized(600, 2000) }, (_, n) => `${n} ${'x'.repeat(n)}`);
   const sent = await Promise.all(values.map((value) => producer.send({ topic: 'events', value })));
   const read: string[] = [];
   for await (const { value } of consumer) if (read.push(String(value)) === values.length) break;
@@ -48,12 +49,13 @@ test('in-process clients get the same back-pressure as remote ones', async () =>
   const producer = new Producer({ node: cluster.node(1), bufferBytes: 2 ** 20 });
   onTestFinished(() => producer.close());
   const value = Buffer.alloc(64 * 1024);
+  const count = sized(150, 500);
   let acknowledged = 0;
-  for (let n = 0; n < 500; n++) {
+  for (let n = 0; n < count; n++) {
     while (!producer.enqueue({ topic: 'events', value }, (error) => void (error ?? acknowledged++))) {
       expect(producer.bufferedBytes).toBeLessThan(2 * 2 ** 20);
       await producer.whenWritable();
     }
   }
-  await until('all are acknowledged', () => acknowledged === 500);
+  await until('all are acknowledged', () => acknowledged === count);
 });

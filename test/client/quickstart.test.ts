@@ -7,7 +7,7 @@ import { compileExample } from '../example-project.js';
 
 it('the quickstart writes to a replicated topic and reads it back, and exits with 1 when there is no such topic', async () => {
   const cwd = await compileExample('quickstart');
-  const { host, port } = (await startCluster(3)).peers[0]!;
+  const { host, port } = (await startCluster(3, { heartbeatMs: 150, electionMs: 3000 })).peers[0]!;
   const run = (...args: string[]) =>
     promisify(execFile)(process.execPath, ['quickstart.js', `${host}:${port}`, ...args], { cwd });
   const [leader, written, ...records] = (await run()).stdout.trim().split('\n');

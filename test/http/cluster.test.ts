@@ -22,7 +22,11 @@ const post = async (path: string, fields: object) => {
 const run = async (...args: string[]) => (await varve(...args, '--broker', cluster.brokers.join())).stdout;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(3, { machines: { ...amqpMachines, ...kafkaMachines } });
+  cluster = await TestCluster.start(3, {
+    machines: { ...amqpMachines, ...kafkaMachines },
+    heartbeatMs: 150,
+    electionMs: 3000,
+  });
   const amqps = await Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true })));
   const kafkas = await Promise.all(cluster.nodes.map((node) => listenKafka(node)));
   ports = { http: (await listenHttp(cluster.node(1))).port, amqp: amqps[1]!.port, kafka: kafkas[2]!.port };

@@ -3,17 +3,18 @@ import amqp from 'amqplib';
 import fc from 'fast-check';
 import mqtt from 'mqtt';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { decodeTable } from '../../src/exchange/format/field-table.js';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
-import { decodeTable } from '../../src/exchange/format/field-table.js';
 import { listenMqtt, mqttMachines } from '../../src/exports/mqtt.js';
 import { listenHttp } from '../../src/http/main.js';
 import { openQueues } from '../../src/queue/main.js';
-import { OpenWireClient, queue as jmsQueue } from '../brokers/activemq/openwire-client.js';
+import { queue as jmsQueue, OpenWireClient } from '../brokers/activemq/openwire-client.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
 import { TestCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
-const RUNS = Number(process.env['DEFINITIONS_RUNS'] ?? 4);
+const RUNS = Number(process.env['DEFINITIONS_RUNS'] ?? sized(2, 4));
 let cluster: TestCluster;
 let ports: Record<string, number>;
 

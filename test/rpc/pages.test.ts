@@ -15,6 +15,8 @@ import { FrameType } from '../../src/rpc/protocol.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
 const LONG = 'n'.repeat(240);
+/** A node id that takes much room, so that fewer partitions fill a frame. */
+const ID = 2 ** 30;
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 const packed = (header): Buffer => encodeFrame(1, 1, header, 0).subarray(12);
 /** Requests and replies pass the encoder, which refuses a header that is too large. */
@@ -26,7 +28,7 @@ function metadataOf(names: string[], partitions: number, mayKnow?) {
     topics: new Map(
       names.map((name) => [name, { name, topicId: 'id', partitions, log: { flush: 'sync' }, initialVoters: [] }]),
     ),
-    leaderships: { of: () => ({ leader: 300, term: 1, replicas: [298, 299, 300] }) },
+    leaderships: { of: () => ({ leader: ID, term: 2 ** 40, replicas: [ID - 2, ID - 1, ID] }) },
   };
   return overWire((header) => {
     const [asked, from] = metadataHeader(header);
@@ -34,17 +36,17 @@ function metadataOf(names: string[], partitions: number, mayKnow?) {
   });
 }
 
-test('the metadata of 100,000 partitions arrives complete, without the topics that the client may not see', async () => {
-  const ask = metadataOf([...'kjihgfedcba'], 10_000, (name) => name !== 'c');
+test('the metadata of 40,000 partitions arrives complete, without the topics that the client may not see', async () => {
+  const ask = metadataOf([...'kjihgfedcba'], 4000, (name) => name !== 'c');
   const { topics } = parseMetadata(await wholeMetadata(null, ask));
   expect(topics.map(({ name, partitions }) => [name, partitions.length])).toEqual(
-    [...'abdefghijk'].map((name) => [name, 10_000]),
+    [...'abdefghijk'].map((name) => [name, 4000]),
   );
   await expect(ask([null])).rejects.toMatchObject({ code: 'FRAME_TOO_LARGE' });
 });
 
 test('a request without a cursor gets more than a page at once, as released clients expect', async () => {
-  const { header } = await metadataOf([...'edcba'], 10_000)([null]);
+  const { header } = await metadataOf([...'edcba'], 4000)([null]);
   expect(header).toHaveLength(3);
   expect(header[2].map(([name]) => name)).toEqual([...'edcba']);
 });

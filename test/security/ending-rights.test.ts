@@ -3,11 +3,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import amqp from 'amqplib';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { virtualTopicResource } from '../../src/access/queue-names.js';
 import { virtualTopicOf } from '../../src/brokers/activemq/jms/destinations.js';
+import { checkCluster } from '../../src/cli/setup/cluster-checks.js';
 import { listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
-import { checkCluster } from '../../src/cli/setup/cluster-checks.js';
-import { virtualTopicResource } from '../../src/access/queue-names.js';
 import { listenHttp } from '../../src/http/main.js';
 import { type AclRule, Admin, type Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
@@ -186,7 +186,7 @@ test('enforceAcls overrides automatic enforcement, and doctor reports nodes whos
   const mixed = await startCluster(3, (id) => {
     const usersFile = join(temporaryDirectory(), 'users.yaml');
     writeFileSync(usersFile, `users: { admin: { password: ${id === 3 ? 'old' : 'new'} } } # ${id}`, { mode: 0o600 });
-    return { usersFile, enforceAcls: (['auto', 'on', 'off'] as const)[id - 1]! };
+    return { heartbeatMs: 150, electionMs: 3000, usersFile, enforceAcls: (['auto', 'on', 'off'] as const)[id - 1]! };
   });
   const mayProduce = () =>
     Promise.all(

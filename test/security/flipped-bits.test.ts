@@ -4,8 +4,9 @@
  */
 import { expect, test } from 'vitest';
 import { systemRuntime } from '../../src/cluster/node/node-runtime.js';
-import { type ByteStream, tcpTransport, type Transport } from '../../src/rpc/transport.js';
-import { batchOf, startCluster, until } from '../cluster/harness.js';
+import { type ByteStream, type Transport, tcpTransport } from '../../src/rpc/transport.js';
+import { batchOf, eventually, startCluster, type TestClient, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 /** Flips one bit in some of the writes. */
 class FlippingTransport implements Transport {
@@ -38,7 +39,7 @@ class FlippingTransport implements Transport {
 
 test('bit flips between nodes close connections, but lose no record', async () => {
   const sick = new FlippingTransport();
-  const cluster = await startCluster(3, { heartbeatMs: 20, electionMs: 500 });
+  const cluster = await startCluster(3, { heartbeatMs: 50, electionMs: 500 });
   await cluster.leader();
   await cluster.stopNode(3);
   const node3 = await cluster.startNode(3, {}, { ...systemRuntime, transport: sick });
@@ -46,20 +47,24 @@ test('bit flips between nodes close connections, but lose no record', async () =
 
   sick.isSick = true;
   const values: string[] = [];
-  for (let i = 0; sick.flips < 25; i++) {
+  let client: TestClient | undefined;
+  for (let i = 0; sick.flips < sized(12, 25); i++) {
     const value = `${i}`;
     // When node 3 leads, the client's connection is corrupted too, including its handshake.
-    const client = await cluster.client(await cluster.leader()).catch(() => undefined);
+    client ??= await cluster.client(await cluster.leader()).catch(() => undefined);
     await client?.produce(batchOf(value)).then(
       () => values.push(value),
-      () => {},
+      () => {
+        client!.connection.destroy();
+        client = undefined;
+      },
     );
-    client?.connection.destroy();
   }
   sick.isSick = false;
   await until('node 3 is connected', () => node3.status().peers.every(({ control, data }) => control && data));
   await cluster.settled();
   expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
-  const reader = await cluster.client(await cluster.leader());
-  expect(await reader.readAll()).toEqual(expect.arrayContaining(values));
+  let stored: string[] = [];
+  await eventually(async () => (stored = await (await cluster.client(await cluster.leader())).readAll()));
+  expect(stored).toEqual(expect.arrayContaining(values));
 });

@@ -11,9 +11,10 @@ import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { completeBatch } from '../../src/record/batch-header.js';
 import { dial } from '../../src/rpc/dial.js';
 import { encodeFrame } from '../../src/rpc/frame.js';
-import { clientTransport } from '../../src/rpc/tls-transport.js';
 import { FrameType, MAX_FRAME_BYTES, PROTOCOL_VERSION } from '../../src/rpc/protocol.js';
+import { clientTransport } from '../../src/rpc/tls-transport.js';
 import { batchOf, CLIENT, startCluster, TestCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 import { Authority } from './authority.js';
 
 const BATCH_HEADER_BYTES = 61;
@@ -60,13 +61,13 @@ async function sendGarbage(port: number, count: number): Promise<void> {
 }
 
 describe('a node', () => {
-  test.each(['plain text', 'TLS'])('survives 2,000 connections that send garbage: %s', async (kind) => {
+  test.each(['plain text', 'TLS'])('survives hundreds of connections that send garbage: %s', async (kind) => {
     const authority = new Authority();
     const cluster = await startCluster(1, (id) => (kind === 'TLS' ? { tls: authority.node(id) } : {}));
     const tls = kind === 'TLS' ? authority.client('orders') : undefined;
     const client = await cluster.client(await cluster.leader(), tls);
     await client.produce(batchOf('before'));
-    await sendGarbage(cluster.peers[0]!.port, 2000);
+    await sendGarbage(cluster.peers[0]!.port, sized(280, 2000));
     const later = await cluster.client(1, tls);
     await later.produce(batchOf('after'));
     expect(await client.readAll()).toEqual(['before', 'after']);
@@ -74,11 +75,12 @@ describe('a node', () => {
     expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
   });
 
-  test('admits a client while thousands of others hold idle connections', async () => {
+  test('admits a client while over a thousand others hold idle connections', async () => {
     const authority = new Authority();
     const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), maxConnections: 10 }));
     const { port } = cluster.peers[0]!;
-    const silent = Array.from({ length: 3000 }, () => connect(port, '127.0.0.1').on('error', () => {}));
+    // A listener has 1,024 places for connections that have not identified themselves.
+    const silent = Array.from({ length: sized(1200, 3000) }, () => connect(port, '127.0.0.1').on('error', () => {}));
     const client = await cluster.client(1, authority.client('orders'));
     await cluster.leader();
     expect(await client.readAll()).toEqual([]);
@@ -127,8 +129,8 @@ describe('a client that is connected', () => {
     const builder = new BatchBuilder();
     builder.append(Date.now(), Buffer.from('key'), Buffer.alloc(10_000));
     const plain = Buffer.from(await builder.finishCompressed('gzip'));
-    // The same header, followed by 200 MB of zeros compressed to 200 KB.
-    const packed = gzipSync(Buffer.alloc(200 * 2 ** 20));
+    // The same header, followed by zeros that are compressed more than a thousandfold.
+    const packed = gzipSync(Buffer.alloc(sized(16, 200) * 2 ** 20));
     const bomb = completeBatch(Buffer.concat([plain.subarray(0, BATCH_HEADER_BYTES), packed]));
     await expect(client.produce(bomb, { topic: 'keyed' })).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
     expect(await client.readAll('keyed')).toEqual([]);
@@ -147,7 +149,9 @@ describe('a client that is connected', () => {
     const { host, port } = cluster.peers[0]!;
     const handshake = CLIENT;
     const { connection } = await dial({ host, port, handshake, connection: { maxInFlight: 10_000 } });
-    const asked = Array.from({ length: 3000 }, () => connection.request(FrameType.ListOffsets, ['events', 0, -1]));
+    const asked = Array.from({ length: sized(1500, 3000) }, () =>
+      connection.request(FrameType.ListOffsets, ['events', 0, -1]),
+    );
     const refused = (await Promise.allSettled(asked)).filter(({ status }) => status === 'rejected');
     expect(refused.length).toBeGreaterThan(0);
     expect(refused).toEqual(
@@ -179,7 +183,7 @@ describe('a node is refused that', () => {
   });
 
   test('runs on a copy of the data directory of a running node', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await startCluster(3, { heartbeatMs: 100, electionMs: 1500 });
     await cluster.leader();
     await cluster.settled();
     await cluster.stopNode(3);

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import amqp from 'amqplib';
 import { Kafka, logLevel } from 'kafkajs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { AlterUserScramCredentials } from '../../src/brokers/kafka/protocol/apis/security.js';
+import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';
-import { AlterUserScramCredentials } from '../../src/brokers/kafka/protocol/apis/security.js';
-import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { listenRocketmq, rocketmqMachines } from '../../src/exports/rocketmq.js';
 import { type AccessChange, createBackup, Node, restoreBackup } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
@@ -26,7 +26,7 @@ let cluster: TestCluster;
 let ports: { amqp: number; kafka: number }[];
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(2, { machines });
+  cluster = await TestCluster.start(2, { machines, heartbeatMs: 150, electionMs: 3000 });
   const listen = async (node: Node) => ({
     amqp: (await listenAmqp(node, { requireLogin: true })).port,
     kafka: (await listenKafka(node)).port,
@@ -228,7 +228,7 @@ test('a stored user and rule are enforced over RocketMQ', async () => {
 
 test("a stored rule holds for certificates on a node's own port", async () => {
   const authority = new Authority();
-  const secured = await startCluster(2, (id) => ({ tls: authority.node(id) }));
+  const secured = await startCluster(2, (id) => ({ tls: authority.node(id), heartbeatMs: 150, electionMs: 3000 }));
   const clients = [await secured.client(2, authority.client('in')), await secured.client(2, authority.client('out'))];
   const refusals = async (type: 'add-rule' | 'remove-rule') => {
     const rule = { who: 'CN:in', may: 'admin', on: 'cluster', name: '', isPrefix: false } as const;

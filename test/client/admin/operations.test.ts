@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
 import type { MoveProgress } from '../../../src/client/admin/replica-moves.js';
 import type { NodeOptions } from '../../../src/cluster/node-options.js';
-import { batchOf, freePorts, simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
+import { batchOf, eventually, freePorts, simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
 
 async function start(overrides: Partial<NodeOptions> = {}): Promise<{ cluster: TestCluster; admin: Admin }> {
   const cluster = await simulateCluster(3, overrides);
@@ -28,9 +28,9 @@ test('a node that lost its disk rejoins all its partitions, and its old disk is 
   await cluster.stopNode(lost);
   renameSync(cluster.directoryOf(lost), `${cluster.directoryOf(lost)}.old`);
   const { directoryId } = (await cluster.startNode(lost)).status();
-  await until('the leaders are connected to it', async () => {
+  await eventually(async () => {
     const { replicas } = await admin.describePartition('events', 0);
-    return replicas.some(({ node, state }) => node === lost && state === 'replaced');
+    expect(replicas.find(({ node }) => node === lost)?.state).toBe('replaced');
   });
   expect((await admin.describePartition('events', 0)).advice).toEqual([
     expect.stringContaining(`"varve node replace ${lost}"`),
@@ -54,8 +54,8 @@ test('a node that lost its disk rejoins all its partitions, and its old disk is 
   renameSync(cluster.directoryOf(lost), `${cluster.directoryOf(lost)}.new`);
   renameSync(`${cluster.directoryOf(lost)}.old`, cluster.directoryOf(lost));
   await cluster.startNode(lost);
-  await until('it is known for what it is', async () => {
-    return (await admin.describePartition('events', 0)).replicas[lost - 1]!.state === 'replaced';
+  await eventually(async () => {
+    expect((await admin.describePartition('events', 0)).replicas[lost - 1]!.state).toBe('replaced');
   });
 });
 
@@ -69,7 +69,7 @@ test('when a majority has lost its data directories, every command reports that 
   for (const id of [1, 2]) await cluster.startNode(id);
   const reason = expect.stringMatching(/nodes 1 and 2 restarted with .* only the old directories can restore/);
   for (const topic of ['events', '__controller', '__positions']) {
-    await until('nobody leads', async () => (await admin.describePartition(topic, 0)).leader === 0);
+    await eventually(async () => expect((await admin.describePartition(topic, 0)).leader).toBe(0));
   }
   expect((await admin.describePartition('events', 0)).advice).toEqual([reason]);
   await expect(admin.recoverUnclean('events', 0, { allow: 'longest-log' })).rejects.toMatchObject({ message: reason });
@@ -113,9 +113,9 @@ test('a partition configured on only some nodes is replicated to all', async () 
     await cluster.stopNode(id);
     await cluster.startNode(id, { topics: [{ name: 'events', partitions: 2 }] });
   }
-  await until('node 3 has heard of it', async () => {
+  await eventually(async () => {
     const found = await admin.describePartition('events', 1);
-    return found.replicas[2]?.state === 'following' || found.leader === 3;
+    expect(found.replicas[2]?.state === 'following' || found.leader === 3).toBe(true);
   });
   await expect(admin.describePartition('events', 2)).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
 });

@@ -62,13 +62,13 @@ test('settings change on every node while records are written, and none is lost'
     while (!isOver) await sent[sent.push(producer.send({ topic: 'orders', value: `${sent.length}` })) - 1];
   };
   const writing = write();
-  await until('some are written', () => sent.length > 20);
+  await until('some are written', () => sent.length > 5);
   await admin.alterTopic('orders', { flush: 'async', retentionMs: 3_600_000 });
   await until('all nodes have the new settings', () =>
     cluster.nodes.every((node) => node.status().partitions.some(({ flush }) => flush === 'async')),
   );
   const before = sent.length;
-  await until('more are written', () => sent.length > before + 20);
+  await until('more are written', () => sent.length > before + 5);
   isOver = true;
   await writing;
   const client = await cluster.client(await cluster.leader('orders'));

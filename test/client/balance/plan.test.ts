@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { makePlan, type SurveyedPartition } from '../../../src/client/admin/balance-plan.js';
 import { Racks } from '../../../src/controller/racks.js';
+import { sized } from '../../size.js';
 
 const MIB = 2 ** 20;
 const nodesIn = (...racks: string[]) => racks.map((rack, i) => ({ id: i + 1, rack }));
@@ -97,7 +98,7 @@ test('for any layout, a plan spreads replicas over racks, evens counts if there 
     if (!hasRacks) expect(spread(after('replicas'))).toBeLessThanOrEqual(1);
     expect(makePlan(nodes, result).moves).toEqual([]);
   });
-  fc.assert(property, { seed: 1, endOnFailure: true, numRuns: Number(process.env.BALANCE_RUNS ?? 200) });
+  fc.assert(property, { seed: 1, endOnFailure: true, numRuns: Number(process.env.BALANCE_RUNS ?? sized(80, 200)) });
 });
 
 test.each([

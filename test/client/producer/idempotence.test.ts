@@ -13,6 +13,7 @@ import { VarveError } from '../../../src/errors.js';
 import { ProducerState } from '../../../src/log/producers/producer-state.js';
 import { decodeBatch } from '../../../src/record/decode.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
+import { sized } from '../../size.js';
 import { appended, refused, ScriptedTransport, turns } from '../scripted-transport.js';
 
 const PARTITIONS = 2;
@@ -176,7 +177,7 @@ it('an idempotent producer stores every record once and in order, whatever happe
         expect(accumulator.bufferedBytes).toBe(0);
       },
     ),
-    { numRuns: Number(process.env['IDEMPOTENCE_RUNS'] ?? 200) },
+    { numRuns: Number(process.env['IDEMPOTENCE_RUNS'] ?? sized(80, 200)) },
   );
   // The runs must have covered resending, renumbering and oversized batches.
   expect(Math.min(sentAgain, renumbered, tooLarge)).toBeGreaterThan(0);

@@ -9,6 +9,7 @@ import { expect, it } from 'vitest';
 import { Accumulator, type PartResult } from '../../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
 import { VarveError } from '../../../src/errors.js';
+import { sized } from '../../size.js';
 import { appended, refused, ScriptedTransport, turns } from '../scripted-transport.js';
 
 const PARTITIONS = 2;
@@ -132,6 +133,6 @@ it('a producer keeps order, never appends twice and reports correct outcomes, wh
         expect(accumulator.bufferedBytes).toBe(0);
       },
     ),
-    { numRuns: 300 },
+    { numRuns: sized(120, 300) },
   );
 });
