@@ -8,12 +8,13 @@ import { BatchBuilder, createBackup, Node, restoreBackup, VarveError, verifyBack
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from '../client/fake-cluster.js';
-import { type Overrides, startCluster, type TestCluster, until, untilVoters, withNewNode } from '../cluster/harness.js';
+import { type Overrides, type TestCluster, until, untilVoters, withNewNode } from '../cluster/harness.js';
 import { onLeader } from '../cluster/partition/partitions.js';
 import { Ledger } from '../machine/ledger.js';
 import { Authority } from '../security/authority.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce, values } from './clients.js';
+import { smallCluster } from './small-cluster.js';
 
 const records = (topic: string, ...list: string[]) => list.map((value) => ({ topic, value }));
 
@@ -27,7 +28,7 @@ async function backUp(cluster: TestCluster, options = {}) {
 async function restore(directory: string, overrides: Overrides = {}, options = {}): Promise<TestCluster> {
   const dataDirectory = join(temporaryDirectory(), 'data');
   await restoreBackup({ directory, dataDirectory, clusterId: 'restored', ...options });
-  return startCluster(1, (id) => ({
+  return smallCluster(1, (id) => ({
     clusterId: 'restored',
     topics: [],
     ...(id === 1 && { dataDirectory }),
@@ -55,7 +56,7 @@ function beforeRead(topic: string, action: () => Promise<unknown>, offset = -1):
 
 test('a restore has the records, offsets, timestamps, settings, committed offsets and state machines of the original', async () => {
   const topics = [{ name: 'events' }, { name: 'ledger' }];
-  const original = await startCluster(3, { topics });
+  const original = await smallCluster(3, { topics });
   const [first, admin] = [original.node(1), adminOf(...original.nodes)];
   const ledgers = original.nodes.map((node) => node.runMachine('ledger', 0, new Ledger()));
   await admin.createTopic('dense', {
@@ -120,7 +121,7 @@ test('a restore has the records, offsets, timestamps, settings, committed offset
 });
 
 test('a restored cluster cannot take the cluster id of the original, nor connect to it', async () => {
-  const original = await startCluster(1);
+  const original = await smallCluster(1);
   await withNewNode(original, 2);
   const { directory } = await backUp(original);
   const dataDirectory = join(temporaryDirectory(), 'data');
@@ -141,7 +142,7 @@ test('a restored cluster cannot take the cluster id of the original, nor connect
 });
 
 test('open and aborted transactions stay invisible after a restore', async () => {
-  const original = await startCluster(1);
+  const original = await smallCluster(1);
   await original.leader();
   const partition = original.node(1).partition('events', 0);
   for (const [id, result] of [
@@ -168,14 +169,14 @@ test('open and aborted transactions stay invisible after a restore', async () =>
 
 test("a restore can clear retention, overriding the node's configuration", async () => {
   const topics = [{ name: 'events', retentionMs: 1e9, segmentMs: 1e8 }];
-  const { directory } = await backUp(await startCluster(1, { topics }));
+  const { directory } = await backUp(await smallCluster(1, { topics }));
   const restored = await restore(directory, { topics }, { clearRetention: true });
   expect(restored.replicas()[0]!.log.options).toMatchObject({ retentionMs: -1, segmentMs: 1e8 });
 });
 
 describe('changes during the backup', () => {
   test('a committed offset never points beyond the end of its partition', async () => {
-    const original = await startCluster(1);
+    const original = await smallCluster(1);
     const node = original.node(1);
     await produce(node, records('events', 'a'));
     await consume(node, 'events', 'group');
@@ -187,7 +188,7 @@ describe('changes during the backup', () => {
   });
 
   test('records and topics that are deleted during a backup are left out', async () => {
-    const original = await startCluster(1);
+    const original = await smallCluster(1);
     const [node, admin] = [original.node(1), adminOf(original.node(1))];
     await admin.createTopic('gone');
     const offsets = await produce(node, [...records('events', 'a', 'b'), ...records('gone', 'x')]);
@@ -207,7 +208,7 @@ describe('changes during the backup', () => {
   });
 
   test.each([4, 5])('compaction between two reads loses no key, at feature level %i', async (featureLevel) => {
-    const original = await startCluster(1, { featureLevel, topics: [{ name: 'events', cleanup: 'compact' }] });
+    const original = await smallCluster(1, { featureLevel, topics: [{ name: 'events', cleanup: 'compact' }] });
     const node = original.node(1);
     const keyed = (value: string) => Array.from({ length: 6 }, (_, key) => ({ topic: 'events', key: `${key}`, value }));
     const [first] = await produce(node, keyed('x'.repeat(900_000)));
@@ -223,7 +224,7 @@ describe('changes during the backup', () => {
 
   test('a backup drops transactional records whose marker is removed between two reads', async () => {
     const topic = { name: 'events', cleanup: 'compact', deleteRetentionMs: 0, maxBatchBytes: 4 << 20 } as const;
-    const original = await startCluster(1, { topics: [topic] });
+    const original = await smallCluster(1, { topics: [topic] });
     const partition = await onLeader(original);
     const producer = { producerId: 1, producerEpoch: 0 };
     const write = (key: string, bytes: number, baseSequence?: number) => {
@@ -244,7 +245,7 @@ describe('changes during the backup', () => {
   });
 
   test('a state machine trims its log only after the backup has copied it', async () => {
-    const original = await startCluster(1);
+    const original = await smallCluster(1);
     const ledger = original.node(1).runMachine('events', 0, new Ledger());
     await ledger.whenLeading();
     await ledger.submit({ id: 1 });
@@ -262,7 +263,7 @@ describe('changes during the backup', () => {
 
   test("if a state machine's log is trimmed during the copy, every log is extended to a later cut", async () => {
     const topics = [{ name: 'events' }, { name: 'ledger' }];
-    const original = await startCluster(1, { topics });
+    const original = await smallCluster(1, { topics });
     const ledger = original.node(1).runMachine('ledger', 0, new Ledger());
     await ledger.whenLeading();
     await produce(original.node(1), records('events', 'a'));
@@ -288,7 +289,7 @@ describe('changes during the backup', () => {
       onTestFinished(() => engine.close());
       return engine;
     };
-    const original = await startCluster(1, options);
+    const original = await smallCluster(1, options);
     const engine = await open(original);
     const names = ['a', 'b', 'c', 'd', 'e', 'f'];
     for (const name of names) await engine.declare(name, { ttlMs: 0, deadLetter: { queue: 'target' } });
@@ -318,7 +319,7 @@ describe('changes during the backup', () => {
   });
 
   test('a backup continues copying from the new leader after a leader change', async () => {
-    const original = await startCluster(3);
+    const original = await smallCluster(3);
     await produce(original.node(1), records('events', 'a', 'b'));
     beforeRead('events', async () => original.stopNode(await original.leader()));
     const restored = await restore((await backUp(original)).directory);
@@ -327,7 +328,7 @@ describe('changes during the backup', () => {
 });
 
 test('an incomplete or corrupted backup is refused, and its restore leaves nothing behind', async () => {
-  const original = await startCluster(1);
+  const original = await smallCluster(1);
   await produce(original.node(1), records('events', 'a', 'b'));
   const { directory: intact, manifest } = await backUp(original);
   const events = fileOf(manifest.logs.find(({ topic }) => topic === 'events')!);
@@ -369,7 +370,7 @@ test('an incomplete or corrupted backup is refused, and its restore leaves nothi
 });
 
 test('a node does not start on an interrupted restore', async () => {
-  const original = await startCluster(1);
+  const original = await smallCluster(1);
   const { directory } = await backUp(original);
   const [dataDirectory, interrupted] = [temporaryDirectory(), temporaryDirectory()];
   const onProgress = ({ topic }: { topic: string }) =>
@@ -391,7 +392,7 @@ test('a backup needs admin on the cluster and consume on every topic', async () 
     'CN:reader': ['consume'],
     'CN:both': ['admin', 'consume'],
   };
-  const original = await startCluster(1, {
+  const original = await smallCluster(1, {
     tls: authority.node(1),
     authorize: ({ names, operation }) => allowed[names[0]!]!.includes(operation),
   });

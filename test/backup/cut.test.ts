@@ -1,6 +1,6 @@
 // The consistent cut that a backup copies, and the pause of commits (the hold) during which it is taken.
 import { expect, test } from 'vitest';
-import { type Cut, CUT_CHANNEL } from '../../src/cluster/session/backup-cut.js';
+import { CUT_CHANNEL, type Cut } from '../../src/cluster/session/backup-cut.js';
 import { batchOf, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
 
 const ask = (cluster: TestCluster, node: number, ...request: string[]) =>
@@ -16,7 +16,11 @@ async function takeCut(cluster: TestCluster, node: number): Promise<number[]> {
 }
 
 test('a cut under load that includes a write also includes every write acknowledged before it', async () => {
-  const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: 6 }], electionMs: 2000 });
+  const cluster = await simulateCluster(3, {
+    topics: [{ name: 'events', partitions: 6 }],
+    heartbeatMs: 200,
+    electionMs: 2000,
+  });
   const writes: { partition: number; offset: number }[] = [];
   let isWriting = true;
   for (let partition = 0; partition < 6; partition++) await cluster.leader('events', partition);

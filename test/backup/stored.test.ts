@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Prng } from '../../harness/prng.js';
 import type { BackupTarget, LogSink } from '../../src/backup/backup-target.js';
 import { pruneBackups } from '../../src/backup/prune-backups.js';
 import { storeTarget } from '../../src/backup/store-target.js';
@@ -11,13 +12,14 @@ import { systemEnvironment } from '../../src/environment.js';
 import { BatchBuilder, createBackup, type ObjectStore, restoreBackup, verifyBackup } from '../../src/main.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { bodyOf } from '../../src/objects/object-store.js';
-import { Prng } from '../../harness/prng.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { varve } from '../cli/varve.js';
-import { startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { type TestCluster, until } from '../cluster/harness.js';
 import { keysOf } from '../objects/store-contract.js';
+import { sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce } from './clients.js';
+import { smallCluster } from './small-cluster.js';
 
 const KIB = 1024;
 
@@ -37,13 +39,13 @@ function fill(cluster: TestCluster, count: number, bytes: number, topic = 'event
 async function restored(url: string, topic: string, options = {}) {
   const dataDirectory = join(temporaryDirectory(), 'data');
   await restoreBackup({ directory: url, dataDirectory, clusterId: 'restored', ...options });
-  const cluster = await startCluster(1, () => ({ clusterId: 'restored', topics: [], dataDirectory }));
+  const cluster = await smallCluster(1, () => ({ clusterId: 'restored', topics: [], dataDirectory }));
   return consume(cluster.node(1), topic);
 }
 
 test('an incremental backup uploads only new data, and every backup restores unchanged after retention and pruning', async () => {
   const { store, url, backUp } = newStore();
-  const cluster = await startCluster(1);
+  const cluster = await smallCluster(1);
   const admin = adminOf(...cluster.nodes);
   await admin.createTopic('dense', { offsets: 'dense' });
   await fill(cluster, 20, 512 * KIB, 'dense');
@@ -72,9 +74,9 @@ test('an incremental backup uploads only new data, and every backup restores unc
 
 test('a new cluster with the same cluster and topic names reuses no data from the backups of the old one', async () => {
   const { url, backUp } = newStore();
-  const old = await startCluster(1);
+  const old = await smallCluster(1);
   for (const _ of [1, 2]) await fill(old, 3, 400 * KIB).then(() => backUp(old));
-  const anew = await startCluster(1);
+  const anew = await smallCluster(1);
   for (const count of [3, 3, 1]) await fill(anew, count, 400 * KIB);
   await backUp(anew);
   expect(await restored(url, 'events')).toEqual(await consume(anew.node(1), 'events'));
@@ -82,7 +84,7 @@ test('a new cluster with the same cluster and topic names reuses no data from th
 
 test('a corrupted or missing chunk is reported, and the next backup replaces a missing one', async () => {
   const { root, store, url, backUp } = newStore();
-  const cluster = await startCluster(1);
+  const cluster = await smallCluster(1);
   for (const _ of [1, 2]) await fill(cluster, 3, 400 * KIB).then(() => backUp(cluster));
   const { logs, chunks } = await findBackup(store, undefined);
   const [{ backup, sha256 }] = chunks[`${logs.find(({ topic }) => topic === 'events')!.topicId}-0.batches`];
@@ -98,7 +100,7 @@ test('a corrupted or missing chunk is reported, and the next backup replaces a m
 
 test('a backup retries a failed upload, and an aborted backup leaves no objects after pruning', async () => {
   const { store, url, backUp } = newStore();
-  const cluster = await startCluster(1);
+  const cluster = await smallCluster(1);
   await fill(cluster, 1, KIB);
   const abort = new AbortController();
   const options = { brokers: brokersOf(...cluster.nodes), directory: url, signal: abort.signal };
@@ -122,7 +124,7 @@ test('a backup retries a failed upload, and an aborted backup leaves no objects 
 
 test('the backup commands create, list, verify and prune backups, and ask for the cluster if it is ambiguous', async () => {
   const { root, url } = newStore();
-  const [a, b] = [await startCluster(1), await startCluster(1, () => ({ clusterId: 'other' }))];
+  const [a, b] = [await smallCluster(1), await smallCluster(1, () => ({ clusterId: 'other' }))];
   expect((await varve('backup', 'list', url)).stdout).toBe('no backups\n');
   expect((await varve('backup', 'verify', url)).stderr).toContain('has no complete backup');
   for (const cluster of [b, a, a]) {
@@ -279,7 +281,7 @@ describe('without a cluster', () => {
   test('no order of concurrent backups and prunings leaves a manifest without its chunks', async () => {
     advancingClock();
     const [shared, other] = [[batchAt(0, 1)], [batchAt(0, 2)]];
-    for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? 200); seed++) {
+    for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? sized(40, 200)); seed++) {
       const prng = new Prng(seed);
       // Object store calls take effect one at a time, after random delays of which some are long.
       const due: { turn: number; task: () => void }[] = [];

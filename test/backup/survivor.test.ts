@@ -2,14 +2,15 @@
 import { rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { Consumer, continueFromSurvivor, formatStore, Producer } from '../../src/main.js';
-import { startCluster, until, untilVoters } from '../cluster/harness.js';
+import { until, untilVoters } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce, values } from './clients.js';
+import { smallCluster } from './small-cluster.js';
 
 const record = (value: string, topic = 'events') => ({ topic, value });
 
 test('a sole surviving node reports what may be lost, serves what it has, refuses the old disks, and grows again', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await smallCluster(3);
   const admin = adminOf(...cluster.nodes);
   await until('all are registered', async () => (await admin.describeCluster()).nodes.length === 3);
   for (const [topic, node] of [
@@ -89,7 +90,7 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
 });
 
 test('a dry run of survivor recovery leaves the node a member, and the command can be repeated', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await smallCluster(3);
   await produce(cluster.node(1), [record('a')]);
   await adminOf(...cluster.nodes).listTopics();
   await cluster.settled('__controller');

@@ -5,6 +5,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { bodyOf } from '../../src/objects/object-store.js';
 import { S3Store } from '../../src/objects/s3-store.js';
 import { openObjectStore, parseS3Url } from '../../src/objects/store-url.js';
+import { sized } from '../size.js';
 import { MockS3, refuse, SECRET, TOKEN } from './mock-s3.js';
 import { keysOf, testStoreContract, text } from './store-contract.js';
 
@@ -29,7 +30,8 @@ describe('a store on S3', () => {
 
   test('reads a large object in small pieces, and lets the event loop run between them', async () => {
     const { mock, store } = await start();
-    mock.objects.set('some/prefix/a', Buffer.alloc(32 * 2 ** 20));
+    const size = sized(8, 32) * 2 ** 20;
+    mock.objects.set('some/prefix/a', Buffer.alloc(size));
     const pushes = vi.spyOn(IncomingMessage.prototype, 'push');
     onTestFinished(() => pushes.mockRestore());
     let [bytes, mostPerTurn] = [0, 0];
@@ -39,7 +41,7 @@ describe('a store on S3', () => {
       const arrived = pushes.mock.calls.reduce((sum, [piece]) => sum + (piece?.length ?? 0), 0);
       mostPerTurn = Math.max(mostPerTurn, arrived);
     }
-    expect(bytes).toBe(32 * 2 ** 20);
+    expect(bytes).toBe(size);
     expect(mostPerTurn).toBeLessThanOrEqual(512 * 1024);
   });
 

@@ -2,6 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { bodyOf, type ObjectStore } from '../../src/objects/object-store.js';
+import { sized } from '../size.js';
+
+/** S3 takes an object in parts of 8 MiB. */
+const LARGE_MIB = sized(9, 17);
 
 export const text = (content: string) => bodyOf(Buffer.from(content));
 
@@ -31,7 +35,7 @@ export function testStoreContract(open: () => ObjectStore | Promise<ObjectStore>
 
   test('stores an object of several parts', async () => {
     const store = await open();
-    const bytes = randomBytes(17 * 2 ** 20);
+    const bytes = randomBytes(LARGE_MIB * 2 ** 20);
     await store.put('large', bodyOf(bytes));
     expect(await store.get('large')).toEqual(bytes);
   });
@@ -55,10 +59,10 @@ export function testStoreContract(open: () => ObjectStore | Promise<ObjectStore>
     await store.put('key', text('old'));
     const failure = new Error('the segment was deleted');
     const read = async (position: number, length: number) => {
-      if (position + length > 16 * 2 ** 20) throw failure;
+      if (position + length > (LARGE_MIB - 1) * 2 ** 20) throw failure;
       return Buffer.alloc(length);
     };
-    await expect(store.put('key', { size: 17 * 2 ** 20, read })).rejects.toBe(failure);
+    await expect(store.put('key', { size: LARGE_MIB * 2 ** 20, read })).rejects.toBe(failure);
     expect(String(await store.get('key'))).toBe('old');
     expect(await keysOf(store)).toEqual(['key']);
   });

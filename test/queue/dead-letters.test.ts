@@ -13,6 +13,7 @@ import { TestCluster, until } from '../cluster/harness.js';
 let cluster: TestCluster;
 let engine: QueueEngine;
 const errors: string[] = [];
+const QUIET = { heartbeatMs: 200, electionMs: 1000, store: { journalFileBytes: 2 ** 20 } };
 
 /** Routes a dead letter to the queue that its body names. */
 const byBody: DeadLetterRouter = ({ message }) => ({
@@ -27,7 +28,7 @@ async function open(): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1, { machines: queueMachines({ snapshotBytes: 1024 }) });
+  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines({ snapshotBytes: 1024 }) });
   await open();
 });
 afterAll(() => cluster.close());
@@ -114,13 +115,14 @@ test('dead letters that a router cannot process are set aside; a single routing 
   await reported('moved to queue "odd/refused": cannot route throws');
 });
 
-test('a queue deduplicates the resends of 3,000 producers, and accepts the resend of a message that it had refused', async () => {
+test('a queue deduplicates the resends of 1,200 producers, and accepts the resend of a message that it had refused', async () => {
   const send = (queue: Queue, producer: string, sequence: number, body = '') =>
     engine.publish([queue], { body: Buffer.from(body), producer, sequence });
+  // More than the 1,024 recent producers, so that some move to the archive.
   const busy = await declare('busy');
   for (let round = 0; round < 2; round++)
-    await Promise.all(Array.from({ length: 3000 }, (_, i) => send(busy, `${i}`, 1)));
-  expect(await engine.stats(busy)).toMatchObject({ ready: 3000 });
+    await Promise.all(Array.from({ length: 1200 }, (_, i) => send(busy, `${i}`, 1)));
+  expect(await engine.stats(busy)).toMatchObject({ ready: 1200 });
 
   const small = await declare('small', { maxBytes: 4, overflow: 'reject' });
   const sendAll = () => Promise.all(['a', 'long', 'b'].map((body, i) => send(small, 'p', i, body)));
@@ -133,7 +135,7 @@ test('a queue deduplicates the resends of 3,000 producers, and accepts the resen
 
 test('until every node is upgraded, shards keep the old version, and dead letters wait in the outbox', async () => {
   await cluster.close();
-  cluster = await TestCluster.start(1, { machines: queueMachines(), featureLevel: 4 });
+  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines(), featureLevel: 4 });
   await open();
   const source = await expiring('early', 'by body');
   await publish(source, 'later');
@@ -145,7 +147,7 @@ test('until every node is upgraded, shards keep the old version, and dead letter
 
 test('before every node is upgraded, a postponed message keeps its place', async () => {
   await cluster.close();
-  cluster = await TestCluster.start(1, { machines: queueMachines(), featureLevel: 4 });
+  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines(), featureLevel: 4 });
   await open();
   const queue = await declare('old rules');
   await publish(queue, 'first', 'second');

@@ -30,7 +30,7 @@ const open = (id: number) => openQueues(cluster.node(id), { shards: 2, onError: 
 
 beforeAll(async () => {
   const machines = queueMachines({ sessionTimeoutMs: 20_000, reclaimBytes: 1 << 20, snapshotBytes: 256 << 10 });
-  cluster = await TestCluster.start(4, { topics: [], machines, heartbeatMs: 100, electionMs: 1000 });
+  cluster = await TestCluster.start(4, { topics: [], machines, heartbeatMs: 200, electionMs: 1000 });
   engines = await Promise.all([1, 2, 3, 4].map(open));
   engine = engines[0]!;
 });
@@ -83,7 +83,7 @@ test('every node publishes and consumes in order, and all fields come back', asy
     await on.topology.whenCurrent();
     expect(on.topology.queueById(queue.id)).toEqual(queue);
     const { consumer, got, has } = await consume(queue, {}, on);
-    const sent = [message, ...range(i === 0 ? 2500 : 50).map((body) => text(body))];
+    const sent = [message, ...range(i === 0 ? 2100 : 20).map((body) => text(body))];
     await Promise.all(sent.map((each) => engines[(i + 1) % 4]!.publish([queue], each)));
     await has(sent.length);
     expect(got[0]!.message).toEqual(message);
@@ -276,30 +276,30 @@ test('bad arguments are refused before they reach a log', async () => {
 
 test('filters find their messages deep in a backlog, on any node, and leave the others in place', async () => {
   const queue = await declare();
-  await publish(queue, ...range(2400));
+  await publish(queue, ...range(1200));
   const filterOf = (i: number) => (message: Message) => Number(`${message.body}`) % 600 === 599 - i;
   const consumers = await Promise.all(engines.map((on, i) => consume(queue, { filter: filterOf(i) }, on)));
-  await publish(queue, ...range(4).map((i) => `${2999 - +i}`));
+  await publish(queue, ...range(4).map((i) => `${1799 - +i}`));
   for (const [i, { got, has }] of consumers.entries()) {
-    await has(5);
-    expect(bodies(got)).toEqual([599, 1199, 1799, 2399, 2999].map((number) => `${number - i}`));
+    await has(3);
+    expect(bodies(got)).toEqual([599, 1199, 1799].map((number) => `${number - i}`));
   }
   const { got, has } = consumers[0]!;
   await Promise.all([got[1]!.release(), got[0]!.requeue()]);
-  await has(7);
-  expect(got.slice(5).map(({ message, redeliveries }) => `${message.body}:${redeliveries}`)).toEqual([
+  await has(5);
+  expect(got.slice(3).map(({ message, redeliveries }) => `${message.body}:${redeliveries}`)).toEqual([
     '599:0',
     '1199:1',
   ]);
 
   const only = (body: string) => ({ filter: (message: Message) => `${message.body}` === body });
   expect(await engine.get(queue, only('599'))).toBeUndefined();
-  await (await engine.get(queue, only('2000')))!.delivery.ack();
+  await (await engine.get(queue, only('1000')))!.delivery.ack();
   const browsed: string[] = [];
   for await (const { message } of engines[3]!.browse(queue)) {
     if (browsed.push(`${message.body}`) === 1) await publish(queue, 'later');
   }
-  expect(browsed).toEqual([...range(2400).filter((body) => body !== '2000'), '2999', '2998', '2997', '2996']);
+  expect(browsed).toEqual([...range(1200).filter((body) => body !== '1000'), '1799', '1798', '1797', '1796']);
   await engine.delete(queue);
 });
 

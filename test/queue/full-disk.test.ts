@@ -7,17 +7,20 @@ import type { Engine } from '../../src/queue/engine.js';
 import { openQueues, type Queue, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { batchOf, TestCluster, until } from '../cluster/harness.js';
 import { leave, noSmallDisk, smallDisk } from '../disk/small-disk.js';
+import { sized } from '../size.js';
 
 const MIB = 2 ** 20;
+/** The disk's size in MiB. The amounts that fill it are in proportion. */
+const DISK = sized(32, 64);
 const body = Buffer.alloc(MIB / 4, 'x');
 const numbered = (i: number) => ({ body, id: `${i}` });
 
 async function start(size: number) {
-  const disks = await Promise.all(Array.from({ length: size }, () => smallDisk(64 * MIB)));
+  const disks = await Promise.all(Array.from({ length: size }, () => smallDisk(DISK * MIB)));
   const cluster = await TestCluster.start(size, (id) => ({
     dataDirectory: join(disks[id - 1]!, 'node'),
     machines: queueMachines(),
-    heartbeatMs: 100,
+    heartbeatMs: 200,
     electionMs: 1000,
     store: { journalFileBytes: MIB },
   }));
@@ -48,7 +51,7 @@ test.skipIf(noSmallDisk)(
     engine.watchBlocked((reason) => told.push(reason));
     const send = (sequence: number) => engine.publish([backlog], { body, producer: 'p', sequence });
     await send(1);
-    await publish(engine, parked, 64);
+    await publish(engine, parked, DISK);
     while ((await cluster.node(1).keepHeadroom([])).level === 'ample') await publish(engine, [backlog], 1);
     await until('publishers are told', () => told.length > 0);
     await publish(engine, [backlog], 1);
@@ -63,7 +66,7 @@ test.skipIf(noSmallDisk)(
     expect(told).toEqual([expect.stringContaining('the disk of node 1 is nearly full'), undefined]);
     for (const sequence of [3, 2, 2]) await send(sequence);
     expect(await engine.stats(backlog)).toMatchObject({ ready: 2 });
-    await expectWhole(engine, parked[3]!, 64);
+    await expectWhole(engine, parked[3]!, DISK);
   },
   60_000,
 );
@@ -73,8 +76,9 @@ test.skipIf(noSmallDisk)(
   async () => {
     const { cluster, disks, engines, open, declare } = await start(1);
     const [parked, backlog] = [await declare('parked'), await declare('backlog')];
-    await publish(engines[0]!, [parked], 16);
-    await publish(engines[0]!, [backlog], 88);
+    const [kept, consumed] = [DISK / 4, sized(40, 88)];
+    await publish(engines[0]!, [parked], kept);
+    await publish(engines[0]!, [backlog], consumed);
     await cluster.node(1).keepHeadroom([]);
     let engine = engines[0]!;
     await leave(disks[0]!, 0);
@@ -88,10 +92,10 @@ test.skipIf(noSmallDisk)(
     await cluster.stopNode(1);
     await cluster.startNode(1);
     engine = await open(1);
-    for (let i = 0; i < 88; i++) expect(await (await engine.get(backlog))!.delivery.ack()).toBe(true);
+    for (let i = 0; i < consumed; i++) expect(await (await engine.get(backlog))!.delivery.ack()).toBe(true);
     await engine.whenUnblocked();
     await append();
-    await expectWhole(engine, parked, 16);
+    await expectWhole(engine, parked, kept);
   },
   60_000,
 );
@@ -108,7 +112,7 @@ test.skipIf(noSmallDisk)(
     expect(healthy.blocked).toBe(undefined);
     expect(cluster.node(second + 1).machine('__queue_shards', 0).leader).not.toBe(full + 1);
 
-    await leave(disks[second]!, 4 * MIB);
+    await leave(disks[second]!, (DISK / 16) * MIB);
     await until('every node blocks', () => engines.every(({ blocked }) => blocked !== undefined));
     await rm(join(disks[second]!, 'ballast'));
     await Promise.all(engines.map((engine) => engine.whenUnblocked()));

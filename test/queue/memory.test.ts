@@ -3,21 +3,25 @@ import { expect, test, vi } from 'vitest';
 import { Exchanges } from '../../src/exchange/routing/exchanges.js';
 import type { Delivery } from '../../src/queue/main.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { sized } from '../size.js';
 
 const MIB = 2 ** 20;
 const body = Buffer.from('x');
+const QUIET = { queueShards: 1, topics: [], heartbeatMs: 200 };
+/** For a scenario that uses only node 1. */
+const ALONE = { size: sized(1, 3) };
 const times = <T>(length: number, make: (i: number) => T) => Promise.all(Array.from({ length }, (_, i) => make(i)));
 
 function run(
   scenario: (cluster: SimulatedCluster) => Promise<unknown>,
   limitOf = (_id: number) => 16 * MIB,
-  options = {},
+  { size = 3, ...options } = {},
 ) {
   const upgraded = async (cluster: SimulatedCluster) => {
     await cluster.until(() => cluster.nodes.every(({ node }) => node.cluster.view.featureLevel >= 6));
     await scenario(cluster);
   };
-  return SimulatedCluster.run(1, upgraded, (id) => ({ memoryLimitBytes: limitOf(id), queueShards: 1, ...options }));
+  return SimulatedCluster.run(1, upgraded, (id) => ({ ...QUIET, memoryLimitBytes: limitOf(id), ...options }), { size });
 }
 
 test("a backlog in one replica's memory blocks publishers on other nodes, until it is consumed", () =>
@@ -95,6 +99,7 @@ test('a consumer without a prefetch holds a bounded number of deliveries, and le
       await cluster.until(() => held.flat().length === 2500);
     },
     () => 4 * MIB,
+    ALONE,
   ));
 
 test("a consumer that acknowledges in batches may use the node's free memory, and a warning is logged once deliveries are held back", () =>
@@ -115,7 +120,7 @@ test("a consumer that acknowledges in batches may use the node's free memory, an
       expect((await deliver(300)).slice(1)).toEqual([undefined, true]);
     },
     () => 2 * MIB,
-    { queueShards: 4 },
+    { ...ALONE, queueShards: 4 },
   ));
 
 test('a node without a replica is charged for the bodies that its consumers hold', () =>
@@ -137,7 +142,7 @@ test('a node without a replica is charged for the bodies that its consumers hold
       await cluster.sleep(5000);
       expect([held.length, charged()]).toEqual([20, 7]);
     },
-    { memoryLimitBytes: MIB, queueShards: 1 },
+    { ...QUIET, memoryLimitBytes: MIB },
     { size: 4 },
   ));
 
@@ -156,6 +161,7 @@ test('a consumer that waits for a whole batch gets it when another queue frees t
       expect(held[1].length).toBe(300);
     },
     () => MIB,
+    ALONE,
   ));
 
 test("a consumer gets its full prefetch even beyond its shard's share of memory, except during the memory alarm", () =>
@@ -178,6 +184,7 @@ test("a consumer gets its full prefetch even beyond its shard's share of memory,
       expect(held.length).toBe(400);
     },
     () => MIB,
+    ALONE,
   ));
 
 test('a purge that frees much memory is followed by a snapshot, so that a restart does not replay the peak', () =>
@@ -193,23 +200,28 @@ test('a purge that frees much memory is followed by a snapshot, so that a restar
       expect(log.start).toBeGreaterThanOrEqual(end);
     },
     () => 64 * MIB,
+    ALONE,
   ));
 
 test('no command removes more than 1,000 bindings of a deleted exchange', () =>
-  run(async (cluster) => {
-    const engine = cluster.engine(1);
-    const exchanges = new Exchanges(engine.topology, cluster.sim(1).node.access);
-    const { queue: destination } = await engine.declare('q');
-    await exchanges.declare({ vhost: '/', name: 'x', type: 'direct', arguments: new Map() });
-    const source = exchanges.get('/', 'x');
-    await times(1100, (i) => exchanges.bind({ source, destination, routingKey: `${i}`, arguments: new Map() }));
-    expect(await exchanges.delete(source, true)).toBe(false);
-    const { machine } = engine.topology.handle.local;
-    const [before, apply] = [machine.changeCount, vi.spyOn(machine, 'apply')];
-    await exchanges.delete(source, false);
-    await cluster.until(() => machine.catalog.entries.size === 0);
-    expect(apply.mock.results.slice(-2).map(({ value }) => value.version - before)).toEqual([1000, 1101]);
-  }));
+  run(
+    async (cluster) => {
+      const engine = cluster.engine(1);
+      const exchanges = new Exchanges(engine.topology, cluster.sim(1).node.access);
+      const { queue: destination } = await engine.declare('q');
+      await exchanges.declare({ vhost: '/', name: 'x', type: 'direct', arguments: new Map() });
+      const source = exchanges.get('/', 'x');
+      await times(1100, (i) => exchanges.bind({ source, destination, routingKey: `${i}`, arguments: new Map() }));
+      expect(await exchanges.delete(source, true)).toBe(false);
+      const { machine } = engine.topology.handle.local;
+      const [before, apply] = [machine.changeCount, vi.spyOn(machine, 'apply')];
+      await exchanges.delete(source, false);
+      await cluster.until(() => machine.catalog.entries.size === 0);
+      expect(apply.mock.results.slice(-2).map(({ value }) => value.version - before)).toEqual([1000, 1101]);
+    },
+    undefined,
+    ALONE,
+  ));
 
 test('a call that changes nothing writes nothing, and calls still take effect in order', () =>
   run(async (cluster) => {

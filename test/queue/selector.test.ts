@@ -2,8 +2,9 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { type PropertyValue, parseSelector, type SelectorDialect } from '../../src/queue/main.js';
+import { sized } from '../size.js';
 
-const { QUEUE_SEEDS = 5 } = process.env;
+const { QUEUE_SEEDS = sized(2, 5) } = process.env;
 const RANDOM = { timeout: 24_000 * +QUEUE_SEEDS };
 const TYPED = {
   n: 5,

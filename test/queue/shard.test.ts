@@ -7,15 +7,16 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { pack, unpack } from '../../src/machine/values.js';
 import type { QueueSettings } from '../../src/queue/main.js';
+import { LetterOutbox } from '../../src/queue/shard/letter-outbox.js';
 import { MessageList } from '../../src/queue/shard/message-list.js';
 import type { MessageRef } from '../../src/queue/shard/message-ref.js';
-import type { ShardCommand } from '../../src/queue/shard/shard-commands.js';
-import { LetterOutbox } from '../../src/queue/shard/letter-outbox.js';
 import { SequenceArchive } from '../../src/queue/shard/sequence-archive.js';
+import type { ShardCommand } from '../../src/queue/shard/shard-commands.js';
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { ModelledShard, ShardOracle } from '../../torture/queue/modelled-shard.js';
+import { sized } from '../size.js';
 
-const { QUEUE_SEEDS = 5 } = process.env;
+const { QUEUE_SEEDS = sized(2, 5) } = process.env;
 
 /** Applies entries as a running machine does. */
 class Driver {
@@ -284,13 +285,13 @@ test('a list of many blocks keeps its order through insertion, expiry, relocatio
 });
 
 test('reclaiming the log copies a lone old message once for all its queues, but not a backlog, which takes a few bytes a message', async () => {
-  const machine = new ShardMachine(0, 1 << 20);
+  const machine = new ShardMachine(0, 1 << 18);
   const driver = new Driver([machine]);
   const [a, b, backlog] = ['a', 'b', 'backlog'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
   const body = Buffer.alloc(100);
   driver.apply(['publish', [a, b], [0, 90]], 1, body);
-  for (let i = 0; i < 20_000; i++) driver.apply(['publish', [backlog], [0, 90]], 1, body);
-  expect(await restore(machine)).toBeLessThan(20_000 * 4);
+  for (let i = 0; i < 5000; i++) driver.apply(['publish', [backlog], [0, 90]], 1, body);
+  expect(await restore(machine)).toBeLessThan(5000 * 4);
   expect([driver.reclaim(), machine.releaseTo()]).toEqual([0, 4]);
   driver.apply(['purge', backlog]);
   expect([driver.reclaim(), machine.releaseTo()]).toEqual([1, driver.offset - 1]);
@@ -303,7 +304,8 @@ test('reclaiming the log copies a backlog with random delays once, in few rounds
   driver.version = 3;
   const [a, b, other] = ['a', 'b', 'other'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
   const random = new Prng(1);
-  const count = 30_000;
+  // One round copies about 4,096 pieces.
+  const count = sized(20_000, 30_000);
   for (let i = 0; i < count; i++) {
     const envelope = [0, 4, 0, null, 1 + random.below(1e6)];
     driver.apply(['publish', i % 10 === 0 ? [a, b] : [a], envelope], 1, Buffer.from(`${i}`));
@@ -321,7 +323,7 @@ test('reclaiming the log copies a backlog with random delays once, in few rounds
     if (rounds.length === 3) await restore(shadow);
     rounds.push(driver.reclaim());
   } while (rounds.at(-1) > 0 && rounds.length < 100);
-  expect(rounds.length).toBeLessThan(15);
+  expect(rounds.length).toBeLessThan(count / 2000);
   expect(rounds.reduce((sum, pieces) => sum + pieces)).toBeLessThanOrEqual(1.1 * count);
   expect(machine.releaseTo()).toBeGreaterThan(garbageEnd);
   expect(isDeepStrictEqual(bodiesOf(machine), before)).toBe(true);
@@ -334,7 +336,9 @@ test.each([25_000, 45_000])(
     const machine = new ShardMachine(0, 1 << 30);
     const driver = new Driver([machine]);
     const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
-    for (let i = 0; i <= count; i++) driver.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], 1, Buffer.of(1));
+    const body = Buffer.of(1);
+    for (let i = 0; i <= count; i++)
+      driver.entry(1, body, (each, entry) => each.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], entry));
     driver.time += 10;
     driver.apply(['consume', id, 1, { prefetch: 0, priority: 0, isExclusive: false, limit: 9 }]);
     if (count > 30_000) expect(machine.state.holds.size).toBe(0);

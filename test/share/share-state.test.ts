@@ -1,10 +1,12 @@
 /** `ShareState` and `Offer` against a model that keeps one entry for every record. */
+import assert from 'node:assert/strict';
 import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { Offer } from '../../src/share/offer.js';
 import { type Settlement, ShareState } from '../../src/share/share-state.js';
+import { sized } from '../size.js';
 
-const SEEDS = Number(process.env['SHARE_SEEDS'] ?? 6);
+const SEEDS = Number(process.env['SHARE_SEEDS'] ?? sized(3, 6));
 const RECORDS = 300;
 const MAX_DELIVERIES = 3;
 const MAX_PENDING = 40;
@@ -44,9 +46,13 @@ function run(seed: number): void {
     for (const [first, last, deliveries] of state.acquire(offer, claim, time)) {
       for (let offset = first; offset <= last; offset++) {
         const entry = log.find((each) => each.offset === offset)!;
-        expect([entry.isFinished, entry.hold, deliveries]).toEqual([false, undefined, entry.deliveries + 1]);
+        assert.deepEqual([entry.isFinished, entry.hold, deliveries], [false, undefined, entry.deliveries + 1]);
         const earlier = log.filter((each) => each.offset < offset && each.key === entry.key && !each.isFinished);
-        if (entry.key !== 0) expect(earlier.filter((each) => onePerKey || !got.has(each))).toEqual([]);
+        if (entry.key !== 0)
+          assert.deepEqual(
+            earlier.filter((each) => onePerKey || !got.has(each)),
+            [],
+          );
         Object.assign(entry, { deliveries, hold: { holder, until: time + 20 } });
         got.add(entry);
       }
@@ -77,7 +83,7 @@ function run(seed: number): void {
   };
 
   for (let time = 0; state.view.start < RECORDS; time++) {
-    expect(time).toBeLessThan(10_000);
+    assert(time < 10_000);
     const holder = `h${random.below(3)}`;
     if (state.expiresAt <= time) state.expire(time);
     for (const entry of log) if (entry.hold !== undefined && entry.hold.until <= time) release(entry);
@@ -96,12 +102,11 @@ function run(seed: number): void {
     }
     const { start, end, pending, held } = state.view;
     const open = log.filter((entry) => entry.offset < end && !entry.isFinished);
-    expect([start, pending, held]).toEqual([
-      open[0]?.offset ?? end,
-      open.length,
-      open.filter(({ hold }) => hold).length,
-    ]);
-    expect(pending).toBeLessThanOrEqual(MAX_PENDING);
+    assert.deepEqual(
+      [start, pending, held],
+      [open[0]?.offset ?? end, open.length, open.filter(({ hold }) => hold).length],
+    );
+    assert(pending <= MAX_PENDING);
   }
   expect([state.runCount, log.every((entry) => entry.isFinished && state.isFinished(entry.offset))]).toEqual([0, true]);
 }

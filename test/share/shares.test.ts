@@ -1,16 +1,20 @@
 import { expect, test } from 'vitest';
 import { BatchBuilder, isTransient, retry } from '../../src/main.js';
+import { queueMachines } from '../../src/queue/main.js';
 import { type Received, type ReceiveOptions, Shares, shareMachines } from '../../src/share/main.js';
 import { hashOf, SHARDS, SHARE_TOPIC } from '../../src/share/share-shard.js';
-import { queueMachines } from '../../src/queue/main.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { sized } from '../size.js';
 
 const OPTIONS = { holder: 'a', durationMs: 60_000, maxRecords: 3, start: 'start' } as const;
+/** The cluster size of a scenario that uses only node 1. */
+const ALONE = sized(1, 3);
 const seen = (received: Received[]): string[] =>
   received.map(({ record, deliveries }) => `${record.value}:${deliveries}`);
 
 function scenario(
   body: (tools: ReturnType<typeof toolsOf>, cluster: SimulatedCluster) => Promise<void>,
+  size = 3,
 ): Promise<void> {
   const machines = {
     ...queueMachines(),
@@ -23,7 +27,8 @@ function scenario(
       for (const { node } of cluster.nodes) await node.cluster.sync();
       await body(toolsOf(cluster), cluster);
     },
-    { machines },
+    { machines, queueShards: 1, topics: [], heartbeatMs: 200 },
+    { size },
   );
 }
 
@@ -130,7 +135,7 @@ test('a group that began at the end reads a partition that is added later from i
     expect(seen(await known!.receive({ ...OPTIONS, start: 'end' }))).toEqual(['new:1']);
     await shares(1).partition('fresh', 'jobs', 0).open('end');
     expect(await fresh!.receive({ ...OPTIONS, start: 'end' })).toEqual([]);
-  }));
+  }, ALONE));
 
 test("a partition's former leader releases nothing that was acquired through the new one", () =>
   scenario(async ({ on, send, receive }) => {
@@ -155,7 +160,7 @@ test('records that are abandoned before they were sent keep their delivery count
     expect(await receive(1)).toEqual(['a:1']);
     await on(1).abandon('a');
     expect(await receive(1)).toEqual(['a:2']);
-  }));
+  }, ALONE));
 
 test('a record that is not readable yet is distinguished from one that is gone', () =>
   scenario(async ({ on, send }) => {
@@ -163,4 +168,4 @@ test('a record that is not readable yet is distinguished from one that is gone',
     await expect(on(1).read(1)).rejects.toMatchObject({ code: 'TIMEOUT' });
     await on(1).partition.deleteBefore(1);
     expect(await on(1).read(0)).toBeUndefined();
-  }));
+  }, ALONE));

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 import type { ProducerEntry } from '../../src/log/producers/producer-history.js';
 import { seedHeaders, seedsAt } from '../../src/log/producers/producer-seeds.js';
@@ -21,6 +22,7 @@ test('the state of every producer with an uploaded batch is carried in log-start
   const batches = seedHeaders(producers, LOCAL_START).map((header) =>
     encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, [header]),
   );
-  expect(batches.flatMap((batch) => seedsAt(batch, 0))).toEqual(producers);
+  const seeds = batches.flatMap((batch) => seedsAt(batch, 0));
+  expect(isDeepStrictEqual(seeds, producers)).toBe(true);
   for (const { length } of batches) expect(length).toBeLessThan(2 ** 19);
 });

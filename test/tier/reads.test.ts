@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { Consumer, withoutRaftBatches } from '../../src/main.js';
-import { batchOf, eventually, sleep } from '../cluster/harness.js';
-import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
+import { batchOf, sleep } from '../cluster/harness.js';
+import { sized } from '../size.js';
+import { eventually, NODES, readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
 
 const MIB = 2 ** 20;
 
@@ -9,8 +10,8 @@ describe('reading a tiered partition', () => {
   it.each(['dense', 'sparse'] as const)(
     'shows one log with %s offsets: records, timestamps and epochs',
     async (offsets) => {
-      const tiered = await TieredCluster.start(3, { offsets });
-      for (const id of [1, 2, 3]) {
+      const tiered = await TieredCluster.start(NODES, { offsets });
+      for (const id of sized([1, 2, 1], [1, 2, 3])) {
         await tiered.transferTo(id);
         await tiered.fill(6);
       }
@@ -63,7 +64,7 @@ describe('reading a tiered partition', () => {
   });
 
   it('serves consumers, forwarded reads and followers', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     tiered.store.latencyMs = 50;
     await tiered.fill(3);
     const { cluster } = tiered;
@@ -80,7 +81,8 @@ describe('reading a tiered partition', () => {
 
   it('reads ahead, and downloads each byte once', async () => {
     const tiered = await TieredCluster.start(1, { segmentMs: 100, segmentBytes: MIB });
-    for (let i = 0; i < 24; i++) await tiered.append({ bytes: 0.9 * MIB });
+    const objects = sized(14, 24);
+    for (let i = 0; i < objects; i++) await tiered.append({ bytes: 0.9 * MIB });
     await tiered.offload();
     const { store } = tiered;
     const { partition } = await tiered.leader();
@@ -95,8 +97,8 @@ describe('reading a tiered partition', () => {
       waits++;
       await session.wait({ maxWaitMs: 1000 });
     }
-    // Without read-ahead, each of the 24 objects would take two waits.
-    expect(waits).toBeLessThan(12);
+    // Without read-ahead, each object would take two waits.
+    expect(waits).toBeLessThan(objects / 2);
     expect(store.downloadedBytes).toBeLessThanOrEqual(store.uploadedBytes);
   });
 

@@ -3,9 +3,10 @@ import { expect, it, onTestFinished } from 'vitest';
 import { systemEnvironment } from '../../src/environment.js';
 import { continueFromSurvivor, createBackup, Node, restoreBackup } from '../../src/main.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
-import { batchOf, eventually, startCluster, until } from '../cluster/harness.js';
+import { batchOf, startCluster } from '../cluster/harness.js';
+import { SMALL_STORE } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
+import { eventually, readAll, TieredCluster, TOPIC, until } from './tiered-cluster.js';
 
 it('a cluster recovered from one surviving node reads the old objects, and neither adds to them nor deletes them', async () => {
   const tiered = await TieredCluster.start(1);
@@ -49,6 +50,7 @@ it("a backup holds the whole log, and its restored cluster knows nothing of the 
     clusterId: 'restored',
     dataDirectory,
     listen: { host: '127.0.0.1', port: 0 },
+    store: SMALL_STORE,
   });
   onTestFinished(() => node.close());
   const restored = node.replica(TOPIC, 0);

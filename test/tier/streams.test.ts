@@ -2,10 +2,10 @@ import { expect, it } from 'vitest';
 import { Pages } from '../../src/exchange/streams/pages.js';
 import { Pacer } from '../../src/main.js';
 import { until } from '../cluster/harness.js';
-import { TieredCluster, TOPIC } from './tiered-cluster.js';
+import { NODES, TieredCluster, TOPIC } from './tiered-cluster.js';
 
 it("on a node without a replica, a stream's reads of a hanging store do not delay a read of local records", async () => {
-  const tiered = await TieredCluster.start(3, { replicas: 1 });
+  const tiered = await TieredCluster.start(NODES, { replicas: 1 });
   const { cluster, store } = tiered;
   await tiered.fill(2);
   const { node: leader } = await tiered.leader();

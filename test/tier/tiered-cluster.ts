@@ -8,11 +8,21 @@ import { decodeBatch } from '../../src/record/decode.js';
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';
 import { endOf } from '../../src/tier/remote-log.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
-import { simulateCluster, sleep, type TestCluster, until } from '../cluster/harness.js';
+import { until as poll, eventually as retry, simulateCluster, sleep, type TestCluster } from '../cluster/harness.js';
 import { SimulatedHost } from '../cluster/simulated-host.js';
+import { sized } from '../size.js';
 
 export const TOPIC = 'tiered';
+/** The size of a cluster that needs a leader and a follower, but no majority without one of them. */
+export const NODES = sized(2, 3);
 const SEGMENT_MS = 100;
+
+/** Polls less often than the harness does, since tiering takes one step per second. */
+export const until: typeof poll = (what, condition, state) =>
+  poll(what, async () => (await condition()) || sleep(50).then(() => false), state);
+
+/** Likewise, since a failed assertion is expensive. */
+export const eventually: typeof retry = (assertions) => retry(() => sleep(500).then(assertions));
 
 export interface Written {
   readonly offset: number;
@@ -33,7 +43,13 @@ export class TieredCluster {
   static async start(size: number, topic: CreateTopicOptions = {}, options: Partial<NodeOptions> = {}) {
     SimulatedHost.start();
     const store = new TwinObjectStore(SimulatedHost.current!.runtime.environment);
-    const cluster = await simulateCluster(size, { objectStore: store, heartbeatMs: 200, electionMs: 1000, ...options });
+    const cluster = await simulateCluster(size, {
+      objectStore: store,
+      heartbeatMs: 500,
+      electionMs: 2500,
+      store: { journalFileBytes: 2 ** 20 },
+      ...options,
+    });
     await until('level 6 has begun', () => cluster.nodes.every((node) => node.cluster.view.featureLevel >= 6));
     await cluster.node(1).cluster.createTopic(TOPIC, { localRetentionBytes: 0, segmentMs: SEGMENT_MS, ...topic });
     const tiered = new TieredCluster(cluster, store);

@@ -1,8 +1,8 @@
 /** Any replica may become the only one, so no object is deleted while some replica's log still names it. */
 import { expect, it, vi } from 'vitest';
 import { continueFromSurvivor } from '../../src/main.js';
-import { eventually, sleep, until } from '../cluster/harness.js';
-import { TieredCluster, TOPIC } from './tiered-cluster.js';
+import { sleep } from '../cluster/harness.js';
+import { eventually, TieredCluster, TOPIC, until } from './tiered-cluster.js';
 
 /** Stops the cluster, and continues with one of its nodes. */
 async function continueFrom({ cluster }: TieredCluster, id: number): Promise<void> {

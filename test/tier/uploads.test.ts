@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import type { Partition } from '../../src/main.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
-import { batchOf, eventually, simulateCluster, sleep, until, withNewNode } from '../cluster/harness.js';
-import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
+import { batchOf, simulateCluster, sleep, withNewNode } from '../cluster/harness.js';
+import { eventually, NODES, readAll, TieredCluster, TOPIC, until } from './tiered-cluster.js';
 
 const MIB = 2 ** 20;
 
 describe('uploads', () => {
   it('deletes nothing local while the store is down, reports the lag, and catches up', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     await tiered.fill(1);
     const starts = () => tiered.replicas.map(({ log }) => log.start);
     const before = starts();
@@ -43,7 +43,7 @@ describe('uploads', () => {
   });
 
   it('leaves no orphaned object after lost replies and the late upload of a deposed leader', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     const { store } = tiered;
     await tiered.transferTo(1);
     const faults = ['lost-reply', 'hang'] as const;
@@ -63,7 +63,7 @@ describe('uploads', () => {
   });
 
   it("keeps a successor's objects when a deposed leader's listing returns late", async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     const { store } = tiered;
     await tiered.transferTo(1);
     let lists = 0;
@@ -77,7 +77,7 @@ describe('uploads', () => {
   });
 
   it('continues in the middle of a segment if the next leader has rolled its segments at other offsets', async () => {
-    const tiered = await TieredCluster.start(3, { segmentMs: 3000, localRetentionBytes: -1 });
+    const tiered = await TieredCluster.start(NODES, { segmentMs: 3000, localRetentionBytes: -1 });
     await tiered.transferTo(1);
     await tiered.append();
     const [first, second] = [1, 2].map((id) => tiered.cluster.node(id).replica(TOPIC, 0));
@@ -101,7 +101,7 @@ describe('uploads', () => {
   });
 
   it('continues where it stopped when tiering is turned on again, also after a deletion in between', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     const { cluster } = tiered.cluster.node(1);
     await tiered.fill(2);
     for (const start of [1, 9]) {
@@ -151,10 +151,10 @@ describe('uploads', () => {
 
 describe('replicas of a tiered partition', () => {
   it('remember what was uploaded across a restart', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     await tiered.fill(2);
     await tiered.cluster.stopAll();
-    for (const id of [1, 2, 3]) await tiered.cluster.startNode(id);
+    for (const { id } of tiered.cluster.peers) await tiered.cluster.startNode(id);
     await tiered.expectWhole();
   });
 
@@ -221,8 +221,9 @@ describe('a new replica of a tiered partition', () => {
   it('recognizes the retries of more producers than one batch can describe, and the idle log stops growing', async () => {
     const tiered = await TieredCluster.start(1, { segmentBytes: MIB, targetReplicas: 1 });
     const { partition, replica } = await tiered.leader();
+    const builder = new BatchBuilder();
+    // The state of this many producers is larger than a segment.
     const batches = Array.from({ length: 20_000 }, (_, id) => {
-      const builder = new BatchBuilder();
       builder.append(0, null, null);
       return Buffer.from(builder.finish(producer(id)));
     });
@@ -269,7 +270,7 @@ describe('a new replica of a tiered partition', () => {
 
 describe('deleting tiered records', () => {
   it('moves the log start into an object with deleteBefore, and removes the objects below it', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     await tiered.fill(3);
     const { partition } = await tiered.leader();
     expect(await partition.deleteBefore(3)).toBe(3);
@@ -278,7 +279,7 @@ describe('deleting tiered records', () => {
     expect((await partition.offsetFor(0))!.offset).toBe(3);
     expect(await readAll(partition)).toEqual(tiered.expected(({ offset }) => offset >= 3));
     await eventually(() => expect(tiered.keys).toHaveLength(2));
-    expect(tiered.replicas.map(({ firstOffset }) => firstOffset)).toEqual([3, 3, 3]);
+    expect(tiered.replicas.map(({ firstOffset }) => firstOffset)).toEqual(Array(NODES).fill(3));
     expect(await partition.deleteBefore(6)).toBe(6);
     await eventually(() => expect(tiered.keys).toEqual([]));
     await tiered.fill(1);
