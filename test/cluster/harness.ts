@@ -7,19 +7,19 @@ import { onTestFinished } from 'vitest';
 import { freePorts as freeSystemPorts } from '../../harness/free-ports.js';
 import { Admin } from '../../src/client/admin/admin.js';
 import { Node } from '../../src/cluster/node/node.js';
-import type { NodeEvent } from '../../src/node-event.js';
-import type { NodeOptions, PeerOptions } from '../../src/cluster/node-options.js';
 import { type NodeRuntime, systemRuntime } from '../../src/cluster/node/node-runtime.js';
+import type { NodeOptions, PeerOptions } from '../../src/cluster/node-options.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
 import { VarveError } from '../../src/errors.js';
+import type { NodeEvent } from '../../src/node-event.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';
 import type { Connection } from '../../src/rpc/connection.js';
 import { dial } from '../../src/rpc/dial.js';
+import { FrameType, type ProduceReplyHeader } from '../../src/rpc/protocol.js';
 import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport } from '../../src/rpc/tls-transport.js';
-import { FrameType, type ProduceReplyHeader } from '../../src/rpc/protocol.js';
 import { fastDirectory, removeDirectory } from '../temporary-directory.js';
 import { SimulatedHost } from './simulated-host.js';
 
@@ -58,18 +58,19 @@ export async function freePorts(...args: Parameters<typeof freeSystemPorts>): Pr
   return SimulatedHost.current?.freePorts(args[0]) ?? freeSystemPorts(...args);
 }
 
-/** Polls until the condition holds. */
+/** Polls until the condition holds: every 2 ms on simulated time, and less often as the wait goes on with the real clock. */
 export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,
   state: () => unknown = () => '',
 ): Promise<void> {
-  const deadline = clock().monotonic() + DEADLINE_MS;
+  const beganAt = clock().monotonic();
   while (!(await condition())) {
-    if (clock().monotonic() > deadline) {
+    const waitedMs = clock().monotonic() - beganAt;
+    if (waitedMs > DEADLINE_MS) {
       throw new Error(`gave up waiting until ${what}\n${JSON.stringify(state(), undefined, 1)}`);
     }
-    await sleep(2);
+    await sleep(SimulatedHost.current ? 2 : Math.min(2 + Math.floor(waitedMs / 10), 20));
   }
 }
 
@@ -185,7 +186,7 @@ export class TestCluster {
       balanceAfterMs: 0,
       onEvent: (event) => this.events.push({ ...event, node: id }),
       ...overrides,
-      store: { journalFileBytes: 4 * 2 ** 20, ...overrides.store },
+      store: { journalFileBytes: 256 * 1024, ...overrides.store },
     };
   }
 

@@ -1,5 +1,6 @@
 /** Real nodes with the queue engine and default timeouts on simulated time, where a test can freeze them and measure exactly. */
 import { Prng } from '../../harness/prng.js';
+import { FEATURE_LEVEL } from '../../src/controller/controller-state.js';
 import { Admin, type Node, type NodeEvent, type NodeOptions } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { EventKind, EventLoop } from '../../torture/sim/event-loop.js';
@@ -13,6 +14,11 @@ const PORT = 1000;
 
 /** Node options, either the same for all nodes or by node id. */
 type Overrides = Partial<NodeOptions> | ((id: number) => Partial<NodeOptions>);
+
+/** Overrides for a cluster that does not open the queue engine, whose Raft groups are most of an idle cluster's work. */
+export const NO_QUEUES = { machines: {} };
+
+const hasQueues = ({ options }: Node): boolean => 'queue-shard' in options.machines;
 
 export class SimulatedCluster {
   readonly events: (NodeEvent & { node: number })[] = [];
@@ -43,7 +49,9 @@ export class SimulatedCluster {
     const cluster = new SimulatedCluster(seed, overrides, size);
     let isOver = false;
     for (const node of cluster.nodes) node.start();
-    const result = cluster.until(() => cluster.#engines.size === size).then(() => scenario(cluster));
+    const result = cluster
+      .until(() => cluster.nodes.every((node) => cluster.#isReady(node)))
+      .then(() => scenario(cluster));
     void Promise.allSettled([result]).then(() => (isOver = true));
     await runToEnd(() => {
       if (cluster.now > limitMs) throw new Error(`stuck: ${JSON.stringify(cluster.events.slice(-20), undefined, 1)}`);
@@ -58,8 +66,15 @@ export class SimulatedCluster {
     node.start();
     await this.until(() => node.node);
     await admin.addNode(node.id, { host: node.machine.host, port: PORT });
-    await this.until(() => this.engine(node.id));
+    await this.until(() => this.#isReady(node));
     await this.until(() => this.nodes.every((each) => each.node.cluster.view.nodes.every(({ isUp }) => isUp)));
+  }
+
+  #isReady({ node }: SimNode): boolean {
+    if (node === undefined) return false;
+    if (hasQueues(node)) return this.#engines.has(node);
+    const { view } = node.cluster;
+    return view.featureLevel === FEATURE_LEVEL && view.nodes.every(({ isUp }) => isUp);
   }
 
   #fork(): Prng {
@@ -86,7 +101,9 @@ export class SimulatedCluster {
       ...(typeof this.#overrides === 'function' ? this.#overrides(id) : this.#overrides),
     };
     const node = new SimNode(machine, this.#network, options, {
-      onStart: (_, node) => void openQueues(node).then((engine) => this.#engines.set(node, engine)),
+      onStart: (_, node) => {
+        if (hasQueues(node)) void openQueues(node).then((engine) => this.#engines.set(node, engine));
+      },
       onEvent: (_, event) => this.events.push({ ...event, node: id }),
       onEnd: () => {},
     });
