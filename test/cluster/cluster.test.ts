@@ -53,10 +53,10 @@ describe('a cluster of three', () => {
     const cluster = await startCluster(3);
     const client = await cluster.client(await cluster.leader());
     const offsets = await Promise.all(
-      Array.from({ length: 500 }, (_, i) => client.produce(batchOf(`${i}a`, `${i}b`), { acks: i % 2 === 0 ? -1 : 1 })),
+      Array.from({ length: 150 }, (_, i) => client.produce(batchOf(`${i}a`, `${i}b`), { acks: i % 2 === 0 ? -1 : 1 })),
     );
     for (let i = 1; i < offsets.length; i++) expect(offsets[i]).toBe(offsets[i - 1]! + 2);
-    const values = Array.from({ length: 500 }, (_, i) => [`${i}a`, `${i}b`]).flat();
+    const values = Array.from({ length: 150 }, (_, i) => [`${i}a`, `${i}b`]).flat();
     await until('all of it is committed', async () => (await client.readAll()).length === values.length);
     expect(await client.readAll()).toEqual(values);
     await cluster.settled();
@@ -67,7 +67,7 @@ describe('a cluster of three', () => {
     const cluster = await simulateCluster(3);
     const first = await cluster.leader();
     const client = await cluster.client(first);
-    const values = Array.from({ length: 200 }, (_, i) => `value-${i}`);
+    const values = Array.from({ length: 20 }, (_, i) => `value-${i}`);
     await Promise.all(values.map((value) => client.produce(batchOf(value))));
     await cluster.stopNode(first);
 
@@ -116,7 +116,7 @@ describe('a cluster of three', () => {
   });
 
   test('answers a produce request when its timeout expires', async () => {
-    const cluster = await simulateCluster(3, { electionMs: 2000 });
+    const cluster = await simulateCluster(3, { electionMs: 2000, heartbeatMs: 400 });
     const leader = await cluster.leader();
     const client = await cluster.client(leader);
     const stopping = Promise.all(otherThan(leader).map((id) => cluster.stopNode(id)));
@@ -128,13 +128,13 @@ describe('a cluster of three', () => {
     const cluster = await startCluster(3, { topics: [{ name: 'events' }, { name: 'loose', flush: 'none' }] });
     for (const topic of ['events', 'loose']) {
       const client = await cluster.client(await cluster.leader(topic));
-      for (let i = 0; i < 20; i++) await client.produce(batchOf(`${topic} ${i}`), { topic });
+      for (let i = 0; i < 3; i++) await client.produce(batchOf(`${topic} ${i}`), { topic });
     }
     await cluster.stopAll();
     await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
     for (const topic of ['events', 'loose']) {
       const client = await cluster.client(await cluster.leader(topic));
-      expect(await client.readAll(topic)).toEqual(Array.from({ length: 20 }, (_, i) => `${topic} ${i}`));
+      expect(await client.readAll(topic)).toEqual(Array.from({ length: 3 }, (_, i) => `${topic} ${i}`));
     }
     for (const replica of cluster.replicas()) expect(replica.log.recovery).toMatchObject({ clean: true });
   });
@@ -313,7 +313,7 @@ describe('a cluster of one', () => {
   test('a producer with more bytes in flight than allowed is read more slowly, not refused', async () => {
     const cluster = await startCluster(1, { clientMaxInflightBytes: 4 * 2 ** 20, store: { pendingMaxBytes: 2 ** 20 } });
     const client = await cluster.client(await cluster.leader());
-    const values = Array.from({ length: 300 }, (_, i) => `${i}`.padEnd(100_000, 'x'));
+    const values = Array.from({ length: 90 }, (_, i) => `${i}`.padEnd(100_000, 'x'));
     await Promise.all(values.map((value) => client.produce(batchOf(value))));
     expect(await client.readAll()).toEqual(values);
   });

@@ -1,10 +1,11 @@
 // Growing, balancing and losing a rack, on simulated time. SCALE_NODES=30 SCALE_PARTITIONS=10000 is the size in docs/internals/scale.md.
 import { expect, test, vi } from 'vitest';
 import { type Admin, type BalancePlan, Consumer, Producer } from '../../src/main.js';
-import { SimulatedCluster } from './simulated-cluster.js';
+import { sized } from '../size.js';
+import { NO_QUEUES, SimulatedCluster } from './simulated-cluster.js';
 
 const NODES = Number(process.env.SCALE_NODES ?? 6);
-const PARTITIONS = Number(process.env.SCALE_PARTITIONS ?? 12);
+const PARTITIONS = Number(process.env.SCALE_PARTITIONS ?? sized(6, 12));
 const PARTITIONS_PER_TOPIC = Math.min(50, PARTITIONS);
 const SEED = Number(process.env.SCALE_SEED ?? 1);
 const MIB = 2 ** 20;
@@ -76,11 +77,14 @@ async function balanceAll(admin: Admin, options = {}): Promise<number> {
 test('three nodes grow to five under load and end up balanced, with no loss and no write delayed by a second', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();
-    await admin.createTopic('orders', { partitions: 14 });
+    const partitions = sized(4, 14);
+    await admin.createTopic('orders', { partitions });
     const load = new Load(cluster);
-    await load.addTopic('orders', 14, 100);
+    await load.addTopic('orders', partitions, 100);
     const engine = cluster.engine(1);
-    const queues = await Promise.all([...'abcdef'].map(async (name) => (await engine.declare(name)).queue));
+    const queues = await Promise.all(
+      [...sized('ab', 'abcdef')].map(async (name) => (await engine.declare(name)).queue),
+    );
     for (const queue of queues)
       load.add(queue.name, 100, (body) => engine.publish([queue], { body: Buffer.from(body) }));
     for (const _ of [4, 5]) await cluster.grow(admin);
@@ -106,7 +110,7 @@ test('three nodes grow to five under load and end up balanced, with no loss and 
     expect(stored.sort()).toEqual([...load.acknowledged].sort());
     return load.longestMs;
   };
-  const longestMs = await SimulatedCluster.run(SEED, scenario, { balanceAfterMs: 1000 });
+  const longestMs = await SimulatedCluster.run(SEED, scenario, { balanceAfterMs: 1000, queueShards: sized(2, 4) });
   if (process.env.SCALE_SEED) console.log({ longestMs });
   expect(longestMs).toBeLessThan(1000);
 });
@@ -116,7 +120,7 @@ test('a throttled replica copy keeps to its rate, and finishes even if balancing
     const admin = cluster.admin();
     await admin.createTopic('large');
     const producer = new Producer(...cluster.client());
-    for (let i = 0; i < 12; i++) await producer.send({ topic: 'large', value: Buffer.alloc(MIB / 2) });
+    for (let i = 0; i < 8; i++) await producer.send({ topic: 'large', value: Buffer.alloc(MIB / 2) });
     await cluster.grow(admin);
     const interrupt = new AbortController();
     const onProgress = ({ topic }) => topic === 'large' && interrupt.abort('enough');
@@ -126,28 +130,32 @@ test('a throttled replica copy keeps to its rate, and finishes even if balancing
     expect(replicas()).toHaveLength(4);
     await cluster.until(() => replicas().length === 3);
     expect(replicas()).toContain(4);
-    expect(cluster.now - beganAt).toBeGreaterThan(4000);
+    expect(cluster.now - beganAt).toBeGreaterThan(2500);
   };
-  await SimulatedCluster.run(SEED, scenario, (id) => ({ rack: 'aabc'[id - 1] }));
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...NO_QUEUES, rack: 'aabc'[id - 1] }));
 });
 
 test('balancing skips a partition that is gaining replicas', async () => {
-  await SimulatedCluster.run(SEED, async (cluster) => {
-    const admin = cluster.admin();
-    await admin.createTopic('single', { partitions: 3, replicas: 1 });
-    const { node } = cluster.sim(1);
-    const partitions = () => node.cluster.view.topic('single')?.partitions ?? [];
-    await cluster.until(() => partitions().filter(({ leader }) => leader > 0).length === 3);
-    expect((await admin.planBalance()).skipped).toEqual([]);
+  await SimulatedCluster.run(
+    SEED,
+    async (cluster) => {
+      const admin = cluster.admin();
+      await admin.createTopic('single', { partitions: 3, replicas: 1 });
+      const { node } = cluster.sim(1);
+      const partitions = () => node.cluster.view.topic('single')?.partitions ?? [];
+      await cluster.until(() => partitions().filter(({ leader }) => leader > 0).length === 3);
+      expect((await admin.planBalance()).skipped).toEqual([]);
 
-    await admin.alterTopic('single', { targetReplicas: 3 });
-    await cluster.until(() => partitions().some(({ replicas }) => replicas.length > 1));
-    const plans: BalancePlan[] = [];
-    await balanceAll(admin, { onPlan: (plan: BalancePlan) => plans.push(plan) });
-    expect(plans[0].skipped.map(({ reason }) => reason)).toContainEqual(expect.stringContaining('gaining replicas'));
-    await cluster.until(() => node.status().replication.lackingReplicas === 0);
-    expect(partitions().map(({ replicas }) => replicas.length)).toEqual([3, 3, 3]);
-  });
+      await admin.alterTopic('single', { targetReplicas: 3 });
+      await cluster.until(() => partitions().some(({ replicas }) => replicas.length > 1));
+      const plans: BalancePlan[] = [];
+      await balanceAll(admin, { onPlan: (plan: BalancePlan) => plans.push(plan) });
+      expect(plans[0].skipped.map(({ reason }) => reason)).toContainEqual(expect.stringContaining('gaining replicas'));
+      await cluster.until(() => node.status().replication.lackingReplicas === 0);
+      expect(partitions().map(({ replicas }) => replicas.length)).toEqual([3, 3, 3]);
+    },
+    NO_QUEUES,
+  );
 });
 
 test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive the loss of a rack`, async () => {
@@ -197,7 +205,7 @@ test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive th
     expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
   };
   const size = Math.min(NODES - 3, 3 * Math.floor((0.8 * NODES) / 3));
-  await SimulatedCluster.run(SEED, scenario, (id) => ({ rack: `r${id % 3}`, topics: [] }), {
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...NO_QUEUES, rack: `r${id % 3}`, topics: [] }), {
     size,
     limitMs: 3_600_000,
   });

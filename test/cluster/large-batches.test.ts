@@ -6,13 +6,15 @@ import { expect, test } from 'vitest';
 import { BatchBuilder, createBackup, decodeRead, openStore, restoreBackup } from '../../src/main.js';
 import { adminOf, brokersOf, consume, produce } from '../backup/clients.js';
 import { crashImage } from '../log/crash-image.js';
+import { sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { startCluster, until } from './harness.js';
 import { followerOf, onLeader } from './partition/partitions.js';
 
 const MIB = 2 ** 20;
-const LARGE = { maxBatchBytes: 20 * MIB, segmentBytes: MIB };
-const VALUE = 'large'.repeat(4 * MIB - 100);
+const MAX_BYTES = sized(5, 20) * MIB;
+const LARGE = { maxBatchBytes: MAX_BYTES, segmentBytes: MIB };
+const VALUE = 'large'.repeat(MAX_BYTES / 5 - 100);
 const digest = (value: string | Buffer | null | undefined): string => createHash('md5').update(value!).digest('hex');
 
 function batchOf(value: string): Buffer {
@@ -21,8 +23,15 @@ function batchOf(value: string): Buffer {
   return builder.finish();
 }
 
-test('the largest batch is replicated, forwarded, consumed, repaired, backed up and restored', async () => {
-  const cluster = await startCluster(3, { topics: [{ name: 'events', offsets: 'dense', ...LARGE }], electionMs: 3000 });
+test("a topic's largest batch is replicated, forwarded, consumed, repaired, backed up and restored", async () => {
+  const topics = [{ name: 'events', offsets: 'dense', ...LARGE }];
+  // The batch exceeds what may be in flight to a follower.
+  const cluster = await startCluster(3, {
+    topics,
+    electionMs: 3000,
+    heartbeatMs: 200,
+    replicationMaxInflightBytes: 4 * MIB,
+  });
   await until('level 5 has begun', () => cluster.nodes.every((node) => node.cluster.view.featureLevel >= 5));
   const id = followerOf(await onLeader(cluster));
   const values = ['before', VALUE, 'after'];
@@ -38,7 +47,7 @@ test('the largest batch is replicated, forwarded, consumed, repaired, backed up 
   const logDirectory = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!);
   const files = readdirSync(logDirectory).map((name) => join(logDirectory, name));
   const file = openSync(files.find((path) => statSync(path).size >= VALUE.length)!, 'r+');
-  writeSync(file, '?', 18 * MIB);
+  writeSync(file, '?', MAX_BYTES - MIB / 2);
   closeSync(file);
   const { log } = cluster.node(id).replica('events', 0);
   expect((await log.verify({ active: true })).damaged).toHaveLength(1);
@@ -51,9 +60,9 @@ test('the largest batch is replicated, forwarded, consumed, repaired, backed up 
   expect((await consume(restored.node(1), 'events')).map(({ value }) => digest(value))).toEqual(values.map(digest));
 });
 
-test('the largest batch survives a crash and a compaction', async () => {
+test("a topic's largest batch survives a crash and a compaction", async () => {
   const path = temporaryDirectory();
-  const options = { create: true, journalFileBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
+  const options = { create: true, journalFileBytes: sized(1, 4) * MIB, checkpointIntervalMs: 3_600_000 };
   const store = await openStore(path, options);
   const log = await store.openLog('t', 0, { ...LARGE, cleanup: 'compact' });
   await log.append([{ key: 'key', value: 'old' }]);

@@ -1,20 +1,15 @@
 // A process that is blocked for longer than an election timeout (work, garbage collection, SIGSTOP) resumes with an expired timer
 // and unread heartbeats in its sockets. The heartbeats must be handled first, and a late tick must count only once.
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
-import { dial } from '../../../src/rpc/dial.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { batchOf, freePorts, startCluster, TestClient, until } from '../harness.js';
+import { batchOf, sleep, startCluster, until } from '../harness.js';
 
 const PROGRAM = fileURLToPath(new URL('../../../dist/src/cli/main.js', import.meta.url));
-const ELECTION_MS = 1000;
+const ELECTION_MS = 500;
 
 function standStill(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -35,54 +30,37 @@ test('an event loop blocked for three election timeouts causes no election', asy
 });
 
 test('a follower that was stopped for longer than its election timeout does not ask for votes', async () => {
-  if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} is missing: run "npm run build" first ("npm test" does)`);
-  const directory = await mkdtemp(join(tmpdir(), 'varve-stopped-'));
-  const ports = await freePorts(3);
-  const peers = ports.map((port, i) => `${i + 1}@127.0.0.1:${port}`).join(',');
-  const children = ports.map((port, i): ChildProcess => {
-    const place = ['--data', join(directory, `${i + 1}`), '--listen', `127.0.0.1:${port}`, '--format-if-missing'];
-    const who = ['--id', `${i + 1}`, '--cluster-id', 'test', '--peers', peers, '--topic', 'events'];
-    const args = ['node', '--log-level', 'silent', '--election-ms', `${ELECTION_MS}`, ...who, ...place];
-    return spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  // Node 3 runs in a process of its own, and is the only one whose election timeout can expire.
+  const cluster = await startCluster(3, { electionMs: 600_000, heartbeatMs: 100 });
+  await cluster.stopNode(3);
+  const peers = cluster.brokers.map((address, i) => `${i + 1}@${address}`).join(',');
+  const place = ['--data', cluster.directoryOf(3), '--listen', cluster.brokers[2], '--journal-file-bytes', '256KiB'];
+  const who = ['--id', '3', '--cluster-id', 'test', '--peers', peers, '--topic', 'events'];
+  const args = ['node', '--log-level', 'silent', '--election-ms', `${ELECTION_MS}`, ...who, ...place];
+  const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const ended = once(child, 'exit');
+  onTestFinished(async () => void (child.kill('SIGKILL') && (await ended)));
+  await once(child.stdout, 'data');
+  const { connection } = await cluster.client(3);
+  const follower = async (): Promise<PartitionStatus> =>
+    ((await connection.request(FrameType.Status, [])).header as [NodeStatus])[0].partitions[0]!;
+  const admin = cluster.admin();
+  const leader = cluster.node(1).replica('events', 0);
+  await until('node 1 leads', async () => {
+    if (leader.leader === 3) await admin.transferLeadership('events', 0, 1).catch(() => {});
+    return leader.mayRead;
   });
-  onTestFinished(async () => {
-    for (const child of children) {
-      const ended = once(child, 'exit');
-      child.kill('SIGKILL');
-      await ended;
-    }
-    await rm(directory, { recursive: true, force: true });
-  });
-  await Promise.all(children.map((child) => once(child.stdout!, 'data')));
-  const clients = await Promise.all(ports.map(clientOf));
-  const partition = async (client: TestClient): Promise<PartitionStatus> =>
-    ((await client.connection.request(FrameType.Status, [])).header as [NodeStatus])[0].partitions[0]!;
-  let leader = -1;
-  await until('there is a leader', async () => {
-    const roles = await Promise.all(clients.map(async (client) => (await partition(client)).role));
-    leader = roles.indexOf('leader');
-    return leader >= 0;
-  });
-  await until('it takes records', () => clients[leader]!.produce(batchOf('a')).then(Boolean, () => false));
-  const { term } = await partition(clients[leader]!);
+  const client = await cluster.client(1);
+  const { term } = leader;
 
-  const follower = children.findIndex((_, i) => i !== leader);
   for (let i = 0; i < 3; i++) {
-    children[follower]!.kill('SIGSTOP');
+    child.kill('SIGSTOP');
     // The pause exceeds the follower's election timeout, but not the connection's idle timeout.
-    standStill(1.8 * ELECTION_MS);
-    children[follower]!.kill('SIGCONT');
-    const base = await clients[leader]!.produce(batchOf(`${i}`));
-    await until('the follower goes on', async () => (await partition(clients[follower]!)).logEnd > base);
+    await sleep(2.2 * ELECTION_MS);
+    child.kill('SIGCONT');
+    const base = await client.produce(batchOf(`${i}`));
+    await until('the follower goes on', async () => (await follower()).logEnd > base);
   }
-  const after = await Promise.all(clients.map(partition));
-  expect(after.map((each) => [each.term, each.leader])).toEqual(after.map(() => [term, leader + 1]));
+  const after = [...cluster.replicas(), await follower()];
+  expect(after.map((each) => [each.term, each.leader])).toEqual(after.map(() => [term, 1]));
 });
-
-async function clientOf(port: number): Promise<TestClient> {
-  const nobody = { clusterId: 'test', nodeId: 0, directoryId: '', incarnation: '' };
-  const handshake = { ...nobody, kind: 'client' as const, channel: 'client' as const };
-  const { connection } = await dial({ host: '127.0.0.1', port, handshake });
-  onTestFinished(() => connection.destroy());
-  return new TestClient(connection);
-}

@@ -1,18 +1,16 @@
 import { expect, test } from 'vitest';
 import { BatchBuilder } from '../../../src/main.js';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const HOUR = 3_600_000;
 const MINUTES_30 = HOUR / 2;
-const OPTIONS = { topics: [{ name: 'events', partitions: 1, retentionMs: MINUTES_30 }] };
+const OPTIONS = { queueShards: 1, topics: [{ name: 'events', partitions: 1, retentionMs: MINUTES_30 }] };
 
 /** Sets up expiries and delays that are due in half an hour. @returns a function that tells which are still pending */
 async function timers(cluster: SimulatedCluster) {
   const engine = cluster.engine(1);
   const { queue } = await engine.declare('timers');
-  let unused = 'unused';
-  // Find a name that is placed in the same shard as `queue`.
-  while ((await engine.declare(unused, { expiresMs: MINUTES_30 })).queue.id % 256 !== queue.id % 256) unused += '+';
+  await engine.declare('unused', { expiresMs: MINUTES_30 });
   await engine.publish([queue], { body: Buffer.from('expires'), ttlMs: MINUTES_30 });
   await engine.publish([queue], { body: Buffer.from('delayed'), delayMs: MINUTES_30 });
   const { node } = cluster.sim(1);
@@ -26,7 +24,7 @@ async function timers(cluster: SimulatedCluster) {
     const messages = [];
     for await (const { message } of cluster.engine(id).browse(queue)) messages.push(`${message.body}`);
     const { offset } = await cluster.sim(id).node.partition('events', 0, { forward: true }).offsetFor('start');
-    return { messages, hasQueue: cluster.engine(id).topology.queue(unused) !== undefined, hasRecord: offset === 0 };
+    return { messages, hasQueue: cluster.engine(id).topology.queue('unused') !== undefined, hasRecord: offset === 0 };
   };
 }
 const WAITING = { messages: ['expires'], hasQueue: true, hasRecord: true };
@@ -87,16 +85,20 @@ test('a node that starts an hour ahead while one peer is down adopts the time of
   ));
 
 test('a node that was frozen ignores stale clock samples', () =>
-  SimulatedCluster.run(3, async (cluster) => {
-    for (let i = 0; i < 5; i++) {
-      await cluster.sleep(200);
-      cluster.sim(1).machine.process.pause();
-      await cluster.sleep(4000);
-      cluster.sim(1).machine.process.resume();
-    }
-    await cluster.sleep(3000);
-    expect(clockEvents(cluster)).toEqual([]);
-  }));
+  SimulatedCluster.run(
+    3,
+    async (cluster) => {
+      for (let i = 0; i < 5; i++) {
+        await cluster.sleep(200);
+        cluster.sim(1).machine.process.pause();
+        await cluster.sleep(4000);
+        cluster.sim(1).machine.process.resume();
+      }
+      await cluster.sleep(3000);
+      expect(clockEvents(cluster)).toEqual([]);
+    },
+    NO_QUEUES,
+  ));
 
 test('cluster time follows a majority of the node clocks', () =>
   SimulatedCluster.run(
@@ -114,12 +116,16 @@ test('cluster time follows a majority of the node clocks', () =>
   ));
 
 test("a restarted node's time is not agreed until it has heard a majority", () =>
-  SimulatedCluster.run(1, async (cluster) => {
-    for (const node of cluster.nodes) node.kill();
-    cluster.sim(1).start();
-    await cluster.sleep(5000);
-    const { environment } = cluster.sim(1).node;
-    expect(environment.isTimeAgreed()).toBe(false);
-    cluster.sim(2).start();
-    await cluster.until(environment.isTimeAgreed);
-  }));
+  SimulatedCluster.run(
+    1,
+    async (cluster) => {
+      for (const node of cluster.nodes) node.kill();
+      cluster.sim(1).start();
+      await cluster.sleep(5000);
+      const { environment } = cluster.sim(1).node;
+      expect(environment.isTimeAgreed()).toBe(false);
+      cluster.sim(2).start();
+      await cluster.until(environment.isTimeAgreed);
+    },
+    NO_QUEUES,
+  ));

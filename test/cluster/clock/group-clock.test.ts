@@ -1,11 +1,12 @@
 // Many Raft groups on one event loop: idle ones get no ticks and send no messages of their own.
 import { expect, test } from 'vitest';
 import { GroupClock } from '../../../src/cluster/clock/group-clock.js';
-import type { PeerLink } from '../../../src/cluster/wire/peer-link.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
+import type { PeerLink } from '../../../src/cluster/wire/peer-link.js';
+import { sized } from '../../size.js';
 import { batchOf, simulateCluster, sleep, type TestCluster, until } from '../harness.js';
 
-const GROUPS = 50;
+const GROUPS = sized(9, 50);
 
 const allRest = (cluster: TestCluster): Promise<void> =>
   until('all groups rest', () => cluster.nodes.every((node) => node.status().awakePartitions === 0));

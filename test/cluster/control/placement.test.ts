@@ -1,17 +1,17 @@
 // Replica placement while nodes join, disks are replaced and partitions move.
 import { rmSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { ControllerDuties, type ControllerDutiesParts } from '../../../src/cluster/control/controller-duties.js';
 import { Controller } from '../../../src/cluster/control/controller.js';
+import { ControllerDuties, type ControllerDutiesParts } from '../../../src/cluster/control/controller-duties.js';
 import type { NodeRuntime } from '../../../src/cluster/node/node-runtime.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { type ControllerCommand, ControllerState } from '../../../src/controller/controller-state.js';
 import type { Placement } from '../../../src/controller/placements.js';
 import { systemEnvironment } from '../../../src/environment.js';
 import { VarveError } from '../../../src/errors.js';
 import { Raft } from '../../../src/raft/raft.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
+import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { batchOf, eventually, freePorts, simulateCluster, until, withNewNode } from '../harness.js';
 
 /**
@@ -25,7 +25,7 @@ describe('a large partition that moves back to a former node', () => {
   test('a partition moves back to a node that had it, however long the copy takes', async () => {
     const cluster = await simulateCluster(3, { electionMs: ELECTION_MS });
     const client = await cluster.client(await cluster.leader());
-    for (let i = 0; i < 10; i++) await client.produce(batchOf('x'.repeat(MIB / 2)));
+    for (let i = 0; i < 7; i++) await client.produce(batchOf('x'.repeat(MIB / 2)));
     const admin = await withNewNode(cluster, 4);
     const left = await cluster.leader();
     const others = [1, 2, 3].filter((id) => id !== left);

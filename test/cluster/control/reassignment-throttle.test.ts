@@ -3,7 +3,6 @@ import { CONFIG_STORE, propertyOf } from '../../../src/brokers/kafka/configs/bro
 import { topicOptionsFor } from '../../../src/brokers/kafka/configs/topic-configs.js';
 import { kafkaMachines } from '../../../src/brokers/kafka/listener.js';
 import { Producer } from '../../../src/main.js';
-import { queueMachines } from '../../../src/queue/main.js';
 import { SimulatedCluster } from '../simulated-cluster.js';
 
 test.each(['leader', 'follower'])("a reassignment keeps to Kafka's %s throttle until that is removed", (side) =>
@@ -28,6 +27,6 @@ test.each(['leader', 'follower'])("a reassignment keeps to Kafka's %s throttle u
       await sim.sleep(4000);
       expect(cluster.view.reassignments).toEqual([]);
     },
-    { machines: { ...queueMachines(), ...kafkaMachines } },
+    { machines: kafkaMachines },
   ),
 );

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { Producer } from '../../../src/main.js';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const PARTITIONS = 3;
 const NORMAL = { syncMinMs: 2, syncSpreadMs: 0, bytesPerMs: 1000, stall: 0, stallMs: 0 };
@@ -32,7 +32,7 @@ function underLoad(
       await cluster.until(() => [1, 2, 3].every((id) => ledBy(cluster, id) === PARTITIONS / 3));
       await Promise.race([load(), scenario(cluster, roundsIn)]);
     },
-    { store, topics, balanceAfterMs: 1000 },
+    { ...NO_QUEUES, store, topics, balanceAfterMs: 1000 },
   );
 }
 

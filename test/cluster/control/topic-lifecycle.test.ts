@@ -12,14 +12,14 @@ import type { OpenPartition } from '../../../src/cluster/replica/partitions.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
 import { systemEnvironment } from '../../../src/environment.js';
 import { VarveError } from '../../../src/errors.js';
-import { Checkpointer } from '../../../src/store/checkpointer.js';
 import type { StoreOptions } from '../../../src/log/options.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
+import { Checkpointer } from '../../../src/store/checkpointer.js';
 import { Store } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
 import { Faults, openFailing } from '../../log/failing-disk.js';
-import { batchOf, simulateCluster, startCluster, TestCluster, until, withNewNode } from '../harness.js';
 import { openStore } from '../../store/small-store.js';
+import { batchOf, simulateCluster, sleep, startCluster, TestCluster, until, withNewNode } from '../harness.js';
 
 /**
  * Regression: one failure to create a new topic's directory was treated as a store failure, and the replica was never created.
@@ -239,8 +239,8 @@ test('nodes do not recreate a partition that was moved away after a crash', asyn
   onTestFinished(() => forgotten.mockRestore());
   for (const id of left) await cluster.startNode(id);
   forgotten.mockRestore();
-  // No event signals that no leader was elected, so wait for a fixed time.
-  await until('ten elections could have been won', () => cluster.node(2).status().uptimeMs > 4000);
+  // No event signals that no leader was elected, so wait until ten elections could have been won.
+  await sleep(4000);
   expect(left.map((id) => cluster.node(id).replica('events', 0).role)).toEqual(['follower', 'follower']);
   expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['a']);
 });

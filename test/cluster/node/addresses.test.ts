@@ -9,7 +9,8 @@ import { nodeSettings } from '../../../src/cli/settings.js';
 import { resolveNodeOptions } from '../../../src/cluster/node-options.js';
 import { Admin, Producer } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
-import { freePorts, startCluster, until, withNewNode } from '../harness.js';
+import { eventually, freePorts, simulateCluster, startCluster, until, withNewNode } from '../harness.js';
+import { SimulatedHost } from '../simulated-host.js';
 
 const local = (port: number) => ({ host: '127.0.0.1', port });
 
@@ -18,7 +19,7 @@ function closed<T extends { close(): unknown }>(client: T): T {
   return client;
 }
 
-const adminAt = (port: number) => closed(new Admin({ brokers: [`127.0.0.1:${port}`] }));
+const adminAt = (port: number) => closed(new Admin({ brokers: [`127.0.0.1:${port}`] }, SimulatedHost.current?.runtime));
 
 async function listen(server: Server): Promise<number> {
   const sockets: Socket[] = [];
@@ -80,7 +81,8 @@ test('every node gives clients the advertised addresses, also those set after th
   const advertised = async () => (await admin.describeCluster()).nodes.map((node) => node.advertised);
   await expect.poll(advertised).toEqual(expected);
   for (const { port } of cluster.nodes) {
-    await expect.poll(async () => (await adminAt(port).metadata()).nodes[0]).toEqual({ id: 1, ...local(mapped) });
+    const asked = adminAt(port);
+    await expect.poll(async () => (await asked.metadata()).nodes[0]).toEqual({ id: 1, ...local(mapped) });
   }
   expect(cluster.node(3).status().peers[0]!.address).toBe(`127.0.0.1:${cluster.node(1).port}`);
 
@@ -91,7 +93,7 @@ test('every node gives clients the advertised addresses, also those set after th
 
 test('a node that advertises an address works in a cluster held at feature level 3', async () => {
   const advertise = { kafka: local(9092) };
-  const cluster = await startCluster(2, (id) => (id === 1 ? { advertise } : { featureLevel: 3 }));
+  const cluster = await simulateCluster(2, (id) => (id === 1 ? { advertise } : { featureLevel: 3 }));
   const admin = adminAt(cluster.node(1).port);
   await admin.createTopic('orders', { replicas: 2 });
   expect((await admin.describeCluster()).featureLevel).toBeLessThan(4);
@@ -108,7 +110,7 @@ test('a node with a wildcard address is reached through the mapped port at which
 });
 
 test('all nodes can change their addresses after "node add", and so can a single node', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await simulateCluster(1);
   await withNewNode(cluster, 2);
   const admin = await withNewNode(cluster, 3);
   await admin.moveReplicas('__controller', 0, [2, 3]);
@@ -121,7 +123,7 @@ test('all nodes can change their addresses after "node add", and so can a single
   };
   const expectNewAddresses = async () => {
     for (const { port } of cluster.peers) {
-      await expect.poll(async () => (await adminAt(port).metadata()).nodes).toEqual(cluster.peers);
+      await eventually(async () => expect((await adminAt(port).metadata()).nodes).toEqual(cluster.peers));
     }
     await until('all are connected', () => cluster.nodes.every((node) => node.figures().connectedPeers === 2));
   };
@@ -137,24 +139,26 @@ test('all nodes can change their addresses after "node add", and so can a single
 });
 
 test.each([
-  ['refuses connections', async () => (await freePorts(1))[0]!],
-  ['does not answer', () => listen(createServer())],
-])('timeouts name an advertised address that %s', async (_, deadPort) => {
-  const port = await deadPort();
-  const cluster = await startCluster(1, { advertise: { varve: local(port) } });
+  ['refuses connections', false],
+  ['does not answer', true],
+])('timeouts name an advertised address that %s', async (_, isListening) => {
+  const port = 9000;
+  const cluster = await simulateCluster(1, { advertise: { varve: local(port) } });
+  const { runtime } = cluster;
+  if (isListening) await runtime.transport.listen({ ...local(port), onStream() {} });
   await cluster.leader();
   const options = { brokers: [`127.0.0.1:${cluster.node(1).port}`], requestTimeoutMs: 3000 };
   const timeout = { code: 'TIMEOUT', message: expect.stringMatching(`advertised address.* 127.0.0.1:${port}`) };
   await Promise.all([
-    expect(closed(new Admin(options)).listOffsets('events', 0, 'latest')).rejects.toMatchObject(timeout),
+    expect(closed(new Admin(options, runtime)).listOffsets('events', 0, 'latest')).rejects.toMatchObject(timeout),
     ...[true, false].map((idempotence) =>
       expect(
-        closed(new Producer({ ...options, idempotence })).send({ topic: 'events', value: 'a' }),
+        closed(new Producer({ ...options, idempotence }, runtime)).send({ topic: 'events', value: 'a' }),
       ).rejects.toMatchObject(timeout),
     ),
     // This record expires while the first attempt to connect is still going on.
     expect(
-      closed(new Producer({ ...options, requestTimeoutMs: 60_000, deliveryTimeoutMs: 3000 })).send({
+      closed(new Producer({ ...options, requestTimeoutMs: 60_000, deliveryTimeoutMs: 3000 }, runtime)).send({
         topic: 'events',
         value: 'a',
       }),

@@ -6,7 +6,7 @@ import { render } from '../../../src/cli/reports/status-report.js';
 import { VarveError } from '../../../src/errors.js';
 import { Store } from '../../../src/store/store.js';
 import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
-import { batchOf, startCluster, type TestClient, TestCluster, until } from '../harness.js';
+import { batchOf, simulateCluster, startCluster, type TestClient, TestCluster, until } from '../harness.js';
 
 // Regression: with all disks full and their reserves used up, nothing could be deleted, because a deletion needs a few bytes in
 // the logs of a majority and those appends were refused too.
@@ -90,7 +90,7 @@ describe('cluster without space', () => {
  * had been moved away to free space.
  */
 test('a node without space for a new topic drops the replicas that were moved away, and starts', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await simulateCluster(3);
   const admin = cluster.admin();
   await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
   const { openLog } = Store.prototype;

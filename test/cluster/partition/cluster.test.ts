@@ -1,9 +1,11 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Admin } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
+import { sized } from '../../size.js';
 import { batchOf, eventually, simulateCluster, startCluster, until } from '../harness.js';
 import { code, denseCluster, followerOf, marker, onLeader, produced, readAll, transactional } from './partitions.js';
 
+const APPENDS = sized(200, 2000);
 /** Denies all client requests. In-process calls must still work, since they need no authorization. */
 const NO_CLIENTS = { authorize: () => false };
 
@@ -127,23 +129,23 @@ test('a non-leader forwards appends, markers and reads in call order, bypassing 
   const results = await Promise.all([
     partition.append(transactional(1, 0, 'aborted')),
     partition.endTransaction(marker(1, 'abort')),
-    ...Array.from({ length: 2000 }, (_, i) => partition.append(batchOf(`${i}`), { acks: i % 2 === 0 ? 0 : 'all' })),
+    ...Array.from({ length: APPENDS }, (_, i) => partition.append(batchOf(`${i}`), { acks: i % 2 === 0 ? 0 : 'all' })),
   ]);
   expect(results.map(({ baseOffset }) => baseOffset)).toEqual([...results.keys()]);
   expect((await polled).bytes).toBeGreaterThan(0);
   expect((await readAll(partition, { isolation: 'read_committed' })).slice(0, 2)).toEqual(['2:0', '3:1']);
-  expect(await partition.offsetFor('end')).toEqual({ offset: 2002, timestamp: -1, epoch: local.epoch });
-  expect(await partition.endOfEpoch(local.epoch)).toEqual({ epoch: local.epoch, end: 2002 });
-  expect(await partition.deleteBefore(2000)).toBe(2000);
+  expect(await partition.offsetFor('end')).toEqual({ offset: APPENDS + 2, timestamp: -1, epoch: local.epoch });
+  expect(await partition.endOfEpoch(local.epoch)).toEqual({ epoch: local.epoch, end: APPENDS + 2 });
+  expect(await partition.deleteBefore(APPENDS)).toBe(APPENDS);
   await expect(partition.read(0)).rejects.toMatchObject(code('OFFSET_OUT_OF_RANGE'));
   await expect(partition.append(produced(1, 9, ['gap']))).rejects.toMatchObject(code('OUT_OF_ORDER_SEQUENCE'));
 
   // The handle follows leader changes, even if its own node becomes the leader.
-  const waiting = expect(partition.read(2002, { maxWaitMs: 60_000 })).rejects.toMatchObject({ retriable: true });
+  const waiting = expect(partition.read(APPENDS + 2, { maxWaitMs: 60_000 })).rejects.toMatchObject({ retriable: true });
   await cluster.stopNode(local.leader);
   await waiting;
   await until('there is a new leader', () => partition.offsetFor('end').then(Boolean, () => false));
-  expect(await partition.append(batchOf('after'))).toMatchObject({ baseOffset: 2002 });
+  expect(await partition.append(batchOf('after'))).toMatchObject({ baseOffset: APPENDS + 2 });
 });
 
 test('the preferred leaders of a new topic do not wait for an election timeout', async () => {

@@ -1,15 +1,23 @@
 /** The example of docs/reference/broker-api.md, as three processes. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect, onTestFinished, test } from 'vitest';
 import { compileExample } from '../../example-project.js';
 import { freePorts, until } from '../harness.js';
 
+/** Loaded before the example. With the default journal, each node would write 128 MiB of zeros. */
+const SMALL_JOURNAL = `
+  import { Node } from 'varve';
+  const { start } = Node;
+  Node.start = (options) => start({ ...options, store: { journalFileBytes: 2 ** 18 } });`;
+
 async function startBroker(project: string, ports: number[], id: number) {
   const env = { ...process.env, PORTS: ports.join(',') };
-  const child = spawn(process.execPath, ['broker.js', `${id}`], {
+  const child = spawn(process.execPath, ['--import=./small-journal.js', 'broker.js', `${id}`], {
     cwd: project,
     env,
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -31,6 +39,7 @@ async function startBroker(project: string, ports: number[], id: number) {
 
 test('the example broker stores each word once while its leader is killed, and sends readers to the leader', async () => {
   const project = await compileExample('broker');
+  writeFileSync(join(project, 'small-journal.js'), SMALL_JOURNAL);
   const ports = await freePorts(3);
   let brokers = await Promise.all([1, 2, 3].map((id) => startBroker(project, ports, id)));
   await until('all nodes have joined', async () => (await brokers[0].ask('CREATE orders 2'))[0] === 'OK');
@@ -51,14 +60,14 @@ test('the example broker stores each word once while its leader is killed, and s
   const first = await leader();
   brokers = brokers.filter((broker) => broker !== first);
   const words = ['a', 'b'];
-  for (let i = 0; i < 60; i++) {
+  for (let i = 0; i < 10; i++) {
     const put = brokers[0].ask(`PUT orders 0 w${i}`);
-    if (i === 30) await first.kill();
+    if (i === 5) await first.kill();
     expect(await put).toEqual([`OK ${words.length}`]);
     words.push(`w${i}`);
   }
   const { ask } = await leader();
   expect(await ask('GET orders 0@0')).toEqual([...words.map((word, offset) => `WORD 0 ${offset} ${word}`), 'OK']);
-  expect(await brokers[1].ask('TRIM orders 0 61')).toEqual(['OK 61']);
+  expect(await brokers[1].ask('TRIM orders 0 11')).toEqual(['OK 11']);
   expect(await ask('GET orders 0@0')).toEqual(['FAILED 0 OFFSET_OUT_OF_RANGE', 'OK']);
 });

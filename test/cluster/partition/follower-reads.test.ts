@@ -2,10 +2,12 @@ import { expect, test, vi } from 'vitest';
 import { MessageQueue, ReadAhead } from '../../../src/brokers/rocketmq/storage/message-queue.js';
 import { decodeRead } from '../../../src/main.js';
 import { batchOf } from '../../brokers/kafka/support/records.js';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const fromFollower = true;
 const valuesOf = async (read) => (await decodeRead(await read)).map(({ value }) => String(value));
+
+const simulate = (seed, scenario) => SimulatedCluster.run(seed, scenario, { ...NO_QUEUES, topics: [] });
 
 async function setUp(cluster: SimulatedCluster) {
   const partitionOn = (id: number, options?) => cluster.sim(id).node.partition('t', 0, options);
@@ -19,7 +21,7 @@ async function setUp(cluster: SimulatedCluster) {
 }
 
 test('a follower serves nothing uncommitted, and nothing once it has lost its leader', () =>
-  SimulatedCluster.run(1, async (cluster) => {
+  simulate(1, async (cluster) => {
     const { partitionOn, leader, follower, append } = await setUp(cluster);
     const local = partitionOn(follower);
     await expect(local.read(0)).rejects.toMatchObject({ code: 'NOT_LEADER' });
@@ -38,7 +40,7 @@ test('a follower serves nothing uncommitted, and nothing once it has lost its le
   }));
 
 test('a follower that is not in sync serves nothing', () =>
-  SimulatedCluster.run(5, async (cluster) => {
+  simulate(5, async (cluster) => {
     const { partitionOn, leader, follower } = await setUp(cluster);
     const local = partitionOn(follower);
     expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
@@ -47,7 +49,7 @@ test('a follower that is not in sync serves nothing', () =>
   }));
 
 test('a RocketMQ pull is served by the local replica', () =>
-  SimulatedCluster.run(6, async (cluster) => {
+  simulate(6, async (cluster) => {
     const { partitionOn, follower } = await setUp(cluster);
     const { node } = cluster.sim(follower);
     const queue = new MessageQueue(node, partitionOn(follower, { forward: true }), new ReadAhead(node.environment), []);
@@ -56,14 +58,14 @@ test('a RocketMQ pull is served by the local replica', () =>
   }));
 
 test('a read with forwarding goes to the leader for records that the local replica does not yet know to be committed', () =>
-  SimulatedCluster.run(2, async (cluster) => {
+  simulate(2, async (cluster) => {
     const { partitionOn, follower, append } = await setUp(cluster);
     await append('b');
     expect(await valuesOf(partitionOn(follower, { forward: true }).read(1, { fromFollower }))).toEqual(['b']);
   }));
 
 test('a leader that expects readers on its followers announces each commit at once', () =>
-  SimulatedCluster.run(3, async (cluster) => {
+  simulate(3, async (cluster) => {
     const { partitionOn, leader, follower, append } = await setUp(cluster);
     // A follower learns of a commit only once it has synced the batch, so a stalled disk would look like a late announcement.
     for (const { machine } of cluster.nodes) machine.disk = { ...machine.disk, stall: 0 };
@@ -88,7 +90,7 @@ test('a leader that expects readers on its followers announces each commit at on
   }));
 
 test("a node whose disk has failed serves its records, and does not report its log end as the partition's", () =>
-  SimulatedCluster.run(4, async (cluster) => {
+  simulate(4, async (cluster) => {
     const { partitionOn, follower, append } = await setUp(cluster);
     cluster.sim(follower).faults = ({ operation }) => (operation === 'write' ? 'EIO' : undefined);
     for (const value of 'bcd') await append(value);

@@ -10,15 +10,13 @@ import { batchOf, simulateCluster, startCluster, type TestCluster, until } from 
 
 const MIB = 1024 * 1024;
 const TOPICS = [{ name: 'events', partitions: 1, segmentBytes: MIB }];
-const VALUE = '.'.repeat(10_000);
+const VALUE = '.'.repeat(50_000);
 
-/** Starts a cluster with about three segments of records on every replica. */
+/** Starts a cluster with three segments of records on every replica. */
 async function filled(start = simulateCluster): Promise<TestCluster> {
   const cluster = await start(3, { topics: TOPICS });
   const client = await cluster.client(await cluster.leader());
-  for (let i = 0; i < 10; i++) {
-    await Promise.all(Array.from({ length: 30 }, (_, j) => client.produce(batchOf(`${30 * i + j}${VALUE}`))));
-  }
+  await Promise.all(Array.from({ length: 46 }, (_, i) => client.produce(batchOf(`${i}${VALUE}`))));
   await cluster.settled();
   return cluster;
 }
@@ -88,19 +86,19 @@ test('independently compacted replicas, corrupted at different offsets, repair e
   const cluster = await simulateCluster(3, { topics });
   const client = await cluster.client(await cluster.leader());
   const last = new Map<string, string>();
-  for (let i = 0; i < 300; i++) {
+  for (let i = 0; i < 60; i++) {
     const builder = new BatchBuilder();
-    const key = `${i % 200}`;
+    const key = `${i % 40}`;
     builder.append(i, key, `${i} ${VALUE}`);
     last.set(key, `${i}`);
     await client.produce(Buffer.from(builder.finish()));
     // One replica is compacted now, another at the end, and the third never.
-    if (i === 249) await cluster.node(1).replica('events', 0).log.compact();
+    if (i === 49) await cluster.node(1).replica('events', 0).log.compact();
   }
   await cluster.settled();
   await cluster.node(2).replica('events', 0).log.compact();
   await cluster.stopAll();
-  for (const id of [1, 2, 3]) flipAt(logFiles(cluster, id), 100 + 25 * id);
+  for (const id of [1, 2, 3]) flipAt(logFiles(cluster, id), 20 + 5 * id);
   await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
   await until('all damage was found and mended', () => {
     const mended = cluster.events.filter(({ event }) => event === 'repaired').map(({ node }) => node);

@@ -69,9 +69,8 @@ test('a partition whose majority may have lost data is offline until longest-log
   await forgets(cluster, 1, 2, 3);
 
   for (const id of [1, 2, 3]) await cluster.startNode(id);
-  const { uptimeMs } = cluster.node(3).status();
-  // No event signals that no leader was elected, so wait for a fixed time.
-  await until('five elections could have been won', () => cluster.node(3).status().uptimeMs > uptimeMs + 2000);
+  // No event signals that no leader was elected, so wait until five elections could have been won.
+  await sleep(2000);
   expect(cluster.replicas().map(({ leader }) => leader)).toEqual([0, 0, 0]);
   expect(cluster.node(1).status().partitions[0]).toMatchObject({ forgetful: true });
 

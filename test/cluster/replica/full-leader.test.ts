@@ -30,5 +30,5 @@ test("a state machine's leader hands over when its disk is full, also after it g
       expect(cluster.sim(2).node).toBeDefined();
       expect(Math.max(...waits)).toBeLessThan(3000);
     },
-    { machines: { ...queueMachines(), sink } },
+    { machines: { ...queueMachines(), sink }, queueShards: 1 },
   ));

@@ -8,7 +8,7 @@ import { type Environment, systemEnvironment } from '../../../src/environment.js
 import { producedBatch } from '../../../torture/images/produced-batch.js';
 import { FAST_LINK } from '../../../torture/sim/sim-network.js';
 import { batchOf, simulateCluster, until } from '../harness.js';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 /**
  * Replicas of a drained node move to racks that have none. Regression: the rack of a replica on a node that was down counted as
@@ -172,19 +172,24 @@ test('a leader without a confirmed majority does not reject batches based on its
 
 // A partition's first leader appends the membership after its first commit, but Raft refuses that during a transfer.
 test.for([1, 2, 3])('the first leader of a partition can be asked at once to hand over (seed %i)', async (seed) => {
-  await SimulatedCluster.run(seed, async (cluster) => {
-    const replicas = () => cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');
-    const leader = () => replicas().find(({ isLeader }) => isLeader);
-    const created = cluster.admin().createTopic('new');
-    while (leader() === undefined) await cluster.sleep(FAST_LINK.minMs * 2);
-    expect(leader().mayRead).toBe(false);
-    const next = (leader().leader % 3) + 1;
-    await leader().transferLeadership(next);
-    await created;
-    await cluster.until(() => replicas().every(({ log }) => log.configurations.length > 0));
-    expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
-    expect(replicas().map((replica) => replica.leader)).toEqual([next, next, next]);
-  });
+  await SimulatedCluster.run(
+    seed,
+    async (cluster) => {
+      const replicas = () =>
+        cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');
+      const leader = () => replicas().find(({ isLeader }) => isLeader);
+      const created = cluster.admin().createTopic('new');
+      while (leader() === undefined) await cluster.sleep(FAST_LINK.minMs * 2);
+      expect(leader().mayRead).toBe(false);
+      const next = (leader().leader % 3) + 1;
+      await leader().transferLeadership(next);
+      await created;
+      await cluster.until(() => replicas().every(({ log }) => log.configurations.length > 0));
+      expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+      expect(replicas().map((replica) => replica.leader)).toEqual([next, next, next]);
+    },
+    NO_QUEUES,
+  );
 });
 
 /**

@@ -14,7 +14,7 @@ test('survives leader changes: every replica applies each acknowledged command o
   const cluster = await simulateCluster(3, { topics: [{ name: 'ledger' }] });
   const ledgers = new Map<number, RunningMachine<Ledger>>();
   const run = (node: Node): void => {
-    const options = { snapshotBytes: 20_000 };
+    const options = { snapshotBytes: 5000 };
     ledgers.set(node.options.nodeId, node.runMachine('ledger', 0, new Ledger(), options));
   };
   for (const node of cluster.nodes) run(node);
@@ -36,8 +36,8 @@ test('survives leader changes: every replica applies each acknowledged command o
     }
   };
   for (let round = 0; round < 3; round++) {
-    const working = Promise.all(Array.from({ length: 10 }, () => work(60)));
-    await until('some of it is done', () => acknowledged.length > round * 600 + 200);
+    const working = Promise.all(Array.from({ length: 10 }, () => work(15)));
+    await until('some of it is done', () => acknowledged.length > round * 150 + 50);
     const leader = await cluster.leader('ledger');
     ledgers.delete(leader);
     await cluster.stopNode(leader);

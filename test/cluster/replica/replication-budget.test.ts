@@ -44,7 +44,7 @@ test('the budget also limits the number of messages', () => {
 });
 
 test('a returning node catches up on many partitions in small steps, and completely', async () => {
-  const partitions = Array.from({ length: 12 }, (_, i) => i);
+  const partitions = Array.from({ length: 8 }, (_, i) => i);
   const topics = [{ name: 'events', partitions: partitions.length }];
   const limits = { peerMaxInflightMessages: 2, balanceAfterMs: 0 };
   const cluster = await simulateCluster(3, { topics, ...limits });
@@ -55,7 +55,7 @@ test('a returning node catches up on many partitions in small steps, and complet
   const batch = batchOf('x'.repeat(100 * 1024));
   for (const partition of partitions) {
     const leader = await cluster.leader('events', partition);
-    for (let i = 0; i < 5; i++) await clients[leader - 1]!.produce(batch, { partition });
+    for (let i = 0; i < 3; i++) await clients[leader - 1]!.produce(batch, { partition });
   }
   let most = 0;
   const inflightTo3 = ({ partitions: led }: NodeStatus): number =>

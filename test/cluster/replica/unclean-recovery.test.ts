@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import type { Admin } from '../../../src/client/admin/admin.js';
 import { staticTopicId } from '../../../src/cluster/control/topic-id.js';
 import { decodeConfiguration } from '../../../src/cluster/wire/control-batches.js';
-import { batchOf, simulateCluster, type TestCluster, until } from '../harness.js';
+import { batchOf, simulateCluster, sleep, type TestCluster, until } from '../harness.js';
 
 function openStore(cluster: TestCluster, id: number) {
   const { dataDirectory, store } = cluster.optionsOf(id);
@@ -41,10 +41,9 @@ test('a wiped voter does not count under its old directory id, rejoins as a lear
       .peers.every(({ nodeId, control }) => control === (nodeId === emptied));
   await until('the other one is connected to it alone', asked);
   await until('it asks for votes', () => cluster.node(behind).replica('events', 0).role === 'pre-candidate');
-  // The two running nodes have none of the acknowledged records, so they must elect no leader. No event signals that, so wait for
-  // a fixed time.
-  const { uptimeMs } = cluster.node(behind).status();
-  await until('five elections could have been won', () => cluster.node(behind).status().uptimeMs > uptimeMs + 2000);
+  // The two running nodes have none of the acknowledged records, so they must elect no leader. No event signals that, so wait until
+  // five elections could have been won.
+  await sleep(2000);
   expect(cluster.replicas().some((replica) => replica.isLeader)).toBe(false);
 
   await cluster.startNode(leader);
@@ -144,8 +143,8 @@ describe('only replica that may have lost unflushed data', () => {
     await keepsOnly(NOTHING, founded, founder, value);
 
     const node = await cluster.startNode(founder);
-    // No event signals that no leader was elected, so wait for a fixed time.
-    await until('five elections could have been won', () => node.status().uptimeMs > 2000);
+    // No event signals that no leader was elected, so wait until five elections could have been won.
+    await sleep(2000);
     const { role, isAbstaining } = node.replica('events', 0);
     expect({ role, isAbstaining }).toEqual({ role: 'follower', isAbstaining: true });
   });
