@@ -5,12 +5,12 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
+import { parseUsers } from '../../src/access/users.js';
 import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Authenticator } from '../../src/brokers/shared/authenticator.js';
 import { explained } from '../../src/cli/broker-command.js';
 import { parseConfig } from '../../src/cli/config-file.js';
 import { nodeSettings } from '../../src/cli/settings.js';
-import { parseUsers } from '../../src/access/users.js';
 import type { BrokerSecurity } from '../../src/main.js';
 import { dial } from '../../src/rpc/dial.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
@@ -79,7 +79,7 @@ test('varve dev refuses overlapping ports', async () => {
 
 test('varve dev serves Kafka clients on every node, and creates topics on demand', async () => {
   const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
-  const args = `dev --json --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
+  const args = `dev --json --no-http --topic t --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
   const { child, line } = await startVarve(...args, '--data', temporaryDirectory());
   expect(JSON.parse(line).kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
 

@@ -1,12 +1,13 @@
-/** `varve dev` with a file, with a command, and when it is killed. */
+/** `varve dev` with a file, and with a command. */
 import { once } from 'node:events';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
+import { connect } from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
 import { devSettings, listenerFlags } from '../../src/cli/dev-settings.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { startVarve, stop, varve, varveProcess } from './varve.js';
+import { startDev, varve, varveProcess } from './varve.js';
 
 function file(name: string, text: string, encoding: BufferEncoding = 'utf8'): string {
   const path = join(temporaryDirectory(), name);
@@ -76,7 +77,7 @@ test('varve dev names a port that is already in use', async () => {
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
   expect(
-    await varveProcess('dev', '--nodes', '1', '--port', '0', '--kafka', `${port}`, '--data', temporaryDirectory()),
+    await varve('dev', '--nodes', '1', '--port', '0', '--kafka', `${port}`, '--data', temporaryDirectory()),
   ).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`port ${port} (--kafka) is already in use`),
@@ -88,17 +89,18 @@ test('a command run by varve dev finds what was declared, its exit code is passe
   const program = `
     const connection = await (await import('amqplib')).connect(process.env.AMQP_URL);
     console.log((await (await connection.createChannel()).checkQueue('mail')).queue);
+    console.log(process.env.AMQP_URL);
     process.exit(7);`;
   const command = [process.execPath, '--input-type=module', '-e', program];
   const { code, stdout } = await varveProcess('dev', '--config', config, '--json', '--', ...command);
-  const [ready, output] = stdout.split('\n');
-  expect({ code, output }).toEqual({ code: 7, output: 'mail' });
+  const [ready, ...output] = stdout.split('\n');
+  expect({ code, output }).toEqual({ code: 7, output: ['mail', JSON.parse(ready!).urls.amqp, ''] });
   expect(existsSync(JSON.parse(ready!).data)).toBe(false);
 });
 
 test.each([
-  [{ password: 'p@ss' }, /^amqp:\/\/app:p%40ss@[\d.:]+\/shop\n$/, false],
-  [{ password_hash: Buffer.alloc(36).toString('base64') }, /^amqp:\/\/guest:guest@[\d.:]+\n$/, true],
+  [{ password: 'p@ss' }, /^amqp:\/\/app:p%40ss@[\d.:]+\/shop$/, false],
+  [{ password_hash: Buffer.alloc(36).toString('base64') }, /^amqp:\/\/guest:guest@[\d.:]+$/, true],
 ])(
   'if the definitions give a user the credentials %j, the AMQP URL matches %s and works',
   async (secret, url, isExplained) => {
@@ -110,39 +112,13 @@ test.each([
       ],
       permissions: [{ user: 'app', vhost: 'shop', configure: '.*', write: '.*', read: '.*' }],
     };
-    const program = `
-    await (await (await import('amqplib')).connect(process.env.AMQP_URL)).close();
-    console.log(process.env.AMQP_URL);`;
-    const { stdout, stderr } = await varveProcess(
-      ...['dev', '--nodes', '1', '--port', '0', '--amqp', '0', '--no-http'],
+    const { stdout, stderr } = await startDev(
+      ...['--nodes', '1', '--port', '0', '--amqp', '0', '--no-http', '--json', '--data', temporaryDirectory()],
       ...['--config', file('definitions.json', JSON.stringify(definitions))],
-      ...['--', process.execPath, '--input-type=module', '-e', program],
     );
-    expect(stdout).toMatch(url);
+    const { urls } = JSON.parse(stdout);
+    expect(urls.amqp).toMatch(url);
+    await (await connect(urls.amqp)).close();
     expect(stderr.includes('the AMQP URL names guest')).toBe(isExplained);
   },
 );
-
-test('the nodes end when varve dev is killed', async () => {
-  const { child, line } = await startVarve(
-    'dev',
-    '--nodes',
-    '1',
-    '--port',
-    '0',
-    '--json',
-    '--data',
-    temporaryDirectory(),
-  );
-  const { pids } = JSON.parse(line);
-  await stop(child, 'SIGKILL');
-  // Count a zombie as ended, since an orphan stays one where no init process reaps it.
-  const runs = (): boolean => {
-    try {
-      return !/^State:\s+Z/m.test(readFileSync(`/proc/${pids[0]}/status`, 'utf8'));
-    } catch {
-      return false;
-    }
-  };
-  await expect.poll(runs, { timeout: 60_000 }).toBe(false);
-});

@@ -1,11 +1,12 @@
 /** A newcomer's first steps: start a cluster, produce and consume records, and kill a node. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { PROGRAM, startVarve, stop, varve, varveProcess, varveWithInput } from './varve.js';
+import { PROGRAM, startDev, startVarve, stop, varve, varveWithInput } from './varve.js';
 
 test('a command reports that no node answers while it keeps retrying', async () => {
   const [port] = await freePorts(1);
@@ -17,18 +18,18 @@ test('a command reports that no node answers while it keeps retrying', async () 
 });
 
 test('a folder that cannot be created gives a one-line error and exit code 2', async () => {
-  expect(await varveProcess('dev', '--data', PROGRAM)).toMatchObject({
+  expect(await varve('dev', '--data', PROGRAM)).toMatchObject({
     code: 2,
     stderr: expect.stringMatching(/^varve: INVALID_CONFIG: .* cannot be used: EEXIST.* Choose another --data\n$/),
   });
 });
 
-test('records are produced and consumed, also after a node was killed and after the cluster was stopped', async () => {
+test('records are produced and consumed, also after a node was killed and the cluster was stopped, and the nodes end when varve dev is killed', async () => {
   const [port] = await freePorts(1);
   const data = temporaryDirectory();
-  const args = ['--nodes', '1', '--port', String(port), '--data', data, '--topic', 'lines:partitions=2'];
-  const dev = await startVarve('dev', ...args, '--json');
-  const { brokers, pids } = JSON.parse(dev.line);
+  const args = ['--nodes', '1', '--port', String(port), '--data', data, '--topic', 'lines:partitions=2', '--no-http'];
+  const dev = await startDev(...args, '--json');
+  const { brokers, pids } = JSON.parse(dev.stdout);
   const broker = ['--broker', brokers.join()];
 
   const produced = await varveWithInput('a:1\r\nb:2\n3', 'produce', 'lines', '--key-separator', ':', ...broker);
@@ -63,18 +64,31 @@ test('records are produced and consumed, also after a node was killed and after 
     ),
   });
 
-  expect(await varveProcess('dev', ...args)).toMatchObject({
+  expect(await varve('dev', ...args)).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(
       /^varve: CLOSED: node 1 exited unexpectedly \(code 1\): varve: DIRECTORY_LOCKED: .*\n$/,
     ),
   });
 
-  expect(await stop(dev.child, 'SIGINT')).toBe(0);
-  expect(await varveProcess('dev', '--nodes', '3', '--data', data)).toMatchObject({ code: 2 });
+  expect((await dev.interrupt()).code).toBe(0);
+  expect(await varve('dev', '--nodes', '3', '--data', data)).toMatchObject({ code: 2 });
   const again = await startVarve('dev', ...args);
   expect(again.line).toMatch(/^Started 1 node/);
   const kept = await varve('consume', 'lines', '--exit-at-end', ...broker);
   expect(kept.stdout.split('\n').sort()).toEqual(['', '1', '1', '2', '2', '3', '3']);
-  expect(await stop(again.child, 'SIGINT')).toBe(0);
+
+  const { pid } = JSON.parse((await varve('status', '--json', ...broker)).stdout);
+  expect(runs(pid)).toBe(true);
+  await stop(again.child, 'SIGKILL');
+  await expect.poll(() => runs(pid)).toBe(false);
 });
+
+/** A zombie counts as ended, since an orphan stays one where no init process reaps it. */
+function runs(pid: number): boolean {
+  try {
+    return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
+  } catch {
+    return false;
+  }
+}

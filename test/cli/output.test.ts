@@ -38,10 +38,10 @@ test('records that varve consume could not write to a full file are consumed aga
   for (let i = 0; i < RECORDS; i += 100) await client.produce(batchOf(...values.slice(i, i + 100)));
   const { host, port } = cluster.peers[0]!;
   const file = join(await temporaryDirectory(), 'out');
-  const consume = '"$0" "$1" consume events --name audit --exit-at-end --broker "$2"';
-  const limited = await shell(`ulimit -f 8; ${consume} > "$3"`, `${host}:${port}`, file);
+  const consume = ['consume', 'events', '--name', 'audit', '--exit-at-end', '--broker', `${host}:${port}`];
+  const limited = await shell(`ulimit -f 8; "$0" "$1" ${consume.join(' ')} > "$2"`, file);
   expect(limited.code).not.toBe(0);
-  const { stdout, code } = await shell(consume, `${host}:${port}`);
+  const { stdout, code } = await varve(...consume);
   expect(code).toBe(0);
   const given = new Set([...readFileSync(file, 'utf8').split('\n'), ...stdout.split('\n')]);
   expect(values.filter((value) => !given.has(value))).toEqual([]);

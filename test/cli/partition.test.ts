@@ -10,7 +10,10 @@ import { varve } from './varve.js';
 test('exit codes distinguish a healthy, an unhealthy and an unreachable cluster', async () => {
   const cluster = await startCluster(3);
   const leader = await cluster.leader();
-  for (const topic of ['__controller', '__positions']) await cluster.leader(topic);
+  for (const topic of ['events', '__controller', '__positions']) {
+    await cluster.leader(topic);
+    await cluster.settled(topic);
+  }
   const broker = ['--broker', cluster.brokers.join(',')];
   const [transferee, other] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
   expect(await varve('partition', 'list', ...broker)).toMatchObject({

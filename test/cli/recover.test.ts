@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';
 import { openStore } from '../../src/store/store.js';
-import { startCluster } from '../cluster/harness.js';
+import { eventually, simulateCluster, startCluster } from '../cluster/harness.js';
 import { varve } from './varve.js';
 
 const OFFLINE = [
@@ -12,44 +12,51 @@ const OFFLINE = [
   ['other', 0],
 ];
 
-async function offlineCluster() {
-  const topics = [{ name: 'events', partitions: 3 }, { name: 'year-2024' }, { name: 'other' }];
-  const cluster = await startCluster(3, { topics: topics.map((topic) => ({ ...topic, flush: 'async' })) });
-  for (const [topic, partition] of OFFLINE) {
+const store = { journalFileBytes: 256 << 10 };
+
+async function offlineCluster(start, topics, offline) {
+  const cluster = await start(3, { topics: topics.map((topic) => ({ ...topic, flush: 'async' })), store });
+  for (const [topic, partition] of offline) {
     await cluster.leader(topic, partition);
     await cluster.settled(topic, partition);
   }
   await cluster.stopAll();
   for (const id of [1, 2, 3]) {
     // Mark the logs as recovery does after a power cut.
-    const store = await openStore(cluster.directoryOf(id));
-    for (const [topic, partition] of OFFLINE) {
-      const log = await store.openLog(topic, partition, { replicated: true, flush: 'async' });
+    const opened = await openStore(cluster.directoryOf(id), store);
+    for (const [topic, partition] of offline) {
+      const log = await opened.openLog(topic, partition, { replicated: true, flush: 'async' });
       await new Promise((resolve) => log.saveHardState({ ...log.hardState, forgot: log.hardState.term }, resolve));
     }
-    await store.close();
+    await opened.close();
   }
   for (const id of [1, 2, 3]) await cluster.startNode(id);
-  await cluster.leader('events', 2);
   return { cluster, brokers: cluster.brokers };
 }
 
 test('a producer is told why a partition is offline', async () => {
-  const { cluster, brokers } = await offlineCluster();
-  const producer = new Producer({ brokers, idempotence: false, deliveryTimeoutMs: 500, requestTimeoutMs: 500 });
+  const { cluster, brokers } = await offlineCluster(simulateCluster, [{ name: 'other' }], [['other', 0]]);
+  const producer = new Producer(
+    { brokers, idempotence: false, deliveryTimeoutMs: 500, requestTimeoutMs: 500 },
+    cluster.runtime,
+  );
   onTestFinished(() => producer.close());
   const failure = () => producer.send({ topic: 'other', value: 'a' }).catch(({ message }) => message);
-  await expect
-    .poll(failure, { timeout: 30_000 })
-    .toMatch(/other-0 is offline because replicas may have lost unflushed data.*recover other-0/);
+  await eventually(async () =>
+    expect(await failure()).toMatch(
+      /other-0 is offline because replicas may have lost unflushed data.*recover other-0/,
+    ),
+  );
   for (const id of [2, 3]) await cluster.stopNode(id);
-  await expect
-    .poll(failure, { timeout: 30_000 })
-    .toMatch(/other-0 is offline because a majority of its replicas is unreachable/);
+  await eventually(async () =>
+    expect(await failure()).toMatch(/other-0 is offline because a majority of its replicas is unreachable/),
+  );
 });
 
 test('recover takes a topic or --all, and a dry run changes nothing', async () => {
-  const { cluster, brokers } = await offlineCluster();
+  const topics = [{ name: 'events', partitions: 3 }, { name: 'year-2024' }, { name: 'other' }];
+  const { cluster, brokers } = await offlineCluster(startCluster, topics, OFFLINE);
+  await cluster.leader('events', 2);
   const recover = (...args) => varve('partition', 'recover', ...args, '--broker', brokers.join());
   const allow = ['--allow', 'longest-log'];
   const stillOffline = () => OFFLINE.filter((name) => cluster.replicas(...name).every(({ isLeader }) => !isLeader));

@@ -1,13 +1,16 @@
-/** `varve node`, `format` and `status`. Nodes are real processes. */
+/** `varve node`, `format` and `status`. A node that starts is a real process. */
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
-import { beforeEach, describe, expect, test } from 'vitest';
+import { setFlagsFromString } from 'node:v8';
+import { pino } from 'pino';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import type { NodeStatus } from '../../src/cluster/status.js';
+import { Node } from '../../src/main.js';
 import { dial } from '../../src/rpc/dial.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, CLIENT, freePorts, TestClient, until } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { startVarve, stop, varve, varveProcess, workIn } from './varve.js';
+import { startVarve, stop, varve, workIn } from './varve.js';
 
 beforeEach(() => workIn(temporaryDirectory()));
 
@@ -24,41 +27,31 @@ async function clientOf(port: number): Promise<TestClient> {
 }
 
 const single = (data: string, ...more: string[]): string[] => [
-  ...['--id', '1', '--cluster-id', 'demo', '--data', data, '--listen', '127.0.0.1:0', '--topic', 'events'],
+  ...['--id', '1', '--cluster-id', 'demo', '--data', data, '--listen', '127.0.0.1:0', '--topic', 'events:partitions=2'],
   ...more,
 ];
 
 async function expectNoStart(args: string[], stderr: RegExp): Promise<void> {
-  const ended = await varveProcess('node', '--journal-file-bytes', '1MiB', ...args);
+  // The log would bypass `process.stderr`, and the command sets a V8 flag before it starts the node.
+  const log = vi.spyOn(pino, 'destination').mockImplementation(() => ({ write: (line) => process.stderr.write(line) }));
+  const ended = await varve('node', '--journal-file-bytes', '1MiB', ...args);
+  log.mockRestore();
+  setFlagsFromString('--heap-growing-percent=0');
   expect(ended).toEqual({ code: 1, stdout: '', stderr: expect.stringMatching(stderr) });
 }
 
+function startInProcess(dataDirectory: string, more = {}): Promise<Node> {
+  const [listen, store] = [{ host: '127.0.0.1', port: 0 }, { journalFileBytes: 1 << 20 }];
+  return Node.start({ nodeId: 1, clusterId: 'demo', dataDirectory, listen, store, ...more });
+}
+
 describe('varve node', () => {
-  test('runs until SIGTERM, exits with 0, and has its data after a restart', async () => {
-    const first = await startNode(...single('d1', '--format-if-missing'));
-    const client = await clientOf(first.ready.port);
-    await until('the node leads', async () => (await statusOf(first.ready.port)).partitions[0]!.highWatermark > 0);
-    await client.produce(batchOf('kept'));
-    const { highWatermark } = (await statusOf(first.ready.port)).partitions[0]!;
-    expect(await stop(first.child, 'SIGTERM')).toBe(0);
-
-    const second = await startNode(...single('d1'));
-    await until(
-      'the node leads in a term of its own',
-      async () => (await statusOf(second.ready.port)).partitions[0]!.highWatermark > highWatermark,
-    );
-    const again = await clientOf(second.ready.port);
-    expect(await again.readAll()).toEqual(['kept']);
-    expect((await statusOf(second.ready.port)).partitions[0]!.recovery.clean).toBe(true);
-    expect(await stop(second.child, 'SIGINT')).toBe(0);
-  });
-
-  test('takes settings from a file and flags, serves status and metrics, and refuses a directory or port in use', async () => {
+  test('takes settings from a file and flags, serves status and metrics, refuses a directory or port in use, and keeps its data over SIGTERM', async () => {
     await writeFile(
       'node.yaml',
       'id: 1\nclusterId: from-file\ndata: d1\nlisten: 127.0.0.1:0\ntopics:\n  - name: events\n    partitions: 2\nformatIfMissing: true\n',
     );
-    const { ready } = await startNode(
+    const { child, ready } = await startNode(
       '--config',
       'node.yaml',
       '--cluster-id',
@@ -87,6 +80,20 @@ describe('varve node', () => {
     );
     // The node closed its store before it exited.
     expect((await varve('inspect', 'd3')).stdout).toContain('Opening it needs no recovery.');
+
+    await until('the node leads', async () => (await statusOf(ready.port)).partitions[0]!.highWatermark > 0);
+    await (await clientOf(ready.port)).produce(batchOf('kept'));
+    const { highWatermark } = (await statusOf(ready.port)).partitions[0]!;
+    expect(await stop(child, 'SIGTERM')).toBe(0);
+
+    const second = await startNode(...single('d1'));
+    await until(
+      'the node leads in a term of its own',
+      async () => (await statusOf(second.ready.port)).partitions[0]!.highWatermark > highWatermark,
+    );
+    expect(await (await clientOf(second.ready.port)).readAll()).toEqual(['kept']);
+    expect((await statusOf(second.ready.port)).partitions[0]!.recovery.clean).toBe(true);
+    expect(await stop(second.child, 'SIGINT')).toBe(0);
   });
 
   test('explains what to do if the directory is not formatted', async () => {
@@ -156,13 +163,12 @@ describe('varve format', () => {
       code: 1,
       stderr: expect.stringMatching(/^varve: DIRECTORY_MISMATCH: d1 is already formatted.*\n$/),
     });
-    const { child, ready } = await startNode(...single('d1'));
-    await stop(child, 'SIGKILL');
+    await (await startInProcess('d1')).close();
     await mkdir('music');
     await writeFile('music/song', 'la');
     const before = await readdir('.', { recursive: true });
     const format = (data: string, clusterId: string) =>
-      varve('format', '--data', data, '--id', `${ready.nodeId}`, '--cluster-id', clusterId);
+      varve('format', '--data', data, '--id', '1', '--cluster-id', clusterId);
     expect(await format('d1', 'demo')).toMatchObject({ code: 1, stderr: expect.stringContaining('already formatted') });
     expect(await format('music', 'demo')).toMatchObject({
       code: 1,
@@ -176,10 +182,16 @@ describe('varve format', () => {
 describe('varve status', () => {
   test('names the nodes that a new cluster is waiting for', async () => {
     const [port, other] = await freePorts(2);
-    const listen = `127.0.0.1:${port}`;
-    const peers = ['--peers', `1@${listen},2@127.0.0.1:${other}`];
-    await startNode(...single('d1', '--format-if-missing', '--listen', listen, ...peers));
-    expect((await varve('status', '--broker', listen)).stdout).toMatch(/^WAITING: .*all initial voters.*: 2$/m);
+    const peers = [port, other].map((each, i) => ({ id: i + 1, host: '127.0.0.1', port: each }));
+    const node = await startInProcess('d1', {
+      listen: { host: '127.0.0.1', port },
+      peers,
+      topics: [{ name: 'events' }],
+      formatIfMissing: true,
+    });
+    const { stdout } = await varve('status', '--broker', `127.0.0.1:${port}`);
+    await node.close();
+    expect(stdout).toMatch(/^WAITING: .*all initial voters.*: 2$/m);
   });
 
   test('prints one line and exits with 1 if no node answers', async () => {

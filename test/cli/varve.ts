@@ -9,7 +9,7 @@ import { compiled } from '../../harness/package-root.js';
 import { runProgram } from '../../src/cli/program.js';
 
 export const PROGRAM = compiled('src/cli/main.js');
-const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 export interface Ended {
   readonly code: number;
@@ -23,20 +23,23 @@ class Pipe extends Socket {
 
   override write(chunk: string | Buffer, done?: (error: null) => void): boolean {
     this.text += chunk;
+    this.emit('written');
     done?.(null);
     return true;
   }
 }
 
-/** Runs a command with this input. Run one at a time: it borrows this process's standard streams and exit code. */
-export async function varveWithInput(input: string | Buffer, ...args: string[]): Promise<Ended> {
+/** Lends this process's arguments, standard streams, signals and exit code to a command, until `run` has ended. */
+async function lend(args: string[], input: string | Buffer, run: (stdout: Pipe) => Promise<unknown>): Promise<Ended> {
   if (process.stdout instanceof Pipe) throw new Error('another command is still running');
   const streams = { stdin: Readable.from([Buffer.from(input)]), stdout: new Pipe(), stderr: new Pipe() };
   const spies = Object.entries(streams).map(([name, stream]) => vi.spyOn(process, name, 'get').mockReturnValue(stream));
   const listeners = SIGNALS.flatMap((signal) => process.listeners(signal));
-  await runProgram(args);
+  const { argv } = process;
+  process.argv = [process.execPath, PROGRAM, ...args];
+  await run(streams.stdout);
   const code = Number(process.exitCode ?? 0);
-  process.exitCode = undefined;
+  Object.assign(process, { argv, exitCode: undefined });
   for (const spy of spies) spy.mockRestore();
   for (const signal of SIGNALS) {
     for (const listener of process.listeners(signal)) if (!listeners.includes(listener)) process.off(signal, listener);
@@ -44,8 +47,32 @@ export async function varveWithInput(input: string | Buffer, ...args: string[]):
   return { code, stdout: streams.stdout.text, stderr: streams.stderr.text };
 }
 
+/** Runs a command with this input. Run one at a time. */
+export function varveWithInput(input: string | Buffer, ...args: string[]): Promise<Ended> {
+  return lend(args, input, () => runProgram(args));
+}
+
 export function varve(...args: string[]): Promise<Ended> {
   return varveWithInput('', ...args);
+}
+
+/**
+ * Starts `varve dev` in this process, and resolves at its first output. Only its nodes are child processes. `interrupt` acts as
+ * Ctrl-C, and is also called when the test ends.
+ */
+export async function startDev(...flags: string[]) {
+  const args = ['dev', ...flags];
+  let running: Promise<void>;
+  let onSignal: NodeJS.SignalsListener;
+  const { code, stdout, stderr } = await lend(args, '', async (output) => {
+    running = runProgram(args);
+    await Promise.race([once(output, 'written'), running]);
+    onSignal = process.listeners('SIGINT').at(-1)!;
+  });
+  if (stdout === '') throw new Error(`varve dev ended with ${code}: ${stderr}`);
+  const interrupt = () => lend(args, '', () => Promise.all([onSignal('SIGINT'), running]));
+  onTestFinished(async () => void (await interrupt()));
+  return { stdout, stderr, interrupt };
 }
 
 /** Runs `varve` in a child process, for commands that change process state, such as starting a node. */

@@ -42,7 +42,7 @@ test('doctor checks a host and its running node, and reports an advertised addre
   expect(before).toMatchObject({ code: 1, cluster: [{ level: 'failure', check: 'nodes' }] });
 
   edit(`kafka: 127.0.0.1:${kafka}`, `kafka: 127.0.0.1:${unused}`);
-  await startVarve('node', '--config', config);
+  await startVarve('node', '--config', config, '--journal-file-bytes', '1MiB');
   // The node's first election may be under way.
   await vi.waitFor(async () => {
     const { code, host, cluster } = await doctor('--config', config);

@@ -2,11 +2,11 @@ import { X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { deriveCredential, parseUsers } from '../../../src/access/users.js';
 import { parseConfig, readConfigFile } from '../../../src/cli/config-file.js';
 import { LISTENERS } from '../../../src/cli/dev-settings.js';
 import { nodeSettings, SETTINGS } from '../../../src/cli/settings.js';
 import { issue } from '../../../src/cli/setup/certificates.js';
-import { deriveCredential, parseUsers } from '../../../src/access/users.js';
 import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { varve, varveWithInput } from '../varve.js';
@@ -27,7 +27,7 @@ function folder(out = temporaryDirectory()) {
 
 test('each host gets a certificate for its node and host name, and no private key but its own', async () => {
   const { out, init, read, names } = folder();
-  expect(await init('a.example', '10.0.0.2', 'fd00::3', '--cluster-id', '007')).toMatchObject({ code: 0, stderr: '' });
+  expect(await init('a.example,10.0.0.2', 'fd00::3', '--cluster-id', '007')).toMatchObject({ code: 0, stderr: '' });
 
   const ca = new X509Certificate(read('ca.pem'));
   const certificates = ['a.example/node-1', '10.0.0.2/node-2', 'fd00__3/node-3'].map(
@@ -64,20 +64,19 @@ test('a generated configuration lists every setting, and the commented-out ones 
 
 test('the nodes of a host share its rack, and get separate disks and ports', async () => {
   const { init, node } = folder();
-  const flags = ['--data', '/mnt/a,/mnt/b', '--nodes-per-host', '4', '--stomp', '--openwire', '--json'];
-  expect(JSON.parse((await init('a,b', 'c', ...flags)).stdout).nodes).toHaveLength(12);
+  const flags = ['--data', '/mnt/a,/mnt/b', '--nodes-per-host', '3', '--stomp', '--openwire', '--json'];
+  expect(JSON.parse((await init('a,b', ...flags)).stdout).nodes).toHaveLength(6);
 
-  const onB = [2, 5, 8, 11].map((id) => node('b', id));
+  const onB = [2, 4, 6].map((id) => node('b', id));
   expect(onB.map(({ node }) => `${node.rack} ${node.dataDirectory} ${node.peers!.length}`)).toEqual([
-    'b /mnt/a/node-2 12',
-    'b /mnt/b/node-5 12',
-    'b /mnt/a/node-8 12',
-    'b /mnt/b/node-11 12',
+    'b /mnt/a/node-2 6',
+    'b /mnt/b/node-4 6',
+    'b /mnt/a/node-6 6',
   ]);
   const ports = onB.flatMap(({ node, metricsListen, brokers }) =>
     [node.listen, metricsListen, ...brokers.map(({ options }) => options.listen)].map((address) => address!.port),
   );
-  expect(new Set(ports).size).toBe(16);
+  expect(new Set(ports).size).toBe(12);
 });
 
 test('later runs add hosts, complete the folder and renew certificates, but change no key and no configuration', async () => {
