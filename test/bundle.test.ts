@@ -20,16 +20,14 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-let topics = 0;
-
-/** Creates a topic, then writes and reads a record with each codec. */
-const roundTrips = (codecs: string[]) => `
+/** Creates a topic, then writes and reads a record with each codec in its arguments. */
+const ROUND_TRIPS = `
   import { Admin, Consumer, Producer } from 'varve';
   (async () => {
-    const client = { brokers: ['127.0.0.1:${node.port}'] }, topic = 't${topics++}';
+    const client = { brokers: [process.env.BROKER] }, topic = 't' + process.pid;
     await new Admin(client).createTopic(topic);
     const consumer = new Consumer({ ...client, topic })[Symbol.asyncIterator]();
-    for (const compression of ${JSON.stringify(codecs)}) {
+    for (const compression of process.argv.slice(2)) {
       try {
         await new Producer({ ...client, compression }).send({ topic, value: compression.repeat(500) });
         console.log(compression, String((await consumer.next()).value.value) === compression.repeat(500));
@@ -47,17 +45,29 @@ const OPENS_STORE = `
     (error) => console.log(error.code, error.message),
   );`;
 
+const bundles = new Map<string, Uint8Array>();
+
+/** Each program is bundled once for each format. It takes `process.platform` from its environment. */
+async function bundled(contents: string, format: string): Promise<Uint8Array> {
+  if (!bundles.has(format + contents)) {
+    const { outputFiles } = await build({
+      ...{ stdin: { contents, resolveDir: root }, alias: { varve: './src/main.ts' }, absWorkingDir: root },
+      ...{ bundle: true, platform: 'node', format: format as 'esm', write: false, logLevel: 'error' },
+      define: { 'process.platform': 'process.env.PLATFORM' },
+    });
+    bundles.set(format + contents, outputFiles![0]!.contents);
+  }
+  return bundles.get(format + contents)!;
+}
+
 async function runBundled(
   contents: string,
-  { format = 'esm', platform = process.platform, folder = temporaryDirectory() },
+  { format = 'esm', platform = process.platform, folder = temporaryDirectory(), args = [] },
 ) {
-  const outfile = join(folder, format === 'esm' ? 'program.mjs' : 'program.cjs');
-  await build({
-    ...{ stdin: { contents, resolveDir: root }, alias: { varve: './src/main.ts' }, absWorkingDir: root },
-    ...{ bundle: true, platform: 'node', format: format as 'esm', outfile, logLevel: 'error' },
-    define: { 'process.platform': JSON.stringify(platform) },
-  });
-  const { stdout } = await promisify(execFile)(process.execPath, [outfile], { cwd: folder });
+  const file = join(folder, format === 'esm' ? 'program.mjs' : 'program.cjs');
+  writeFileSync(file, await bundled(contents, format));
+  const env = { ...process.env, PLATFORM: platform, BROKER: `127.0.0.1:${node.port}` };
+  const { stdout } = await promisify(execFile)(process.execPath, [file, ...args], { cwd: folder, env });
   return stdout.trim().split('\n');
 }
 
@@ -71,7 +81,7 @@ function projectWith(install: (path: string) => void): string {
 test.each(['esm', 'cjs'])(
   'clients work in a lone %s bundle, and a codec without its package says so',
   async (format) => {
-    expect(await runBundled(roundTrips(['none', 'gzip', 'lz4']), { format })).toEqual([
+    expect(await runBundled(ROUND_TRIPS, { format, args: ['none', 'gzip', 'lz4'] })).toEqual([
       'none true',
       'gzip true',
       expect.stringMatching(/^UNSUPPORTED_PLATFORM lz4 compression needs the native package lz4-napi/),
@@ -82,7 +92,9 @@ test.each(['esm', 'cjs'])(
 test.each(['darwin', 'win32'] as const)('on %s, clients without the addon support every codec', async (platform) => {
   const folder = projectWith((path) => symlinkSync(root, path));
   const codecs = ['snappy', 'lz4', 'zstd'];
-  expect(await runBundled(roundTrips(codecs), { platform, folder })).toEqual(codecs.map((codec) => `${codec} true`));
+  expect(await runBundled(ROUND_TRIPS, { platform, folder, args: codecs })).toEqual(
+    codecs.map((codec) => `${codec} true`),
+  );
 });
 
 test('on platforms other than Linux, a store opens without the addon, even in a bundle without the package', async () => {

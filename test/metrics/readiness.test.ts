@@ -8,6 +8,9 @@ import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 const ADDRESS = { host: 'example', port: 9092 };
 const reasonsOf = (node: Node): string[] => notReadyBecause(node.figures());
 
+/** For checks that involve no other node. */
+const alone = (seed: number, scenario) => SimulatedCluster.run(seed, scenario, {}, { size: 1 });
+
 async function whenReady(cluster: SimulatedCluster): Promise<Node[]> {
   const nodes = cluster.nodes.map(({ node }) => node);
   await cluster.until(() => nodes.every((node) => reasonsOf(node).length === 0));
@@ -43,13 +46,13 @@ test('readiness reports queues as stalled when their state machines have ended, 
   SimulatedCluster.run(2, async (cluster) => {
     const nodes = await whenReady(cluster);
     for (const node of nodes) node.machine('__queue_shards', 1).local!.close();
-    expect(await reasonsDuring(cluster, nodes, 8000)).toContain(
+    expect(await reasonsDuring(cluster, nodes, 6500)).toContain(
       'queues are stalled: no answer from __queue_shards-1 for over 5000 ms',
     );
   }));
 
 test('readiness reports queue topics that an earlier release has deleted', () =>
-  SimulatedCluster.run(3, async (cluster) => {
+  alone(3, async (cluster) => {
     const [node] = await whenReady(cluster);
     const { topicId } = node!.cluster.view.topic('__queue_shards')!;
     const { view } = node!.cluster;
@@ -94,14 +97,14 @@ test('a failed state machine makes its node unready, until its topic is deleted'
 });
 
 test('the internal topic of a listener that no node runs any more causes only a warning', () =>
-  SimulatedCluster.run(6, async (cluster) => {
+  alone(6, async (cluster) => {
     const [node] = await whenReady(cluster);
     await node!.cluster.createTopic('__consumer_offsets', { machine: 'kafka-groups' });
     expect(node!.figures().checked).toEqual({ reasons: [], warnings: [expect.stringContaining('__consumer_offsets')] });
   }));
 
 test("a broker's check counts until it is removed, also if it throws", () =>
-  SimulatedCluster.run(7, async (cluster) => {
+  alone(7, async (cluster) => {
     const [node] = await whenReady(cluster);
     const removals = [
       node!.addReadinessCheck(() => ({ reasons: ['loading'], warnings: ['slow'] })),

@@ -1,9 +1,10 @@
 import { once } from 'node:events';
-import { createServer } from 'node:net';
+import { connect as connectTcp, createServer } from 'node:net';
 import { type ChannelModel, type ConfirmChannel, type ConsumeMessage, connect } from 'amqplib';
 import { Kafka, logLevel, Partitioners, type Producer } from 'kafkajs';
-import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { Admin } from '../../src/main.js';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { startStomp } from '../../src/exports/activemq.js';
+import { Admin, Producer as NativeProducer } from '../../src/main.js';
 import { startBroker, type TestBroker } from '../../src/testing/main.js';
 import { PATIENT, stomp } from './clients.js';
 
@@ -33,11 +34,11 @@ beforeAll(async () => {
   await producer.connect();
 });
 
-beforeEach(async () => {
+async function reset(): Promise<void> {
   await channel?.close();
   await broker.reset();
   channel = await connection.createConfirmChannel();
-});
+}
 
 afterAll(async () => {
   await connection.close();
@@ -56,6 +57,8 @@ const bodies = async (queue: string) => (await broker.readQueue(queue)).map(({ b
 const values = async (topic: string) => (await broker.readTopic(topic)).map(({ value }) => value);
 
 describe('inspecting topics and queues', () => {
+  beforeEach(reset);
+
   test('readTopic shows committed records only', async () => {
     const headers = { trace: 't' };
     await producer.send({
@@ -136,6 +139,8 @@ describe('inspecting topics and queues', () => {
 });
 
 describe('between tests', () => {
+  beforeEach(reset);
+
   test('reset keeps the declared resources but empties them, and leaves clients connected', async () => {
     await produce('orders', 'old');
     await produce('extra', 'old');
@@ -164,6 +169,8 @@ describe('between tests', () => {
 });
 
 describe('advanceTime', () => {
+  beforeEach(reset);
+
   test('moves a message through a chain of queues with TTLs, each at its own expiry', async () => {
     await send('first', 'a');
     await broker.advanceTime('90m');
@@ -252,4 +259,108 @@ test('with requireLogin, the AMQP URL names a user of the definitions', async ()
   onTestFinished(() => own.close());
   expect(own.amqp.url).toBe(`amqp://app:secret@127.0.0.1:${own.amqp.port}`);
   await (await connect(own.amqp.url)).close();
+});
+
+test("brokers in this thread and in the worker ignore vitest's fake timers", async () => {
+  vi.useFakeTimers();
+  try {
+    const [near, far] = await Promise.all([startStomp({ queues: ['q'] }), startBroker({ stomp: true, queues: ['q'] })]);
+    await stomp({ ...far.stomp, ...near.address }, 'SEND\ndestination:/queue/q', 'near');
+    await stomp(far.stomp, 'SEND\ndestination:/queue/q', 'far');
+    expect([await near.readQueue('q'), await far.readQueue('q')]).toMatchObject([
+      [{ body: 'near' }],
+      [{ body: 'far' }],
+    ]);
+    await Promise.all([near.close(), far.close()]);
+  } finally {
+    vi.useRealTimers();
+  }
+});
+
+// These share the worker thread, and its loaded code, with the brokers above.
+describe('faults in a cluster of three', () => {
+  let broker: TestBroker;
+  const events: unknown[] = [];
+
+  beforeAll(async () => {
+    broker = await startBroker({
+      nodes: 3,
+      kafka: true,
+      amqp: true,
+      topics: ['orders'],
+      queues: [
+        'jobs',
+        { name: 'wait', arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'jobs' } },
+      ],
+      onEvent: ({ event, details }) => events.push([details['node'], event]),
+    });
+  });
+  beforeEach(() => broker.reset());
+  afterAll(() => broker.close());
+
+  async function connectTo(node: number): Promise<ChannelModel> {
+    return (await connect(broker.amqp.urls[node - 1]!)).on('error', () => {});
+  }
+
+  const closed = (connection: ChannelModel) => new Promise((resolve) => connection.once('close', resolve));
+
+  test('a killed node loses its clients and its leadership, but no message, and returns on the same port', async () => {
+    const leader = await broker.leaderOf({ queue: 'jobs' });
+    const client = await connectTo(leader);
+    const channel = await client.createConfirmChannel();
+    channel.sendToQueue('jobs', Buffer.from('held'));
+    channel.sendToQueue('wait', Buffer.from('late'), { expiration: 3_600_000 });
+    await channel.waitForConfirms();
+    await channel.get('jobs');
+    await Promise.all([closed(client), broker.kill(leader)]);
+    await expect(connectTo(leader)).rejects.toThrow();
+    expect(await broker.leaderOf({ queue: 'jobs' })).not.toBe(leader);
+    await expect.poll(() => broker.queueCounts('jobs')).toMatchObject({ ready: 1, unacknowledged: 0 });
+    await broker.advanceTime('1h');
+    await broker.restart(leader);
+    await (await connectTo(leader)).close();
+    expect(await broker.readQueue('jobs')).toMatchObject([{ body: 'held', redeliveries: 1 }, { body: 'late' }]);
+  });
+
+  test('a frozen node keeps its connections and answers only after heal', async () => {
+    const leader = await broker.leaderOf({ topic: 'orders' });
+    const socket = connectTcp(Number(broker.kafka.brokers[leader - 1]!.split(':')[1]), broker.kafka.host);
+    await once(socket, 'connect');
+    await broker.freeze(leader);
+    const apiVersions = Buffer.from('0000000a' + '0012' + '0000' + '00000001' + 'ffff', 'hex');
+    socket.write(apiVersions);
+    expect(await broker.leaderOf({ topic: 'orders' })).not.toBe(leader);
+    expect(socket.bytesRead).toBe(0);
+    await Promise.all([once(socket, 'data'), broker.heal()]);
+    socket.destroy();
+  });
+
+  test('an isolated node is replaced as leader, and leadership can be moved back', async () => {
+    const leader = await broker.leaderOf({ topic: 'orders' });
+    await broker.isolate(leader);
+    expect(await broker.leaderOf({ topic: 'orders' })).not.toBe(leader);
+    await expect(broker.moveLeader({ topic: 'orders' }, leader)).rejects.toThrow('a healthy node');
+    await broker.heal();
+    expect(await broker.moveLeader({ topic: 'orders' }, leader)).toBe(leader);
+    const next = await broker.moveLeader({ topic: 'orders' });
+    expect([next, await broker.leaderOf({ topic: 'orders' })]).toEqual([(leader % 3) + 1, next]);
+    const producer = new NativeProducer({ brokers: broker.varve.brokers });
+    await producer.send({ topic: 'orders', value: 'a' });
+    await producer.close();
+    expect(await broker.readTopic('orders', { atLeast: 1, ...PATIENT })).toMatchObject([{ value: 'a' }]);
+    expect(events).toContainEqual([next, 'leadership']);
+  });
+
+  test("dropConnections ends the connections of one node's clients", async () => {
+    const [first, second] = await Promise.all([connectTo(1), connectTo(2)]);
+    await Promise.all([closed(first), broker.dropConnections(1)]);
+    await second.createChannel();
+    await Promise.all([closed(second), broker.dropConnections()]);
+    await (await connectTo(1)).close();
+  });
+
+  test('without a majority, calls fail with an error instead of waiting', async () => {
+    await Promise.all([broker.freeze(1), broker.freeze(3)]);
+    await expect(broker.readTopic('orders')).rejects.toThrow(/node 1 and node 3.*heal\(\)/);
+  });
 });
