@@ -1,7 +1,6 @@
 // Runs every decoder of the store's files on mutated real files. Each must give the right answer, reject the input, or throw a
 // typed error: never another exception, a hang, or excessive memory use.
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { beforeAll, expect, test } from 'vitest';
@@ -20,12 +19,14 @@ import {
   decodeTruncation,
   encodeTruncation,
 } from '../../src/journal/journal-records.js';
-import { LogFold } from '../../src/journal/replay.js';
 import { newLogState } from '../../src/journal/log-state.js';
-import { readMeta } from '../../src/store/recovery/data-directory.js';
+import { LogFold } from '../../src/journal/replay.js';
 import { decodeSnapshot, encodeSnapshot } from '../../src/log/producers/producer-snapshot.js';
-import { openStore } from '../../src/store/store.js';
 import { parsePartitionDirectory } from '../../src/segment/file-names.js';
+import { readMeta } from '../../src/store/recovery/data-directory.js';
+import { openStore } from '../../src/store/store.js';
+import { sized } from '../size.js';
+import { fastDirectory } from '../temporary-directory.js';
 import { mutate, mutations, RUNS } from './mutations.js';
 import { referenceCrc } from './reference-scan.js';
 
@@ -38,7 +39,7 @@ interface RealFiles {
 let real: RealFiles;
 
 beforeAll(async () => {
-  const path = mkdtempSync(join(tmpdir(), 'varve-fuzz-'));
+  const path = fastDirectory();
   const store = await openStore(path, {
     create: true,
     journalFileBytes: 65536,
@@ -233,7 +234,7 @@ test('reading or replaying a mutated journal gives its records, a prefix of them
         expect(written.join()).toContain(found.join());
       }
     }),
-    { numRuns: Math.min(RUNS, 300) * (RUNS > 300 ? 10 : 1) },
+    { numRuns: RUNS > 300 ? 3000 : Math.min(RUNS, sized(120, 300)) },
   );
 });
 

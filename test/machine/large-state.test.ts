@@ -4,8 +4,9 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { type Entry, type PartedStateMachine, runMachine } from '../../src/main.js';
 import { baseOffsetAt } from '../../src/record/record-batch.js';
-import { temporaryDirectory } from '../temporary-directory.js';
+import { sized } from '../size.js';
 import { openStore } from '../store/small-store.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 class Table implements PartedStateMachine<unknown, number, unknown[]> {
   rows: unknown[] = [];
@@ -94,8 +95,9 @@ test('a scattered read checks one batch for each command, and reads in order che
   expect(recordsChecked()).toBe(500 * 100);
 
   reads.mockClear();
-  for (let number = 0; number < 20_000; number++) assert.deepEqual(await read([number]), [number]);
-  expect(recordsChecked()).toBeLessThan(2 * 20_000);
+  const inOrder = sized(4000, 20_000);
+  for (let number = 0; number < inOrder; number++) assert.deepEqual(await read([number]), [number]);
+  expect(recordsChecked()).toBeLessThan(2 * inOrder);
 });
 
 test('a multi-part snapshot spans many event loop turns, and excludes commands that arrive meanwhile', async () => {

@@ -6,11 +6,11 @@
  *   MACHINE_SEED=17 npx vitest run test/machine/replicas.test.ts       replays one seed
  */
 import { expect, test } from 'vitest';
+import { Prng } from '../../harness/prng.js';
 import { MachineState } from '../../src/machine/machine-state.js';
 import { RunningMachine } from '../../src/machine/running-machine.js';
 import { forEachRecord } from '../../src/record/decode.js';
 import { isControlAt } from '../../src/record/record-batch.js';
-import { Prng } from '../../harness/prng.js';
 import { Ledger } from './ledger.js';
 import { ModelClock, ModelGroup } from './model-group.js';
 
@@ -137,9 +137,8 @@ async function check(seed: number): Promise<Run['happened']> {
     expect(next, `seed ${seed}: member ${member} has applied everything`).toBe(run.group.committedEnd);
     expect(machine.snapshot(), `seed ${seed}: state of member ${member}`).toEqual(expected);
   }
-  for (const [id, line] of run.acknowledged) {
-    expect(expected.lines[line - 1], `seed ${seed}: the answer to command ${id}`).toMatch(new RegExp(`^${id} `));
-  }
+  const wrong = [...run.acknowledged].filter(([id, line]) => !expected.lines[line - 1]?.startsWith(`${id} `));
+  expect(wrong, `seed ${seed}: commands with a wrong answer`).toEqual([]);
   const ids = expected.lines.filter((line) => !line.startsWith('ring')).map((line) => line.split(' ')[0]);
   expect(new Set(ids).size, `seed ${seed}: no command is applied twice`).toBe(ids.length);
   return run.happened;

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Packr } from 'msgpackr';
 import { expect, test } from 'vitest';
 import { ItemReader, pack, unpack, unpackCopy, ValueWriter } from '../../src/machine/values.js';
+import { sized } from '../size.js';
 
 const boundaries = [0, 15, 16, 31, 32, 255, 256, 65_535, 65_536];
 const keyed = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, i]));
@@ -38,7 +39,16 @@ test.each([
 });
 
 test('a value from unpackCopy shares no memory with its source bytes or with the next value', () => {
-  const values = [...Object.values(released).flat(), Float64Array.of(1.5), 2n ** 70n, [Buffer.of(1), Buffer.of(2)]];
+  const { scalars, integers, strings, buffers, arrays, objects } = released;
+  const kinds = [
+    scalars,
+    integers,
+    strings,
+    buffers,
+    sized(arrays.slice(0, -2), arrays),
+    sized(objects.toSpliced(-2, 1), objects),
+  ];
+  const values = [...kinds.flat(), Float64Array.of(1.5), 2n ** 70n, [Buffer.of(1), Buffer.of(2)]];
   const copies = values.map((value) => {
     const bytes = Buffer.concat([Buffer.of(0), pack(value)]);
     const copy = unpackCopy(bytes, 1);

@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../harness/prng.js';
+import { sized } from '../size.js';
 import { Simulation } from './simulation.js';
 import { weatherOf } from './weather.js';
 
 /** RAFT_SEED replays one run, RAFT_SEEDS sets how many are tried, from RAFT_FIRST on. */
 const REPLAY = process.env['RAFT_SEED'];
-const SEEDS = Number(process.env['RAFT_SEEDS'] ?? 50);
+const SEEDS = Number(process.env['RAFT_SEEDS'] ?? sized(20, 50));
 const FIRST = Number(process.env['RAFT_FIRST'] ?? 1);
 for (const [name, value] of Object.entries({ RAFT_SEED: Number(REPLAY ?? 0), RAFT_SEEDS: SEEDS, RAFT_FIRST: FIRST })) {
   if (!Number.isSafeInteger(value) || value < 0) throw new Error(`${name} is a whole number, 0 or more`);

@@ -7,6 +7,7 @@
  * precedes the first message of a new one.
  */
 import assert from 'node:assert/strict';
+import { Prng } from '../../harness/prng.js';
 import { includes, isSoleVoter, sameMembers } from '../../src/raft/membership.js';
 import { Raft } from '../../src/raft/raft.js';
 import type {
@@ -20,12 +21,13 @@ import type {
 } from '../../src/raft/types.js';
 import type { NodeId } from '../../torture/model/replica.js';
 import { ReplicatedLogModel, type Step } from '../../torture/model/replicated-log.js';
-import { Prng } from '../../harness/prng.js';
 import { Referee, same } from './invariants.js';
 import { describeConfiguration, member, votersOf } from './members.js';
 import { MemoryStore, type StoredBatch } from './memory-store.js';
 import { type Envelope, SimulatedNetwork } from './simulated-network.js';
 import { CALM, type Weather } from './weather.js';
+
+const IS_TRACED = Boolean(process.env['RAFT_TRACE']);
 
 interface Node {
   readonly id: number;
@@ -567,7 +569,7 @@ export class Simulation {
   }
 
   #observe(node: Node, step: Unnamed<Step>): void {
-    this.#model.observe({ node: identity(node), ...step } as Step);
+    this.#model.observe(Object.assign(step, { node: identity(node) }) as Step);
   }
 
   #node(id: number): Node {
@@ -575,7 +577,7 @@ export class Simulation {
   }
 
   #log(line: string): void {
-    if (process.env['RAFT_TRACE']) console.log(this.#step, line);
+    if (IS_TRACED) console.log(this.#step, line);
     this.trace.push(`${this.#step} ${line}`);
     if (this.trace.length > 60) this.trace.shift();
   }

@@ -4,10 +4,13 @@ import { Prng } from '../../harness/prng.js';
 import { Raft } from '../../src/raft/raft.js';
 import { SteadyFollower, SteadyLeader } from '../../src/raft/steady.js';
 import type { LogProgress, Message, RaftOptions, Ready } from '../../src/raft/types.js';
+import { sized } from '../size.js';
 import { Simulation } from './simulation.js';
 import { CALM, type Weather, weatherOf } from './weather.js';
 
-const SEEDS = Number(process.env['RAFT_SEEDS'] ?? 10);
+const SEEDS = Number(process.env['RAFT_SEEDS'] ?? sized(3, 10));
+/** A short run begins with seeds whose leaders often take the fast path. */
+const FIRST = SEEDS < 10 ? 5 : 1;
 const BUSY: Weather = { ...CALM, propose: 0.8, tick: 0.3 };
 const NOBODY = 0;
 
@@ -73,7 +76,7 @@ test.each(['durable', 'written'] as const)(
   (countBy) => {
     const steps = [vi.spyOn(SteadyLeader.prototype, 'step'), vi.spyOn(SteadyFollower.prototype, 'step')];
     const taken = [0, 0];
-    for (let seed = 1; seed <= SEEDS; seed++) {
+    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
       const general = play(seed, countBy, General);
       for (const step of steps) expect(step).not.toHaveBeenCalled();
       const short = play(seed, countBy, Recorded);

@@ -10,6 +10,7 @@ import { DEFAULT_DECOMPRESSION_LIMITS } from '../../src/record/limits.js';
 import { CRC_AT, CRC_START } from '../../src/record/record-batch.js';
 import { COMPRESSIONS, type Compression } from '../../src/record/types.js';
 import { validateProducedBatch, validateStoredBatch } from '../../src/record/validate-batch.js';
+import { sized } from '../size.js';
 import { buildBatch, plain, recordInputs } from './records.js';
 
 const ANY = 1 << 30;
@@ -49,7 +50,7 @@ describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
         expect(await outcome(() => validateProducedBatch(batch, 0, batch.length, ANY))).not.toBe('accepted');
         expect(await outcome(() => validateStoredBatch(batch, 0, batch.length, ANY))).not.toBe('accepted');
       }),
-      { numRuns: 60 },
+      { numRuns: sized(20, 60) },
     );
   });
 
@@ -67,7 +68,7 @@ describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
           expect(await outcome(() => decodeBatch(batch))).toBe(viaPromise);
         }
       }),
-      { numRuns: 120 },
+      { numRuns: sized(50, 120) },
     );
   });
 
@@ -108,7 +109,7 @@ describe('random bytes behind a valid header', () => {
           await outcome(() => decodeBatchAsync(sealCrc(batch)));
         },
       ),
-      { numRuns: 200 },
+      { numRuns: sized(70, 200) },
     );
   });
 });
@@ -227,9 +228,11 @@ describe('a decompression bomb', () => {
   });
 
   test.each(names)('inside a batch is refused with the default limits with %s', async (compression) => {
-    const { maxBytes } = DEFAULT_DECOMPRESSION_LIMITS;
+    const { maxBytes, ratioFreeBytes } = DEFAULT_DECOMPRESSION_LIMITS;
+    // Only gzip and zstd compress well enough to break the ratio limit, which applies to smaller outputs.
+    const bound = compression === 'gzip' || compression === 'zstd' ? sized(ratioFreeBytes, maxBytes) : maxBytes;
     const header = (await buildBatch([{ timestamp: 1 }])).subarray(0, 61);
-    const bomb = await codecFor(compression).compress(Buffer.alloc(maxBytes + (1 << 20)));
+    const bomb = await codecFor(compression).compress(Buffer.alloc(bound + MIB));
     const batch = Buffer.concat([header, bomb]);
     batch.writeInt32BE(batch.length - 12, 8);
     batch.writeInt16BE(COMPRESSIONS.indexOf(compression), 21);

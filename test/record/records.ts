@@ -10,9 +10,7 @@ const bytes = fc.oneof(
   fc.uint8Array({ maxLength: 80 }).map((array) => Buffer.from(array)),
   fc
     .uint8Array({ minLength: 1, maxLength: 4 })
-    .chain((unit) =>
-      fc.integer({ min: 1, max: 3000 }).map((times) => Buffer.concat(Array<Uint8Array>(times).fill(unit))),
-    ),
+    .chain((unit) => fc.integer({ min: 1, max: 3000 }).map((times) => Buffer.alloc(times * unit.length, unit))),
 );
 
 /** Any code points. `fc.string({ unit: 'binary' })` would first build a table of all of them, which takes a second and 100 MB. */

@@ -7,6 +7,7 @@ import { decodeBatch, decodeBatchAsync, forEachRecord } from '../../src/record/d
 import { readBatchHeader, stampBatch } from '../../src/record/record-batch.js';
 import { COMPRESSIONS } from '../../src/record/types.js';
 import { validateProducedBatch } from '../../src/record/validate-batch.js';
+import { sized } from '../size.js';
 import { buildBatch, expected, fill, plain, recordInputs } from './records.js';
 
 const ANY = 1 << 30;
@@ -21,7 +22,7 @@ describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
         expect(plain(records)).toEqual(expected(inputs));
         expect(plain(decodeBatch(batch))).toEqual(expected(inputs));
       }),
-      { numRuns: 60 },
+      { numRuns: sized(25, 60) },
     );
   });
 
@@ -37,10 +38,13 @@ describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
   test('survives sizes around the block sizes of the codec', async () => {
     const codec = codecFor(compression);
     const limits = { maxBytes: 64 << 20, maxRatio: 1000, ratioFreeBytes: 64 << 20 };
-    const noise = Buffer.alloc(5 << 20);
+    // Only LZ4 has blocks of more than 128 KiB.
+    const large = [256 << 10, 1 << 20, 4 << 20];
+    const blocks = [32 << 10, 64 << 10, 128 << 10, ...(compression === 'lz4' ? large : sized([], large))];
+    const noise = Buffer.alloc(blocks.at(-1)! + 1);
     for (let i = 0, x = 1; i < noise.length; i++, x = (Math.imul(x, 1103515245) + 12345) | 0)
       noise[i] = (x >>> 16) & 0x3f;
-    for (const block of [32 << 10, 64 << 10, 128 << 10, 256 << 10, 1 << 20, 4 << 20]) {
+    for (const block of blocks) {
       for (const size of [block - 1, block, block + 1]) {
         const input = noise.subarray(0, size);
         const packed = await codec.compress(input);
@@ -111,7 +115,7 @@ describe('the builder', () => {
         expect(count).toBe(inputs.length);
         expect(builder.finish()).toHaveLength(sizeBytes);
       }),
-      { numRuns: 200 },
+      { numRuns: sized(50, 200) },
     );
   });
 
@@ -143,7 +147,7 @@ describe('the builder', () => {
           expect(builder.count).toBe(0);
         }
       }),
-      { numRuns: 200 },
+      { numRuns: sized(50, 200) },
     );
   });
 

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { MAX_VARINT_BYTES, sizeOfVarint, VarintReader, writeVarint } from '../../src/record/varint.js';
+import { sized } from '../size.js';
 
 /** A reference encoder that uses BigInt. */
 function model(value: number): number[] {
@@ -37,7 +38,7 @@ describe('varints', () => {
         expect(reader.next()).toBe(value);
         expect(reader.pos).toBe(end);
       }),
-      { numRuns: 5000 },
+      { numRuns: sized(1000, 5000), examples: EDGES.map((edge) => [edge]) },
     );
   });
 

@@ -16,7 +16,8 @@ import { deleteHorizonAt, readBatchHeader } from '../../../src/record/record-bat
 import type { Record } from '../../../src/record/types.js';
 import { validateStoredBatch } from '../../../src/record/validate-batch.js';
 import { plain } from '../../record/records.js';
-import { batchPlan, type BatchPlan, makeBatches, START_TIME } from './batches.js';
+import { sized } from '../../size.js';
+import { type BatchPlan, batchPlan, makeBatches, START_TIME } from './batches.js';
 
 const NOW = START_TIME + 1_000_000;
 const RETENTION_MS = 60_000;
@@ -30,7 +31,7 @@ interface Options {
 /** Compacts a log held in memory. */
 async function compact(batches: readonly Buffer[], options: Options = {}): Promise<Buffer[]> {
   const { now = NOW, mapEnd = Infinity, isAborted = () => false } = options;
-  const map = new OffsetMap(1 << 20, 10_000, Buffer.alloc(SALT_BYTES));
+  const map = new OffsetMap(1 << 20, 100, Buffer.alloc(SALT_BYTES));
   const producers = new ProducerBatches();
   for (const batch of batches) {
     const { producerId, baseOffset, isControl } = readBatchHeader(batch, 0);
@@ -98,7 +99,7 @@ test('compaction keeps the last record of every key unchanged, and every offset 
       expectChain(input, output);
       expect(plain(await recordsOf(output))).toEqual(plain(lastOfKeys(await recordsOf(input), { tombstones: true })));
     }),
-    { numRuns: 150 },
+    { numRuns: sized(60, 150) },
   );
 });
 
@@ -127,7 +128,7 @@ test('a compacted batch keeps its offsets, producer and codec, and gets a delete
         }
       }
     }),
-    { numRuns: 100 },
+    { numRuns: sized(35, 100) },
   );
 });
 
@@ -148,7 +149,7 @@ test('the last five batches of each producer keep their headers, even if all the
       expect(lastFive(once)).toEqual(lastFive(input));
       expect(lastFive(await compact(once))).toEqual(lastFive(input));
     }),
-    { numRuns: 100 },
+    { numRuns: sized(35, 100) },
   );
 });
 
@@ -163,7 +164,7 @@ test('tombstones stay until their horizon has passed, and are gone after it; a s
       expectChain(input, after);
       expect(plain(await recordsOf(after))).toEqual(plain(lastOfKeys(await recordsOf(input), { tombstones: false })));
     }),
-    { numRuns: 100 },
+    { numRuns: sized(35, 100) },
   );
 });
 
@@ -179,7 +180,7 @@ test('records beyond the range of the offset map are left alone', async () => {
       const unreached = output.filter((batch) => readBatchHeader(batch, 0).lastOffset >= mapEnd);
       for (const batch of unreached) expect(deleteHorizonAt(batch, 0)).toBeUndefined();
     }),
-    { numRuns: 100 },
+    { numRuns: sized(35, 100) },
   );
 });
 

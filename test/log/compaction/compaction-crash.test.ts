@@ -1,21 +1,22 @@
 // End-to-end test: many records over 1,000 keys, compacted while the store is killed before every step that changes a
 // file.
-// The default is 20,000 records; the quoted figures come from COMPACTION_RECORDS=1000000.
+// The quoted figures come from COMPACTION_RECORDS=1000000.
 import { rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { Disk } from '../../../src/disk/disk.js';
 import { bootId } from '../../../src/disk/boot-id.js';
+import type { Disk } from '../../../src/disk/disk.js';
 import { openDisk } from '../../../src/disk/native-disk.js';
 import type { Log } from '../../../src/log/log.js';
-import { openStore } from '../../../src/store/store.js';
-import { Store } from '../../../src/store/partition-store.js';
 import { COMPRESSIONS, type RecordInput, type Record as StoredRecord } from '../../../src/record/types.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { openStore } from '../../../src/store/store.js';
+import { sized } from '../../size.js';
 import { wallClock } from '../../wall-clock.js';
-import { pathText } from '../failing-disk.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { pathText } from '../failing-disk.js';
 
 const MIB = 1024 * 1024;
-const COUNT = Number(process.env['COMPACTION_RECORDS'] ?? 20_000);
+const COUNT = Number(process.env['COMPACTION_RECORDS'] ?? sized(5000, 20_000));
 const KEYS = 1000;
 const PER_BATCH = 200;
 const RETENTION_MS = 3_600_000;

@@ -1,20 +1,22 @@
 // Compares a compacted log with a naive model: random batches in every codec, tombstones, epochs, producers,
 // truncations, deletions, reopenings and kills. After each compaction, the log must match the model exactly.
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { bootId } from '../../../src/disk/boot-id.js';
 import { openDisk } from '../../../src/disk/native-disk.js';
-import { Compactor } from '../../../src/store/compactor.js';
 import type { Log } from '../../../src/log/log.js';
-import { Store } from '../../../src/store/partition-store.js';
 import { decodeBatchAsync } from '../../../src/record/decode.js';
 import { isControlAt, lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';
 import type { Record } from '../../../src/record/types.js';
 import { validateStoredBatch } from '../../../src/record/validate-batch.js';
-import { wallClock } from '../../wall-clock.js';
-import { asProducer, type BatchPlan, batchPlan } from './batches.js';
+import { Compactor } from '../../../src/store/compactor.js';
+import { Store } from '../../../src/store/partition-store.js';
 import { buildBatch, plain } from '../../record/records.js';
+import { sized } from '../../size.js';
+import { wallClock } from '../../wall-clock.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { asProducer, type BatchPlan, batchPlan } from './batches.js';
 
 const MIB = 1024 * 1024;
 const RETENTION_MS = 1000;
@@ -207,15 +209,15 @@ class Run {
       offset = nextOffset;
     }
     const visible = this.#records.map(({ record }) => record).filter(({ offset }) => offset >= log.start);
-    expect(plain(records.filter(({ offset }) => offset >= log.start))).toEqual(plain(visible));
+    assert.deepEqual(plain(records.filter(({ offset }) => offset >= log.start)), plain(visible));
     for (let offset = log.start; offset < log.end; offset++) {
-      expect([offset, epochs.get(offset)]).toEqual([offset, this.#epochs.get(offset)]);
-      expect(log.epochAt(offset)).toBe(epochs.get(offset));
+      assert.equal(epochs.get(offset), this.#epochs.get(offset), `offset ${offset}`);
+      assert.equal(log.epochAt(offset), epochs.get(offset));
     }
   }
 }
 
-const runs = Number(process.env['COMPACTION_RUNS'] ?? 15);
+const runs = Number(process.env['COMPACTION_RUNS'] ?? sized(10, 15));
 
 test('a log matches a naive compaction under any sequence of operations', async () => {
   // Turn off the automatic compaction after checkpoints, since the model could not know when it ran.

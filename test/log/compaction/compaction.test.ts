@@ -2,30 +2,30 @@ import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import type { Log } from '../../../src/log/log.js';
-import { openStore, type OpenLogOptions, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import type { Compression, Record, RecordInput } from '../../../src/record/types.js';
 import { validateStoredBatch } from '../../../src/record/validate-batch.js';
+import { type OpenLogOptions, openStore, type Store } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing, pathText } from '../failing-disk.js';
 
 const MIB = 1024 * 1024;
 const STORE = { create: true, journalFileBytes: MIB, journalMaxBytes: 8 * MIB, checkpointIntervalMs: 3_600_000 };
 const COMPACT: OpenLogOptions = { cleanup: 'compact', segmentBytes: MIB };
-const KEYS = 1000;
+const KEYS = 200;
 
 /** The expected contents of a compacted log: the last offset and value of each key. */
 type Model = Map<string, { readonly offset: number; readonly value: string | null }>;
 
-/** Appends `count` records over `KEYS` keys, in batches of 200. */
+/** Appends `count` records over `KEYS` keys, in batches of 40. About 2,000 records fill a segment. */
 async function fill(log: Log, model: Model, count: number, compression: Compression = 'none'): Promise<void> {
   const pending: Promise<unknown>[] = [];
-  for (let i = 0; i < count; i += 200) {
+  for (let i = 0; i < count; i += 40) {
     const records: RecordInput[] = [];
-    for (let n = i; n < i + 200; n++) {
+    for (let n = i; n < i + 40; n++) {
       const at = log.end + records.length;
       const key = `key ${(at * 7919) % KEYS}`;
-      const value = at % 97 === 0 ? null : `value ${at} ${'x'.repeat(80)}`;
+      const value = at % 97 === 0 ? null : `value ${at} ${'x'.repeat(520)}`;
       records.push({ key, value, timestamp: 1_700_000_000_000 + at });
     }
     const { length } = records;
@@ -73,35 +73,35 @@ test('keeps the last record of every key at its offset, over passes and reopenin
   const model: Model = new Map();
   let store = await openStore(path, STORE);
   let log = await store.openLog('t', 0, COMPACT);
-  await fill(log, model, 20_000);
+  await fill(log, model, 4_000);
   const { end } = log;
   const report = await log.compact();
-  expect(report).toMatchObject({ end: 'complete', from: 0, to: 20_000, recordsKept: KEYS, recordsRemoved: 19_000 });
+  expect(report).toMatchObject({ end: 'complete', from: 0, to: 4_000, recordsKept: KEYS, recordsRemoved: 3_800 });
   expect(report.bytesAfter).toBeLessThan(report.bytesBefore / 10);
   expect([log.start, log.end, log.highWatermark]).toEqual([0, end, end]);
   expectModel(await recordsOf(log), model);
   expect(await log.offsetForTimestamp(1_700_000_000_000)).toMatchObject({ offset: (await recordsOf(log))[0]!.offset });
-  expect(store.stats().compaction).toMatchObject({ passes: 1, recordsRemoved: 19_000, failures: 0 });
+  expect(store.stats().compaction).toMatchObject({ passes: 1, recordsRemoved: 3_800, failures: 0 });
 
-  await fill(log, model, 10_000, 'lz4');
+  await fill(log, model, 2_000, 'lz4');
   await store.close();
   store = await openStore(path, STORE);
   log = await store.openLog('t', 0, COMPACT);
   expectModel(
-    (await recordsOf(log)).filter(({ offset }) => offset >= 29_000),
-    new Map([...model].filter(([, { offset }]) => offset >= 29_000)),
+    (await recordsOf(log)).filter(({ offset }) => offset >= 5_800),
+    new Map([...model].filter(([, { offset }]) => offset >= 5_800)),
   );
-  expect(await log.compact()).toMatchObject({ end: 'complete', from: 20_000, to: 30_000, recordsKept: KEYS });
+  expect(await log.compact()).toMatchObject({ end: 'complete', from: 4_000, to: 6_000, recordsKept: KEYS });
   expectModel(await recordsOf(log), model);
   await store.checkpoint();
   // The log now has one compacted segment and the active one.
   expect(logFiles(path)).toHaveLength(2);
-  await fill(log, model, 200);
+  await fill(log, model, 40);
   await store.close();
 
   store = await openStore(path, STORE);
   log = await store.openLog('t', 0, COMPACT);
-  expect(log.end).toBe(30_200);
+  expect(log.end).toBe(6_040);
   await log.compact();
   expectModel(await recordsOf(log), model);
   await store.close();
@@ -112,12 +112,12 @@ test('a log is compacted automatically after a checkpoint, once half of it is di
   const log = await store.openLog('t', 0, COMPACT);
   const other = await store.openLog('u', 0, { segmentBytes: MIB });
   const model: Model = new Map();
-  await fill(log, model, 20_000);
-  await fill(other, new Map(), 20_000);
+  await fill(log, model, 4_000);
+  await fill(other, new Map(), 4_000);
   await store.checkpoint();
-  await until(() => store.stats().compaction.passes === 1);
-  expect((await recordsOf(log)).length).toBeLessThan(20_000);
-  expect(await recordsOf(other)).toHaveLength(20_000);
+  await expect.poll(() => store.stats().compaction.passes).toBe(1);
+  expect((await recordsOf(log)).length).toBeLessThan(4_000);
+  expect(await recordsOf(other)).toHaveLength(4_000);
   // The log is now below its dirty ratio, so another checkpoint starts no compaction.
   await store.checkpoint();
   expect(store.stats().compaction.passes).toBe(1);
@@ -176,12 +176,12 @@ test('tombstones stay for deleteRetentionMs after their first compaction, and th
 });
 
 test('a pass ends when its key buffer is full, and the next pass continues from there', async () => {
-  const store = await openStore(temporaryDirectory(), { ...STORE, compactionBufferBytes: 24 * 400 });
+  const store = await openStore(temporaryDirectory(), { ...STORE, compactionBufferBytes: 4096 });
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
-  await fill(log, model, 2_000);
+  await fill(log, model, 600);
   const ends: string[] = [];
-  for (let to = 0; to < 2_000; ) {
+  for (let to = 0; to < 600; ) {
     const report = await log.compact();
     expect(report.to).toBeGreaterThan(to);
     ends.push(report.end);
@@ -207,14 +207,14 @@ test('a long segment that changes only after its first 4 MiB is compacted correc
 test('held views and reads in progress return the original data when compacted segments are swapped in', async () => {
   const store = await openStore(temporaryDirectory(), STORE);
   const log = await store.openLog('t', 0, COMPACT);
-  await fill(log, new Map(), 10_000);
+  await fill(log, new Map(), 2_000);
   const { views } = await log.readViews(0, { maxBytes: 8 * MIB });
   const before = views.map((view) => Buffer.from(view));
   const reading = log.read(0, { maxBytes: 8 * MIB });
-  const timestamp = log.offsetForTimestamp(1_700_000_000_000 + 9_999);
+  const timestamp = log.offsetForTimestamp(1_700_000_000_000 + 1_999);
   const compacting = log.compact();
-  expect((await reading).records).toHaveLength(10_000);
-  expect(await timestamp).toMatchObject({ offset: 9_999 });
+  expect((await reading).records).toHaveLength(2_000);
+  expect(await timestamp).toMatchObject({ offset: 1_999 });
   await compacting;
   await store.checkpoint();
   for (const [i, view] of views.entries()) expect(view.equals(before[i]!)).toBe(true);
@@ -228,7 +228,7 @@ test('appends, truncations and deletions go on while a log is compacted', async 
     const batch = batchOf([{ key, value }]);
     return log.appendProduced(batch, 0, batch.length, 1).baseOffset;
   };
-  for (let i = 0; i < 4_000; i++) append(`key ${i % 10}`, `${i} ${'x'.repeat(500)}`);
+  for (let i = 0; i < 800; i++) append(`key ${i % 10}`, `${i} ${'x'.repeat(2800)}`);
   await log.flush();
   log.advanceHighWatermark(log.end);
   const compacting = log.compact();
@@ -238,14 +238,14 @@ test('appends, truncations and deletions go on while a log is compacted', async 
     if (i % 2 === 0) log.truncate(cut + 1);
     await new Promise((resolve) => setImmediate(resolve));
   }
-  const deleting = log.deleteBefore(2_000);
+  const deleting = log.deleteBefore(400);
   expect(['complete', 'interrupted']).toContain((await compacting).end);
   await deleting;
   await log.flush();
   log.advanceHighWatermark(log.end);
   await log.compact();
   const records = await recordsOf(log);
-  expect(records.slice(0, 10).map(({ offset }) => offset)).toEqual(Array.from({ length: 10 }, (_, i) => 3_990 + i));
+  expect(records.slice(0, 10).map(({ offset }) => offset)).toEqual(Array.from({ length: 10 }, (_, i) => 790 + i));
   expect(String(records.at(-1)!.value)).toBe('49 again');
   expect(records).toHaveLength(11);
   await store.close();
@@ -256,7 +256,7 @@ test('closing the store interrupts a compaction, loses no record, and leaves no 
   const store = await openStore(path, { ...STORE, compactionBytesPerSecond: 1_000_000 });
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
-  await fill(log, model, 20_000);
+  await fill(log, model, 4_000);
   const compacting = log.compact();
   await store.close();
   expect((await compacting).end).toBe('interrupted');
@@ -307,16 +307,16 @@ test('a crash after the swap restores no removed record', async () => {
   const store = await openStore(path, STORE);
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
-  await fill(log, model, 20_000);
+  await fill(log, model, 4_000);
   await log.compact();
-  await fill(log, model, 200);
+  await fill(log, model, 40);
   const image = crashImage(path);
   await store.close();
 
   const again = await openStore(image, STORE);
   const recovered = await again.openLog('t', 0, COMPACT);
   expect(recovered.recovery.damaged).toEqual([]);
-  expect((await recordsOf(recovered)).length).toBeLessThan(1_300);
+  expect((await recordsOf(recovered)).length).toBeLessThan(260);
   await recovered.compact();
   expectModel(await recordsOf(recovered), model);
   await again.close();
@@ -328,17 +328,13 @@ function batchOf(records: readonly RecordInput[]): Buffer {
   return builder.finish();
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setImmediate(resolve));
-}
-
 describe('a compaction that fails', () => {
   async function prepared(faults: Faults): Promise<{ store: Store; log: Log; path: string; model: Model }> {
     const path = temporaryDirectory();
     const store = await openFailing(path, faults, STORE);
     const log = await store.openLog('t', 0, COMPACT);
     const model: Model = new Map();
-    await fill(log, model, 10_000);
+    await fill(log, model, 2_000);
     return { store, log, path, model };
   }
 
@@ -348,7 +344,7 @@ describe('a compaction that fails', () => {
     faults.fail('writeFile', '.log', 'DISK_FULL');
     const report = await log.compact();
     expect(report).toMatchObject({ end: 'disk-full', segmentsAfter: 0, reason: expect.stringContaining('writeFile') });
-    expect(await recordsOf(log)).toHaveLength(10_000);
+    expect(await recordsOf(log)).toHaveLength(2_000);
     expect(store.failed).toBeUndefined();
     expect(store.stats().compaction.failures).toBe(1);
     faults.heal();
@@ -367,7 +363,7 @@ describe('a compaction that fails', () => {
     faults.fail('writeFile', '.log', 'DISK_FAILED');
     await expect(log.compact()).rejects.toMatchObject({ code: 'DISK_FAILED' });
     expect(store.failed).toMatchObject({ code: 'DISK_FAILED' });
-    expect(await recordsOf(log)).toHaveLength(10_000);
+    expect(await recordsOf(log)).toHaveLength(2_000);
     await store.close();
   });
 
@@ -389,13 +385,19 @@ describe('a compaction that fails', () => {
     );
     expect(failing).toBe(true);
     expect(['interrupted', 'DISK_FAILED']).toContain(outcome);
-    expect(await recordsOf(log)).toHaveLength(10_000);
+    expect(await recordsOf(log)).toHaveLength(2_000);
     await store.close();
   });
 
   test('on a corrupted segment removes nothing', async () => {
-    const { store, log, path } = await prepared(new Faults());
+    const path = temporaryDirectory();
+    const store = await openStore(path, STORE);
+    // The log becomes a compacted one only after the checkpoint, which would start a compaction in the background.
+    const plain = await store.openLog('t', 0, { segmentBytes: MIB });
+    await fill(plain, new Map(), 2_000);
     await store.checkpoint();
+    await plain.close();
+    const log = await store.openLog('t', 0, COMPACT);
     const partition = readdirSync(path).find((name) => name.startsWith('t-0'))!;
     const file = join(path, partition, `${'0'.repeat(20)}.log`);
     const bytes = readFileSync(file);

@@ -1,5 +1,4 @@
 // Compaction with unusual timestamps, and overlapping with deletion, reset and repair.
-import { randomBytes } from 'node:crypto';
 import { copyFileSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
@@ -8,11 +7,11 @@ import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
 import { encodeMarker } from '../../../src/record/transaction-marker.js';
 import type { Store } from '../../../src/store/store.js';
+import { openStore } from '../../store/small-store.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { openDelayed } from '../delayed-reads.js';
 import { Faults, openFailing } from '../failing-disk.js';
 import { rotByte } from '../replicated-records.js';
-import { openStore } from '../../store/small-store.js';
 
 // Regression: compact() removed records from a log with cleanup 'delete', the default.
 describe('compact() and the cleanup policy', () => {
@@ -218,6 +217,7 @@ describe('compaction right after a repair', () => {
 // Regression: a log was deleted while its compaction was writing files. The missing directory was treated as a disk failure,
 // which stopped the whole store.
 describe('deleting a log during its compaction', () => {
+  const VALUE = Buffer.alloc(1_000_000, 'x');
   const CASES = ['.log', '.index', '.timeindex'].flatMap((kind) => [
     { kind, state: 'closed' },
     { kind, state: 'open' },
@@ -228,7 +228,7 @@ describe('deleting a log during its compaction', () => {
     const store = await openStore(directory, { create: true });
     const other = await store.openLog('other', 0);
     const log = await store.openLog('table', 0, { cleanup: 'compact', segmentBytes: 2 ** 23, flush: 'async' });
-    for (let i = 0; i < 9; i++) await log.append([{ key: `${i % 6}`, value: randomBytes(1_000_000) }]);
+    for (let i = 0; i < 9; i++) await log.append([{ key: `${i % 6}`, value: VALUE }]);
     await log.flush();
     await store.checkpoint();
     const folder = join(directory, readdirSync(directory).find((name) => name.startsWith('table'))!);

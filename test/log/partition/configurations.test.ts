@@ -4,10 +4,11 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ControlKind, type Log } from '../../../src/log/log.js';
 import type { LogOptions, StoreOptions } from '../../../src/log/options.js';
-import { openStore, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { decodeControlBatch, encodeControlBatch } from '../../../src/record/control-batch.js';
 import { baseOffsetAt, batchSizeAt, isControlAt } from '../../../src/record/record-batch.js';
+import { openStore, type Store } from '../../../src/store/store.js';
+import { sized } from '../../size.js';
 import { crashImage, powerCutImage, temporaryDirectory } from '../crash-image.js';
 
 const MIB = 1024 * 1024;
@@ -267,7 +268,11 @@ test.each([0, 1, 50_000])(
           await run.close();
         }
       }),
-      { numRuns: Number(process.env.VARVE_RUNS ?? 7) },
+      // Each row takes other sequences.
+      {
+        numRuns: Number(process.env.VARVE_RUNS ?? sized(3, 7)),
+        seed: fc.readConfigureGlobal().seed! + directFlushBytes,
+      },
     );
   },
   600_000,

@@ -6,8 +6,8 @@ import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from '../../../src/disk/
 import { RecordType } from '../../../src/journal/journal-records.js';
 import type { Log } from '../../../src/log/log.js';
 import type { StoreOptions } from '../../../src/log/options.js';
-import { openStore, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { openStore, type Store } from '../../../src/store/store.js';
 import { crashImage, journalRecords, powerCutImage, temporaryDirectory } from '../crash-image.js';
 
 const MIB = 1024 * 1024;
@@ -114,7 +114,9 @@ test('an idle store writes the durable mark by itself, and later corruption of t
   const store = await open(path, { directMarkMaxMs: 1 });
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   for (let i = 0; i < 3; i++) await append(log);
-  await expect.poll(() => typesOf(crashImage(path)).at(-1)).toBe(DURABLE_MARK_RECORD_TYPE);
+  // The second batch may get a mark of its own, so wait for the one that covers the third.
+  const lastMark = () => journalRecords(crashImage(path)).findLast(({ type }) => type === DURABLE_MARK_RECORD_TYPE);
+  await expect.poll(() => lastMark()?.position ?? 0).toBeGreaterThan(3 * LARGE);
   const image = powerCutImage(path, NOTHING, log.durable);
   await store.close();
   damage(segmentFiles(image)[0]!, 2 * LARGE + 1000);

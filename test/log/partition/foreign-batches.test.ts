@@ -5,7 +5,8 @@ import { describe, expect, test } from 'vitest';
 import { COMPRESSIONS, decodeBatch, type Log, readBatchHeader, stampLogAppendTime } from '../../../src/main.js';
 import { completeBatch } from '../../../src/record/batch-header.js';
 import { ATTRIBUTES_AT, BATCH_HEADER_BYTES, MAX_TIMESTAMP_AT } from '../../../src/record/record-batch.js';
-import { buildBatch, recordInputs } from '../../record/records.js';
+import { buildBatch, recordInput } from '../../record/records.js';
+import { sized } from '../../size.js';
 import { sharedStore } from '../shared-store.js';
 
 const openLog = sharedStore();
@@ -106,9 +107,10 @@ test('the batches of one append share the decompression limit', async () => {
 
 test('with any byte of its records changed, a batch is refused or can be decoded', async () => {
   const log = await openLog();
+  const fewRecords = fc.array(recordInput, { minLength: 1, maxLength: 3 });
   await fc.assert(
-    fc.asyncProperty(recordInputs, fc.nat(40), fc.nat(255), async (inputs, at, byte) => {
-      const batch = await buildBatch(inputs.slice(0, 3));
+    fc.asyncProperty(fewRecords, fc.nat(40), fc.nat(255), async (inputs, at, byte) => {
+      const batch = await buildBatch(inputs);
       await log.whenWritable();
       append(log, Buffer.from(batch));
       recordsOf(batch)[at % recordsOf(batch).length] = byte;
@@ -120,6 +122,6 @@ test('with any byte of its records changed, a batch is refused or can be decoded
       const timestamps = decodeBatch(batch).map(({ timestamp }) => timestamp);
       expect(readBatchHeader(batch, 0).maxTimestamp).toBe(Math.max(-1, ...timestamps));
     }),
-    { numRuns: 300 },
+    { numRuns: sized(150, 300) },
   );
 });

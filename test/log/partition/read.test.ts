@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import type { Log } from '../../../src/log/log.js';
 import { ControlKind } from '../../../src/log/log.js';
-import type { Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
-import { temporaryDirectory } from '../crash-image.js';
+import type { Store } from '../../../src/store/store.js';
 import { openStore } from '../../store/small-store.js';
+import { temporaryDirectory } from '../crash-image.js';
 
 const MIB = 1024 * 1024;
 
@@ -13,8 +13,9 @@ async function openEmpty(): Promise<Store> {
   return openStore(temporaryDirectory(), { create: true, journalFileBytes: MIB });
 }
 
+const builder = new BatchBuilder();
+
 function batchOf(values: readonly string[], timestamp = 1): Buffer {
-  const builder = new BatchBuilder();
   for (const value of values) builder.append(timestamp, null, value);
   return builder.finish();
 }
@@ -77,14 +78,15 @@ test('views hold whole batches, at least one, however many segments they come fr
 test('batches evicted from the ring of recent batches are still read correctly', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0);
-  for (let i = 0; i < 10_000; i++) produce(log, [`${i}`]);
+  // The ring holds at most 4,096 batches.
+  for (let i = 0; i < 5_000; i++) produce(log, [`${i}`]);
   await log.flush();
-  for (const offset of [0, 1, 57, 4_999, 5_903, 5_904, 5_905, 9_999]) {
+  for (const offset of [0, 1, 57, 499, 903, 904, 905, 4_999]) {
     const { records } = await log.read(offset, { maxBytes: 200 });
     expect(records.map((record) => String(record.value))).toEqual(records.map((_, i) => String(offset + i)));
-    expect(records.length).toBe(Math.min(2, 10_000 - offset));
+    expect(records.length).toBe(Math.min(2, 5_000 - offset));
   }
-  expect((await log.read(0, { maxBytes: 10 * MIB })).records.length).toBe(10_000);
+  expect((await log.read(0, { maxBytes: 10 * MIB })).records.length).toBe(5_000);
   await store.close();
 });
 

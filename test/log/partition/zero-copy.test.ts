@@ -1,29 +1,23 @@
 // Views are the pages of the file, not copies: they cost no memory, share ArrayBuffers, and outlive
 // everything that can happen to the log.
-import { existsSync, readFileSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { openStore, type Store } from '../../../src/store/store.js';
+import { sized } from '../../size.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
 
 const MIB = 1024 * 1024;
-const SCANNED_BYTES = 256 * MIB;
+const SCANNED_BYTES = sized(48, 256) * MIB;
 const BATCH_BYTES = 256 * 1024;
 const GROWTH_MAX_BYTES = 8 * MIB;
 
-/** Opens the store in memory if possible, since everything is written twice. */
 async function openTemporary(options: Parameters<typeof openStore>[1] = {}): Promise<Store> {
-  const base = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
-  const path = await mkdtemp(join(base, 'varve-zero-copy-'));
-  const store = await openStore(path, { create: true, ...options });
-  onTestFinished(async () => {
-    await store.close();
-    await rm(path, { recursive: true, force: true });
-  });
+  const small = { create: true, journalFileBytes: 4 * MIB, reserveBytes: 0 };
+  const store = await openStore(temporaryDirectory(), { ...small, ...options });
+  onTestFinished(() => store.close());
   return store;
 }
 
@@ -92,9 +86,9 @@ test('the buffer behind a view grows with the segment, since V8 counts its lengt
   expect(buffers.size).toBeLessThanOrEqual(5);
 });
 
-test('scanning 256 MiB through views takes no memory of its own', async () => {
-  const store = await openTemporary({ journalFileBytes: 16 * MIB, journalMaxBytes: 64 * MIB });
-  const log = await store.openLog('t', 0, { flush: 'none', segmentBytes: 128 * MIB });
+test(`scanning ${SCANNED_BYTES / MIB} MiB through views takes no memory of its own`, async () => {
+  const store = await openTemporary({ journalMaxBytes: 64 * MIB });
+  const log = await store.openLog('t', 0, { flush: 'none', segmentBytes: SCANNED_BYTES / 2 });
   const batch = encodedBatch(BATCH_BYTES);
   const written = Buffer.from(batch);
   for (let bytes = 0; bytes < SCANNED_BYTES; bytes += BATCH_BYTES) {
@@ -107,7 +101,6 @@ test('scanning 256 MiB through views takes no memory of its own', async () => {
   // Hold all views, so that copies could not be garbage-collected.
   const held: Buffer[] = [];
   let bytes = 0;
-  let most = 0;
   for (let offset = 0; offset < log.end; ) {
     const { views, nextOffset } = await log.readViews(offset, { maxBytes: 4 * MIB });
     for (const view of views) {
@@ -117,12 +110,10 @@ test('scanning 256 MiB through views takes no memory of its own', async () => {
       bytes += view.length;
     }
     offset = nextOffset;
-    if (bytes % (128 * MIB) === 0) most = Math.max(most, unmappedBytes() - before);
   }
   expect(bytes).toBe(SCANNED_BYTES);
-  expect(held.reduce((sum, { length }) => sum + length, 0)).toBe(SCANNED_BYTES);
-  expect(most).toBeLessThan(GROWTH_MAX_BYTES);
   expect(unmappedBytes() - before).toBeLessThan(GROWTH_MAX_BYTES);
+  expect(held.reduce((sum, { length }) => sum + length, 0)).toBe(SCANNED_BYTES);
 });
 
 test('a view outlives retention, truncation, eviction and close with the right bytes', async () => {

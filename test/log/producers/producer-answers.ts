@@ -1,12 +1,13 @@
 /** Compares a log's answers to producers and read_committed consumers with a model. */
+import assert from 'node:assert/strict';
 import { expect } from 'vitest';
 import type { VarveError } from '../../../src/errors.js';
 import type { Log } from '../../../src/log/log.js';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.js';
 import { batchSizeAt, readBatchHeader } from '../../../src/record/record-batch.js';
 import { decodeMarker } from '../../../src/record/transaction-marker.js';
-import { ProducerModel } from './producer-model.js';
 import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
+import { ProducerModel } from './producer-model.js';
 
 const ALL = 64 * 1024 * 1024;
 
@@ -52,7 +53,7 @@ export function expectAnswers(log: Log, model: ProducerModel): void {
       ...model.batchesOf(producerId).slice(-7),
     ];
     if (epoch > 0) probes.push({ ...next, epoch: epoch - 1 });
-    for (const probe of probes) expect([probe, verdict(log, probe)]).toEqual([probe, model.verdict(probe)]);
+    for (const probe of probes) assert.deepEqual([probe, verdict(log, probe)], [probe, model.verdict(probe)]);
   }
 }
 

@@ -1,6 +1,6 @@
 // Producer snapshots and aborted-transaction indexes on disk: when they are written, and how opening uses them. Damage
 // to them may slow an opening down, but never causes a wrong answer.
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { decodeTxnIndex, encodeTxnIndex } from '../../../src/index/txn-index.js';
@@ -9,9 +9,10 @@ import type { LogOptions } from '../../../src/log/options.js';
 import { decodeSnapshot, encodeSnapshot } from '../../../src/log/producers/producer-snapshot.js';
 import { ProducerState } from '../../../src/log/producers/producer-state.js';
 import { openStore, type Store } from '../../../src/store/store.js';
+import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing } from '../failing-disk.js';
-import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
+import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
 const STORE = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
@@ -57,8 +58,8 @@ function filesOf(path: string, extension: string): string[] {
 }
 
 /** A closed store whose log was rolled twice, with two snapshots, and producers 1 (five batches) and 2. */
-async function closedStore(): Promise<string> {
-  const { store, log, path } = await openEmpty();
+const closedStore = storeTemplate(async (path) => {
+  const { store, log } = await open(path);
   for (let i = 0; i < 3; i++) produce(log, 1, i, { bytes: FILLER });
   produce(log, 2, 7);
   await settle(log);
@@ -66,8 +67,7 @@ async function closedStore(): Promise<string> {
   for (let i = 3; i < 6; i++) produce(log, 1, i, { bytes: FILLER });
   await store.close();
   expect(filesOf(path, '.snapshot')).toHaveLength(2);
-  return path;
-}
+});
 
 /** Checks the answers that the store from `closedStore` must give, whatever happened to its snapshots. */
 async function expectAnswers(path: string): Promise<void> {
@@ -86,19 +86,6 @@ async function expectAnswers(path: string): Promise<void> {
   expect(() => produce(log, 1, 0)).toThrow(expect.objectContaining({ code: 'OUT_OF_ORDER_SEQUENCE' }));
   expect(() => produce(log, 2, 9)).toThrow(expect.objectContaining({ code: 'OUT_OF_ORDER_SEQUENCE' }));
   await store.close();
-}
-
-function copyOf(path: string): string {
-  const copy = join(temporaryDirectory(), 'copy');
-  const copyInto = (from: string, to: string): void => {
-    mkdirSync(to, { recursive: true });
-    for (const entry of readdirSync(from, { withFileTypes: true })) {
-      if (entry.isDirectory()) copyInto(join(from, entry.name), join(to, entry.name));
-      else if (entry.name !== 'LOCK') copyFileSync(join(from, entry.name), join(to, entry.name));
-    }
-  };
-  copyInto(path, copy);
-  return copy;
 }
 
 describe('a start after a crash', () => {
@@ -191,11 +178,10 @@ describe('a snapshot', () => {
     ['has another trailer', (file: string) => flip(file, readFileSync(file).length - 30)],
     ['is that of another offset', (file: string) => copyFileSync(filesBeside(file)[0]!, file)],
   ])('that %s makes opening go further back, to the same state', async (_, damage) => {
-    const path = await closedStore();
-    const newest = copyOf(path);
+    const newest = closedStore();
     damage(filesOf(newest, '.snapshot')[1]!);
     await expectAnswers(newest);
-    const both = copyOf(path);
+    const both = closedStore();
     for (const file of filesOf(both, '.snapshot').reverse()) damage(file);
     // Copying the older snapshot onto itself leaves it valid.
     await expectAnswers(both);
@@ -263,7 +249,7 @@ describe('a snapshot', () => {
   });
 
   test('makes opening after a clean close read no batch at all', async () => {
-    const path = await closedStore();
+    const path = closedStore();
     const faults = new Faults();
     const reads: string[] = [];
     faults.onCall = (method, file) => {
@@ -359,22 +345,19 @@ describe('dedupe', () => {
   });
 });
 
-describe('an index of aborted transactions', () => {
-  const transactional = { transactional: true, bytes: FILLER };
-
-  /** Ten aborted transactions over several segments, interleaved with committed records; a snapshot covers them. */
-  async function withAborts(): Promise<string> {
-    const { store, log, path } = await openEmpty();
-    for (let i = 0; i < 10; i++) {
-      produce(log, 1, i, transactional);
-      produce(log, 2, i);
-      log.appendMarker(1, 0, 'abort', 0);
-    }
-    await store.close();
-    expect(filesOf(path, '.txnindex').length).toBeGreaterThan(2);
-    return path;
+/** Ten aborted transactions over several segments, interleaved with committed records; a snapshot covers them. */
+const withAborts = storeTemplate(async (path) => {
+  const { store, log } = await open(path);
+  for (let i = 0; i < 10; i++) {
+    produce(log, 1, i, { transactional: true, bytes: FILLER });
+    produce(log, 2, i);
+    log.appendMarker(1, 0, 'abort', 0);
   }
+  await store.close();
+  expect(filesOf(path, '.txnindex').length).toBeGreaterThan(2);
+});
 
+describe('an index of aborted transactions', () => {
   const committed = Array.from({ length: 10 }, (_, i) => 3 * i + 1);
 
   async function committedOffsets(log: Log): Promise<number[]> {
@@ -414,7 +397,7 @@ describe('an index of aborted transactions', () => {
       (file: string) => writeFileSync(file, Buffer.concat([readFileSync(file), Buffer.alloc(34)])),
     ],
   ])('that is %s gives the same records, and is whole after the next snapshot', async (_, damage) => {
-    const path = await withAborts();
+    const path = withAborts();
     const before = filesOf(path, '.txnindex').map((file) => readFileSync(file));
     for (const file of filesOf(path, '.txnindex')) damage(file);
     const { store, log } = await open(path);
@@ -427,7 +410,7 @@ describe('an index of aborted transactions', () => {
   });
 
   test('is deleted with its segment', async () => {
-    const path = await withAborts();
+    const path = withAborts();
     const { log } = await open(path);
     await log.deleteBefore(29);
     expect(filesOf(path, '.txnindex').length).toBeLessThanOrEqual(1);

@@ -27,7 +27,7 @@ function produce(log: Log, producerId: number, sequence = 0, transactional = fal
 }
 
 function flood(logs: Log[]): void {
-  for (const id of range(500, 1000)) for (const log of logs) produce(log, id);
+  for (const id of range(200, 1000)) for (const log of logs) produce(log, id);
 }
 
 test.each(['running', 'closed', 'killed'])(
@@ -49,7 +49,8 @@ test.each(['running', 'closed', 'killed'])(
     expect(quiet.producerState.describe()).toHaveLength(10);
     expect(produce(flooded[0], 1, 1).duplicate).toBe(true);
     expect(flooded[1].producerState.describe(2)).toMatchObject([{ transactionStart: 0 }]);
-    for (const log of flooded) expect(produce(log, 1499).duplicate).toBe(true);
+    for (const log of flooded) expect(produce(log, 1199).duplicate).toBe(true);
+    for (const log of flooded) expect(log.producerState.describe().length).toBeLessThan(100);
     await Promise.all([other.delete(), ...[quiet, ...flooded].map((log) => log.close())]);
     expect(memory.bytes).toBe(0);
   },

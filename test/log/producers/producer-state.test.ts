@@ -1,4 +1,5 @@
 // Compares ProducerState with a model that scans the whole log for every query.
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { VarveError } from '../../../src/errors.js';
@@ -6,8 +7,8 @@ import { MAX_PRODUCERS, ProducerState } from '../../../src/log/producers/produce
 import { sequenceAfter } from '../../../src/record/batch-producer.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
 import { encodeMarker } from '../../../src/record/transaction-marker.js';
-import { ProducerModel } from './producer-model.js';
 import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
+import { ProducerModel } from './producer-model.js';
 
 /** Drives a ProducerState as a partition does, without storing any bytes. */
 class Partition {
@@ -58,8 +59,9 @@ class Partition {
   }
 
   check(): void {
-    expect(this.lastStableOffset).toBe(this.model.lastStableOffset(this.highWatermark));
-    expect(this.aborted.map(({ firstOffset, lastOffset }) => [firstOffset, lastOffset]).sort()).toEqual(
+    assert.deepEqual(this.lastStableOffset, this.model.lastStableOffset(this.highWatermark));
+    assert.deepEqual(
+      this.aborted.map(({ firstOffset, lastOffset }) => [firstOffset, lastOffset]).sort(),
       this.model
         .aborted()
         .map(({ first, marker }) => [first, marker])
@@ -68,13 +70,14 @@ class Partition {
     for (const producerId of this.model.producerIds) {
       const entry = this.state.get(producerId)!;
       const batches = this.model.batchesOf(producerId).slice(-5);
-      expect(entry.batches.map(({ baseOffset, firstSequence }) => [baseOffset, firstSequence])).toEqual(
+      assert.deepEqual(
+        entry.batches.map(({ baseOffset, firstSequence }) => [baseOffset, firstSequence]),
         batches.map(({ base, sequence }) => [base, sequence]),
       );
-      expect([entry.epoch, entry.coordinatorEpoch]).toEqual([
-        this.model.epochOf(producerId),
-        this.model.coordinatorEpochOf(producerId),
-      ]);
+      assert.deepEqual(
+        [entry.epoch, entry.coordinatorEpoch],
+        [this.model.epochOf(producerId), this.model.coordinatorEpochOf(producerId)],
+      );
     }
   }
 }
@@ -261,7 +264,7 @@ test('the producer state matches the log after any appends, retries, commits and
             batch = { ...batch, sequence: old.sequence, count: old.count };
           }
           const expected = model.verdict(batch);
-          expect(partition.produce(batch)).toEqual(expected);
+          assert.deepEqual(partition.produce(batch), expected);
         } else if (each.do === 'mark') {
           const epoch = Math.max(0, model.epochOf(each.producer)) + (each.newEpoch ? 1 : 0);
           partition.mark(each.producer, epoch, each.result);

@@ -11,15 +11,17 @@ import {
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { VarveError } from '../../../src/errors.js';
 import { type BatchSource, ControlKind, type Log } from '../../../src/log/log.js';
-import { openStore, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { batchSizeAt, stampBatch } from '../../../src/record/record-batch.js';
 import { encodeMarker } from '../../../src/record/transaction-marker.js';
+import { openStore, type Store } from '../../../src/store/store.js';
+import { sharedDirectory } from '../../temporary-directory.js';
 import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing } from '../failing-disk.js';
+import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
@@ -51,21 +53,28 @@ function batches(): Buffer {
   return Buffer.concat(all);
 }
 
-async function replicas(): Promise<[Replica, Replica]> {
-  const bytes = batches();
-  const size = batchSizeAt(bytes, 0);
-  const both: Replica[] = [];
-  for (let i = 0; i < 2; i++) {
-    const replica = await open(temporaryDirectory());
-    for (let at = 0; at < bytes.length; at += 20 * size) {
-      replica.log.appendReplicated(bytes, at, Math.min(at + 20 * size, bytes.length), 2);
-    }
-    await replica.log.flush();
-    replica.log.advanceHighWatermark(600);
-    both.push(replica);
+const BATCHES = batches();
+
+async function filled(path: string): Promise<Replica> {
+  const replica = await open(path);
+  const step = 20 * batchSizeAt(BATCHES, 0);
+  for (let at = 0; at < BATCHES.length; at += step) {
+    replica.log.appendReplicated(BATCHES, at, Math.min(at + step, BATCHES.length), 2);
   }
-  return both as [Replica, Replica];
+  await replica.log.flush();
+  replica.log.advanceHighWatermark(600);
+  return replica;
 }
+
+const closedReplica = storeTemplate(async (path) => (await filled(path)).store.close());
+
+/** The peer that repairs read from. No test changes it. */
+let peer: Replica;
+const peerPath = sharedDirectory();
+beforeAll(async () => {
+  peer = await filled(peerPath);
+});
+afterAll(() => peer.store.close());
 
 /** The segment files in order, as a checkpoint leaves them. */
 function logFiles(path: string): string[] {
@@ -124,53 +133,49 @@ test.each([
   ['the last file, gone', (files: string[]) => rmSync(files.at(-1)!), 1],
   ['a bit in every file', (files: string[]) => files.map((file) => flip(file, 3, 15)), 3],
 ])('%s: repaired from a peer, byte for byte', async (_what, damage, segments) => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  damage(logFiles(rotten.path));
-  let { store, log } = await open(rotten.path);
+  const rotten = closedReplica();
+  damage(logFiles(rotten));
+  let { store, log } = await open(rotten);
   await log.verify({ active: true });
   expect(log.damaged.length).toBeGreaterThan(0);
-  expect(await log.repair(sourceOf(sound.log))).toMatchObject({ segments });
+  expect(await log.repair(sourceOf(peer.log))).toMatchObject({ segments });
   expect(log.damaged).toEqual([]);
   expect((await log.verify({ active: true })).damaged).toEqual([]);
-  const after = (replica: Log): Buffer => Buffer.concat(replica.viewsFrom(0, 64 * MIB, 'end').views);
-  expect(after(log).equals(after(sound.log))).toBe(true);
+  expect(Buffer.concat(log.viewsFrom(0, 64 * MIB, 'end').views).equals(BATCHES)).toBe(true);
 
   // The repaired log accepts appends, and keeps its contents after a crash or a close.
   log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
-  sound.log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
+  const expected = Buffer.concat([BATCHES, ...log.viewsFrom(RECORDS, MIB, 'end').views]);
   await log.flush();
-  const image = crashImage(rotten.path);
+  const image = crashImage(rotten);
   await store.close();
-  for (const path of [image, rotten.path]) {
+  for (const path of [image, rotten]) {
     ({ store, log } = await open(path));
     expect(log.recovery.damaged).toEqual([]);
     expect((await log.verify({ active: true })).damaged).toEqual([]);
-    expect(log.end).toBe(sound.log.end);
+    expect(log.end).toBe(RECORDS + 1);
     await store.close();
-    expect(stored(path).subarray(0, -100).equals(after(sound.log).subarray(0, -100))).toBe(true);
+    expect(stored(path).equals(expected)).toBe(true);
   }
-  await sound.store.close();
 });
 
 test.for(['as it was appended', 'by a walk'])(
   'a header that is corrupted before its segment is sealed %s can be repaired',
   async (how) => {
-    const [sound, written] = await replicas();
-    let rotten = written;
+    let rotten: Replica;
     if (how === 'by a walk') {
       // Simulate a segment that an earlier release began.
-      const bytes = batches();
-      const cut = 50 * batchSizeAt(bytes, 0);
-      await written.store.close();
+      const cut = 50 * batchSizeAt(BATCHES, 0);
       const begun = await open(temporaryDirectory());
-      begun.log.appendReplicated(bytes, 0, cut, 2);
+      begun.log.appendReplicated(BATCHES, 0, cut, 2);
       await begun.store.close();
       editSealMarks(begun.path, () => undefined);
       rotten = await open(begun.path);
-      for (let at = cut; at < bytes.length; at += cut) rotten.log.appendReplicated(bytes, at, at + cut, 2);
+      for (let at = cut; at < BATCHES.length; at += cut) rotten.log.appendReplicated(BATCHES, at, at + cut, 2);
       await rotten.log.flush();
       rotten.log.advanceHighWatermark(600);
+    } else {
+      rotten = await filled(temporaryDirectory());
     }
     const [first] = logFiles(rotten.path);
     const position = 30 * batchSizeAt(readFileSync(first!), 0);
@@ -183,26 +188,24 @@ test.for(['as it was appended', 'by a walk'])(
     expect(existsSync(first!.replace(/log$/, 'seal'))).toBe(how !== 'by a walk');
     await rotten.log.verify();
     expect(rotten.log.damaged).toHaveLength(1);
-    await rotten.log.repair(sourceOf(sound.log));
+    await rotten.log.repair(sourceOf(peer.log));
     expect(rotten.log.damaged).toEqual([]);
     await rotten.store.close();
-    await sound.store.close();
   },
 );
 
 test('damage that reaches below the log start is repaired although no replica has that part', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  const [, second] = logFiles(rotten.path);
+  const rotten = closedReplica();
+  const [, second] = logFiles(rotten);
   const base = Number.parseInt(second!.split('/').at(-1)!, 10);
   const start = base + 20;
   rmSync(second!);
-  const { store, log } = await open(rotten.path);
+  const { store, log } = await open(rotten);
   await log.verify();
   await log.deleteBefore(start);
   expect(log.health).toBe('damaged');
   // A source that answers like a replica that was reset to the log start.
-  const all = sourceOf(sound.log);
+  const all = sourceOf(peer.log);
   const source: BatchSource = {
     batches: async (wanted, refuse) => {
       if (wanted.offset < start) throw new VarveError('CORRUPT_LOG', 'nobody has it');
@@ -212,43 +215,39 @@ test('damage that reaches below the log start is repaired although no replica ha
   await log.repair(source);
   expect(log.health).toBe('sound');
   const kept = async (of: Log) => (await of.read(start, { maxBytes: 64 * MIB })).records.map(({ value }) => `${value}`);
-  expect(await kept(log)).toEqual(await kept(sound.log));
-  const image = crashImage(rotten.path);
+  expect(await kept(log)).toEqual(await kept(peer.log));
+  const image = crashImage(rotten);
   await store.close();
-  for (const path of [image, rotten.path]) {
+  for (const path of [image, rotten]) {
     const again = await open(path);
     expect((await again.log.verify({ active: true })).damaged).toEqual([]);
-    expect(await kept(again.log)).toEqual(await kept(sound.log));
+    expect(await kept(again.log)).toEqual(await kept(peer.log));
     await again.store.close();
   }
-  await sound.store.close();
 });
 
 test('a batch whose offset rotted right after an unreadable batch is counted as damaged, and is repaired too', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  const [first] = logFiles(rotten.path);
+  const rotten = closedReplica();
+  const [first] = logFiles(rotten);
   flip(first!, 32, 900);
   // The flip changes base offset 33 to 37.
   flip(first!, 33, 7);
-  const { store, log } = await open(rotten.path);
+  const { store, log } = await open(rotten);
   await log.verify();
   expect(log.damaged).toMatchObject([{ baseOffset: 32 }]);
-  await log.repair(sourceOf(sound.log));
-  const all = (of: Log): Buffer => Buffer.concat(of.viewsFrom(0, 64 * MIB, 'end').views);
-  expect(all(log).equals(all(sound.log))).toBe(true);
+  await log.repair(sourceOf(peer.log));
+  expect(Buffer.concat(log.viewsFrom(0, 64 * MIB, 'end').views).equals(BATCHES)).toBe(true);
   await store.close();
-  await sound.store.close();
 });
 
 test('a truncation inside a corrupted range keeps the repairable part, and drops the rest', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
+  const sound = await open(closedReplica());
+  const rotten = closedReplica();
   // Records 640 to 660 are not committed.
-  const last = logFiles(rotten.path).at(-1)!;
+  const last = logFiles(rotten).at(-1)!;
   const base = Number.parseInt(last.split('/').at(-1)!, 10);
   for (let offset = 640; offset < 660; offset++) flip(last, offset - base, 70);
-  const { store, log } = await open(rotten.path);
+  const { store, log } = await open(rotten);
   await log.verify({ active: true });
   expect(log.damaged).toMatchObject([{ baseOffset: 640 }]);
   for (const replica of [log, sound.log]) replica.truncate(650);
@@ -256,7 +255,7 @@ test('a truncation inside a corrupted range keeps the repairable part, and drops
   const next = Buffer.concat(sound.log.viewsFrom(650, MIB, 'end').views);
   log.appendReplicated(next, 0, next.length, 3);
   await log.flush();
-  const image = crashImage(rotten.path);
+  const image = crashImage(rotten);
   await log.repair(sourceOf(sound.log));
   expect(log).toMatchObject({ health: 'sound', end: 651 });
   const expected = Buffer.concat(sound.log.viewsFrom(0, 64 * MIB, 'end').views);
@@ -272,44 +271,40 @@ test('a truncation inside a corrupted range keeps the repairable part, and drops
 });
 
 test('repaired records above the high watermark can be truncated, also across a crash', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  flip(logFiles(rotten.path).at(-1)!, 0, 70);
-  const { store, log } = await open(rotten.path);
+  const rotten = closedReplica();
+  flip(logFiles(rotten).at(-1)!, 0, 70);
+  const { store, log } = await open(rotten);
   await log.verify({ active: true });
-  await log.repair(sourceOf(sound.log));
+  await log.repair(sourceOf(peer.log));
   log.truncate(620);
   log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
   await log.flush();
-  const image = crashImage(rotten.path);
+  const image = crashImage(rotten);
   await store.close();
-  for (const path of [image, rotten.path]) {
+  for (const path of [image, rotten]) {
     const again = await open(path);
     expect(again.log).toMatchObject({ end: 621, health: 'sound' });
     expect((await again.log.verify({ active: true })).damaged).toEqual([]);
     await again.store.close();
   }
-  await sound.store.close();
 });
 
 test('a repair restores the state of producers whose batches were damaged', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  const files = logFiles(rotten.path);
+  const rotten = closedReplica();
+  const files = logFiles(rotten);
   const producerFiles = readdirSync(join(files[0]!, '..')).filter((name) => name.endsWith('.snapshot'));
   for (const name of producerFiles) rmSync(join(files[0]!, '..', name));
   flip(files.at(-1)!, RECORDS - 1 - Number.parseInt(files.at(-1)!.split('/').at(-1)!, 10), 500);
-  const { store, log } = await open(rotten.path);
+  const { store, log } = await open(rotten);
   // The damage is found without `verify`, because rebuilding the producer state reads the batches.
   expect(log.health).toBe('damaged');
-  await log.repair(sourceOf(sound.log));
+  await log.repair(sourceOf(peer.log));
   expect(log.health).toBe('sound');
   const builder = new BatchBuilder();
   builder.append(1, null, Buffer.from('again'));
   const again = Buffer.from(builder.finish({ producerId: PRODUCER, producerEpoch: 0, baseSequence: RECORDS - 1 }));
   expect(log.appendProduced(again, 0, again.length, 2)).toMatchObject({ baseOffset: RECORDS - 1, duplicate: true });
   await store.close();
-  await sound.store.close();
 });
 
 test('a waiting read_committed read returns once the marker of its transaction is repaired', async () => {
@@ -342,14 +337,13 @@ test('a waiting read_committed read returns once the marker of its transaction i
 });
 
 test('a repair finishes although appends overflow its buffer while it rebuilds the producer state', async () => {
-  const [sound, rotten] = await replicas();
-  await rotten.store.close();
-  const files = logFiles(rotten.path);
+  const rotten = closedReplica();
+  const files = logFiles(rotten);
   for (const name of readdirSync(join(files[0]!, '..')).filter((each) => each.endsWith('.snapshot')))
     rmSync(join(files[0]!, '..', name));
   flip(files.at(-1)!, 0, 500);
   const faults = new Faults();
-  const store = await openFailing(rotten.path, faults, OPTIONS);
+  const store = await openFailing(rotten, faults, OPTIONS);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   const builder = new BatchBuilder();
   builder.append(1, null, Buffer.alloc(3 * MIB));
@@ -364,30 +358,27 @@ test('a repair finishes although appends overflow its buffer while it rebuilds t
       log.appendReplicated(bytes, 0, bytes.length, 2);
     }
   };
-  await log.repair(sourceOf(sound.log));
+  await log.repair(sourceOf(peer.log));
   expect([log.health, readings]).toEqual(['sound', 1]);
   await store.close();
-  await sound.store.close();
 });
 
 test.each([true, false])(
   'deleting a log during its repair ends the repair without failing the store; peers still have it: %s',
   async (isThere) => {
-    const [sound, rotten] = await replicas();
-    await rotten.store.close();
-    flip(logFiles(rotten.path)[0]!, 30, 900);
-    const { store, log } = await open(rotten.path);
+    const rotten = closedReplica();
+    flip(logFiles(rotten)[0]!, 30, 900);
+    const { store, log } = await open(rotten);
     await log.verify();
     const source: BatchSource = {
       batches: async (wanted, refuse) => {
         await log.delete();
-        if (isThere) return sourceOf(sound.log).batches(wanted, refuse);
+        if (isThere) return sourceOf(peer.log).batches(wanted, refuse);
         throw new VarveError('CORRUPT_LOG', 'it was deleted there, too');
       },
     };
     await expect(log.repair(source)).rejects.toMatchObject({ code: 'CLOSED' });
     expect(store.failed).toBeUndefined();
     await store.close();
-    await sound.store.close();
   },
 );

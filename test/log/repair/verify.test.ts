@@ -1,18 +1,20 @@
 // Log.verify finds and remembers any damage in a rolled segment, and never truncates it.
+import assert from 'node:assert/strict';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { Log } from '../../../src/log/log.js';
-import { openStore, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { batchSizeAt } from '../../../src/record/record-batch.js';
 import { decodeSeal, encodeSeal } from '../../../src/segment/seal.js';
+import { openStore, type Store } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB };
-const RECORD_BYTES = 5000;
+const RECORD_BYTES = 20_000;
 
 async function append(log: Log, count: number): Promise<void> {
   const all = [];
@@ -22,13 +24,11 @@ async function append(log: Log, count: number): Promise<void> {
 }
 
 /** A closed store whose log t-0 has four sealed segments and an active one. */
-async function closedStore(): Promise<string> {
-  const path = temporaryDirectory();
-  const store = await openStore(path, OPTIONS);
-  await append(await store.openLog('t', 0, LOG_OPTIONS), 900);
+const closedStore = storeTemplate(async (path) => {
+  const { store, log } = await open(path);
+  await append(log, 220);
   await store.close();
-  return path;
-}
+});
 
 function files(path: string, ending: string): string[] {
   const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
@@ -49,7 +49,7 @@ async function readable(log: Log): Promise<number[]> {
   for (let offset = log.start; offset < log.end; offset++) {
     try {
       const { records } = await log.read(offset, { maxBytes: 1 });
-      expect(Number.parseInt(String(records[0]!.value), 10)).toBe(offset);
+      assert.equal(Number.parseInt(String(records[0]!.value), 10), offset);
       offsets.push(offset);
     } catch (error) {
       expect(error).toMatchObject({ code: 'CORRUPT_LOG' });
@@ -68,7 +68,7 @@ async function open(path: string): Promise<{ store: Store; log: Log }> {
 }
 
 test('every rolled segment has a seal, and passes verification', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const seals = files(path, '.seal');
   expect(seals.length).toBe(files(path, '.log').length - 1);
   let end = 0;
@@ -100,7 +100,7 @@ test.each([
   ['in the epoch', 15, 'epoch'],
   ['in the record count', 60, ''],
 ])('one flipped bit %s is detected, that batch is refused, and the others are read', async (_where, at, reason) => {
-  const path = await closedStore();
+  const path = closedStore();
   const file = files(path, '.log')[1]!;
   const size = batchSizeAt(readFileSync(file), 0);
   const base = Number.parseInt(file.split('/').at(-1)!, 10);
@@ -140,25 +140,25 @@ test.each([
 });
 
 test('one verification finds damage in several places', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const logs = files(path, '.log');
   const size = batchSizeAt(readFileSync(logs[0]!), 0);
   const base = Number.parseInt(logs[2]!.split('/').at(-1)!, 10);
   change(logs[0]!, 70);
   change(logs[0]!, 3 * size + 70);
   change(logs[0]!, 4 * size + 70);
-  change(logs[2]!, 100 * size + 3000);
+  change(logs[2]!, 30 * size + 3000);
   const { store, log } = await open(path);
   const { damaged } = await log.verify();
-  expect(damaged.map(({ position }) => position / size)).toEqual([0, 3, 4, 100]);
-  expect(await readable(log)).toEqual(without(log, 0, 3, 4, base + 100));
+  expect(damaged.map(({ position }) => position / size)).toEqual([0, 3, 4, 30]);
+  expect(await readable(log)).toEqual(without(log, 0, 3, 4, base + 30));
   const { views, nextOffset } = log.viewsFrom(1, MIB);
   expect([views.length, nextOffset]).toEqual([1, 3]);
   await store.close();
 });
 
 test('the seal reveals a segment whose bytes were replaced by those of another log', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const store = await openStore(path, OPTIONS);
   const other = await store.openLog('u', 0, LOG_OPTIONS);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
@@ -184,7 +184,7 @@ test('the seal reveals a segment whose bytes were replaced by those of another l
 test('a seal is computed from the appended bytes, not from what the file holds at the next checkpoint', async () => {
   const path = temporaryDirectory();
   const { store, log } = await open(path);
-  await append(log, 300);
+  await append(log, 75);
   expect(files(path, '.seal')).toEqual([]);
   const [first] = files(path, '.log');
   const builder = new BatchBuilder();
@@ -201,7 +201,7 @@ test('a seal is computed from the appended bytes, not from what the file holds a
 });
 
 test('a missing or unreadable seal is rewritten once every batch is verified', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const seals = files(path, '.seal');
   const right = seals.map((file) => readFileSync(file));
   rmSync(seals[0]!);
@@ -220,7 +220,7 @@ test('a truncated segment is sealed again', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
-  for (let i = 0; i < 450; i++) {
+  for (let i = 0; i < 110; i++) {
     const builder = new BatchBuilder();
     builder.append(i, null, `${i}`.padEnd(RECORD_BYTES, '.'));
     const batch = builder.finish();
@@ -228,17 +228,17 @@ test('a truncated segment is sealed again', async () => {
   }
   await store.checkpoint();
   const [first] = files(path, '.seal');
-  expect(decodeSeal(readFileSync(first!))!.end).toBeGreaterThan(100);
-  log.truncate(100);
+  expect(decodeSeal(readFileSync(first!))!.end).toBeGreaterThan(25);
+  log.truncate(25);
   await store.checkpoint();
-  expect(decodeSeal(readFileSync(first!))).toMatchObject({ end: 100, batches: 100, maxTimestamp: 99 });
+  expect(decodeSeal(readFileSync(first!))).toMatchObject({ end: 25, batches: 25, maxTimestamp: 24 });
   expect(files(path, '.seal').length).toBe(1);
-  expect(await log.verify()).toMatchObject({ segments: 1, batches: 100, damaged: [] });
+  expect(await log.verify()).toMatchObject({ segments: 1, batches: 25, damaged: [] });
   await store.close();
 });
 
 test('a missing or shortened segment file is reported as damage from its first lost offset on', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const [first, second] = files(path, '.log');
   const size = batchSizeAt(readFileSync(first!), 0);
   rmSync(first!);
@@ -253,12 +253,12 @@ test('a missing or shortened segment file is reported as damage from its first l
 });
 
 test('verify skips segments deleted meanwhile, and fails with CLOSED if the log is closed meanwhile', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const { store, log } = await open(path);
   const verifying = log.verify();
   await log.deleteBefore(log.end);
   expect((await verifying).damaged).toEqual([]);
-  await append(log, 450);
+  await append(log, 110);
   const closing = expect(log.verify()).rejects.toMatchObject({ code: 'CLOSED' });
   await log.close();
   await closing;
@@ -266,7 +266,7 @@ test('verify skips segments deleted meanwhile, and fails with CLOSED if the log 
 });
 
 test('verify can be throttled and aborted, and refuses invalid options', async () => {
-  const path = await closedStore();
+  const path = closedStore();
   const { store, log } = await open(path);
   const stop = new AbortController();
   const verifying = log.verify({ signal: stop.signal, bytesPerSecond: 1 });

@@ -3,6 +3,8 @@ import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { inspectDirectory } from '../../../src/inspect/inspect-directory.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { stampBatch } from '../../../src/record/record-batch.js';
 import { Segment } from '../../../src/segment/segment.js';
 import { openStore } from '../../../src/store/store.js';
 import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
@@ -12,13 +14,24 @@ const MIB = 2 ** 20;
 const VALUE = 'x'.repeat(MIB / 4);
 
 async function open(path) {
-  const store = await openStore(path, { create: true, journalFileBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 });
+  const store = await openStore(path, {
+    create: true,
+    journalFileBytes: MIB,
+    reserveBytes: 0,
+    checkpointIntervalMs: 3_600_000,
+  });
   onTestFinished(() => store.close());
   return { path, store, log: await store.openLog('t', 0, { segmentBytes: 10 * MIB, replicated: true }) };
 }
 
 async function appendTo(log, end) {
-  while (log.end < end) replicateRecords(log, VALUE);
+  const builder = new BatchBuilder();
+  builder.append(1, null, VALUE);
+  const batch = builder.finish();
+  while (log.end < end) {
+    stampBatch(batch, 0, log.end, 1);
+    log.appendReplicated(batch, 0, batch.length, 1);
+  }
   await log.flush();
 }
 

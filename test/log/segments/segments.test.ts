@@ -4,17 +4,19 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import type { Disk } from '../../../src/disk/disk.js';
 import { bootId } from '../../../src/disk/boot-id.js';
+import type { Disk } from '../../../src/disk/disk.js';
 import { openDisk } from '../../../src/disk/native-disk.js';
 import { CHECKPOINT_FILE, decodeCheckpoint } from '../../../src/journal/checkpoint.js';
 import type { Log } from '../../../src/log/log.js';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.js';
-import { Store } from '../../../src/store/partition-store.js';
-import { openStore } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { compactedName } from '../../../src/segment/file-names.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { openStore } from '../../../src/store/store.js';
+import { sized } from '../../size.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = {
@@ -67,13 +69,11 @@ function allFileSizes(path: string): Map<string, number> {
 }
 
 /** A closed store whose log t-0 has several sealed segments. */
-async function storeOfSealed(batches = 40): Promise<string> {
-  const path = temporaryDirectory();
+const storeOfSealed = storeTemplate(async (path) => {
   const store = await openStore(path, OPTIONS);
-  await append(await store.openLog('t', 0, LOG_OPTIONS), batches);
+  await append(await store.openLog('t', 0, LOG_OPTIONS), 40);
   await store.close();
-  return path;
-}
+});
 
 /** Opens the store on a disk that records the calls on files whose names contain `text`. */
 async function openCounting(path: string, text: string): Promise<{ store: Store; calls: string[] }> {
@@ -93,7 +93,7 @@ async function openCounting(path: string, text: string): Promise<{ store: Store;
 }
 
 test.each(['clean stop', 'crash'])('opening a log after a %s touches no sealed segment', async (stop) => {
-  let path = await storeOfSealed();
+  let path = storeOfSealed();
   if (stop === 'crash') {
     const store = await openStore(path, OPTIONS);
     await append(await store.openLog('t', 0, LOG_OPTIONS), 1);
@@ -117,7 +117,7 @@ test.each(['clean stop', 'crash'])('opening a log after a %s touches no sealed s
 });
 
 test('the checkpoint holds the segment metadata that opening needs', async () => {
-  const path = await storeOfSealed();
+  const path = storeOfSealed();
   const { logs } = decodeCheckpoint(readFileSync(join(path, CHECKPOINT_FILE)), '');
   const rows = logs[0]!.segments;
   expect(rows.length).toBeGreaterThan(3);
@@ -128,7 +128,10 @@ test('the checkpoint holds the segment metadata that opening needs', async () =>
 });
 
 test('few segments are mapped, whatever is read, and views outlive their eviction', async () => {
-  const path = await storeOfSealed(80);
+  const path = storeOfSealed();
+  const longer = await openStore(path, OPTIONS);
+  await append(await longer.openLog('t', 0, LOG_OPTIONS), 40);
+  await longer.close();
   const store = await openStore(path, { ...OPTIONS, maxMappedSegments: 2 });
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   const held = [];
@@ -177,11 +180,12 @@ test('a log with an evicted segment appends where it ended, and unsynced segment
 });
 
 test.each(['.index', '.timeindex'])('a missing or corrupted %s file is never trusted', async (ending) => {
-  const pristine = await storeOfSealed();
+  const pristine = storeOfSealed();
   const file = filesEnding(pristine, ending)[1]!;
   const bytes = readFileSync(file);
   const damages: (Buffer | undefined)[] = [undefined, Buffer.alloc(0), Buffer.alloc(bytes.length)];
-  for (let at = 0; at < bytes.length; at += 3) {
+  // The stride is coprime to the entry sizes, 8 and 12 bytes, so it hits every field of an entry.
+  for (let at = 0; at < bytes.length; at += sized(11, 1)) {
     const flipped = Buffer.from(bytes);
     flipped[at] = flipped[at]! ^ (1 << (at % 8));
     damages.push(flipped);
@@ -189,7 +193,7 @@ test.each(['.index', '.timeindex'])('a missing or corrupted %s file is never tru
   for (const damage of damages) {
     if (damage === undefined) rmSync(file);
     else writeFileSync(file, damage);
-    const store = await openStore(pristine, OPTIONS);
+    const store = await openStore(pristine, { ...OPTIONS, reserveBytes: 0 });
     const log = await store.openLog('t', 0, LOG_OPTIONS);
     // Read synchronously, without loading anything first.
     for (let offset = 0; offset < log.end; offset += 31) {
@@ -203,7 +207,7 @@ test.each(['.index', '.timeindex'])('a missing or corrupted %s file is never tru
 });
 
 test('a missing or shortened sealed segment fails only the reads of that segment', async () => {
-  const path = await storeOfSealed();
+  const path = storeOfSealed();
   const [first, second] = filesEnding(path, '.log');
   rmSync(first!);
   writeFileSync(second!, readFileSync(second!).subarray(0, 1000));
