@@ -37,6 +37,8 @@ export interface ImageFailure {
 export interface CampaignOptions {
   readonly scratch: Scratch;
   readonly seed: number;
+  /** How many earlier recordings had this seed. Each repeat chooses other cut points and images. Default: 0. */
+  readonly repeat?: number;
   /** Approximate number of images. */
   readonly images: number;
   readonly kinds?: readonly ImageKind[] | undefined;
@@ -164,7 +166,7 @@ class Run {
 
   /** Builds crash images at points spread over the events, and checks each. */
   async cut(model: DiskModel, events: readonly TraceEvent[], history: History, bootId: string): Promise<void> {
-    const { images, seed, kinds = IMAGE_KINDS } = this.#options;
+    const { images, seed, repeat = 0, kinds = IMAGE_KINDS } = this.#options;
     // Each power cut is followed by a new boot id.
     const nextBoot = bootId === FIRST_BOOT ? SECOND_BOOT : 'third boot';
     const places = events.filter(isPlace).length;
@@ -173,7 +175,7 @@ class Run {
     for (const [index, event] of events.entries()) {
       step(model, history, event);
       if (!isPlace(event)) continue;
-      const random = seeded(seed, this.#workload.name, this.#operation, index);
+      const random = seeded(seed, this.#workload.name, this.#operation, repeat * events.length + index);
       // Spread the images evenly over the remaining cut points, rounding at random.
       const share = left / placesLeft--;
       const count = Math.floor(share) + (random.below(1000) < (share % 1) * 1000 ? 1 : 0);

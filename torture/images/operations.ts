@@ -26,11 +26,15 @@ export async function cutOperation(
   tally: Tally,
 ): Promise<void> {
   const end = tally.of(name) + images;
+  const repeats = new Map<number, number>();
   for (let recording = 0, idle = 0; tally.of(name) < end && idle < IDLE_MAX; recording++) {
     const before = tally.of(name);
     const share = workloads.length > 1 ? Math.ceil(images / workloads.length) : end - before;
     const workload = workloads[recording % workloads.length]!;
-    await cut(workload, { ...options, seed: seedOf(recording), images: Math.min(share, PER_RECORDING) }, tally);
+    const seed = seedOf(recording);
+    const repeat = repeats.get(seed) ?? 0;
+    repeats.set(seed, repeat + 1);
+    await cut(workload, { ...options, seed, repeat, images: Math.min(share, PER_RECORDING) }, tally);
     idle = tally.of(name) === before ? idle + 1 : 0;
   }
 }

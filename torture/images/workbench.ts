@@ -7,12 +7,12 @@ import { Trace } from '../../src/disk/trace.js';
 import { VarveError } from '../../src/errors.js';
 import { ControlKind, type Log } from '../../src/log/log.js';
 import type { StoreOptions } from '../../src/log/options.js';
-import { type OpenLogOptions, Store } from '../../src/store/partition-store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeControlBatch, encodeControlBatch } from '../../src/record/control-batch.js';
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';
-import { producedBatch } from './produced-batch.js';
+import { type OpenLogOptions, Store } from '../../src/store/partition-store.js';
 import type { Action, BatchMark, Note, Shown } from './history.js';
+import { producedBatch } from './produced-batch.js';
 import { readBatches } from './stored-batches.js';
 
 const KIB = 1024;
