@@ -1,59 +1,61 @@
 // Inspection of intact, open, torn, corrupted and half-deleted data directories. It never changes anything, and correctly
 // predicts what opening does.
-import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { crc32c } from '../../src/disk/addon.js';
 import { inspectDirectory } from '../../src/inspect/inspect-directory.js';
 import type { BatchInspection, DirectoryInspection, InspectOptions } from '../../src/inspect/inspection.js';
-import { openStore } from '../../src/store/store.js';
 import { batchSizeAt } from '../../src/record/record-batch.js';
 import { parsePartitionDirectory } from '../../src/segment/file-names.js';
-import { crashImage, powerCutImage, temporaryDirectory } from '../log/crash-image.js';
+import { openStore, type Store } from '../../src/store/store.js';
+import { copyFiles, crashImage, powerCutImage } from '../log/crash-image.js';
+import { sharedDirectory, temporaryDirectory } from '../temporary-directory.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB };
 
 /** Fingerprints the names, sizes, times and contents of all files in a directory. */
-function fingerprint(directory: string): string {
-  const hash = createHash('sha256');
-  for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
-    const file = join(directory, name);
-    const { size, mtimeMs, ctimeMs, mode } = statSync(file);
-    hash.update(`${name} ${size} ${mtimeMs} ${ctimeMs} ${mode}\n`);
-    if (statSync(file).isFile()) hash.update(readFileSync(file));
-  }
-  return hash.digest('hex');
+function fingerprint(directory: string): string[] {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    .sort()
+    .map((name) => {
+      const file = join(directory, name);
+      const stats = statSync(file);
+      const bytes = stats.isFile() ? readFileSync(file) : Buffer.alloc(0);
+      return [name, stats.size, stats.mtimeMs, stats.ctimeMs, stats.mode, crc32c(bytes, 0, bytes.length)].join(' ');
+    });
 }
 
 /** Inspects a directory, and asserts that nothing in it changed. */
 async function inspect(directory: string, options?: InspectOptions): Promise<DirectoryInspection> {
   const before = fingerprint(directory);
   const found = await inspectDirectory(directory, options);
-  expect(fingerprint(directory)).toBe(before);
+  expect(fingerprint(directory)).toEqual(before);
   return found;
 }
 
-/**
- * Writes three segments, two of them sealed by a checkpoint, and then ten small batches. The store is closed or left as after a
- * crash.
- */
-async function fill(close: boolean): Promise<string> {
-  const path = temporaryDirectory();
+/** Writes three segments, two of them sealed by a checkpoint, and then ten small batches. */
+async function fill(path: string): Promise<Store> {
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   for (let i = 0; i < 40; i++) await log.append([{ key: `k${i}`, value: 'x'.repeat(60_000), timestamp: 1000 + i }]);
   await store.checkpoint();
   for (let i = 0; i < 10; i++) await log.append([{ value: `small ${i}`, timestamp: 2000 + i }]);
-  if (close) {
-    await store.close();
-    return path;
-  }
-  const image = crashImage(path);
-  await store.close();
-  return image;
+  return store;
 }
+
+let running: Store;
+const [closedPath, runningPath] = [sharedDirectory(), sharedDirectory()];
+beforeAll(async () => {
+  await (await fill(closedPath)).close();
+  running = await fill(runningPath);
+});
+afterAll(() => running.close());
+
+const closedCopy = () => copyFiles(closedPath);
+const crashedCopy = () => crashImage(runningPath);
 
 function partitionOf(directory: string): string {
   return join(directory, readdirSync(directory).find((name) => parsePartitionDirectory(name) !== undefined)!);
@@ -81,7 +83,7 @@ async function reportOf(directory: string) {
 }
 
 test('a cleanly closed directory is fully counted, and has no findings', async () => {
-  const found = await inspect(await fill(true));
+  const found = await inspect(closedPath);
   expect(found).toMatchObject({ clean: true, openIn: undefined, changing: false, skipped: { segments: 0, bytes: 0 } });
   expect(found.findings).toEqual([]);
   expect(found.cleanMark).toBe(found.checkpoint!.sequence);
@@ -120,11 +122,11 @@ test('for an open directory, reports its owner and what a crash would leave', as
 });
 
 test('predicts what recovery does after kill -9, a power cut, corruption and a torn write', async () => {
-  const killed = await fill(false);
-  const cut = powerCutImage(await fill(false), () => false);
-  const rotten = await fill(false);
+  const killed = crashedCopy();
+  const cut = powerCutImage(crashedCopy(), () => false);
+  const rotten = crashedCopy();
   flip(fileOf(rotten, '.log', 2), 500);
-  const torn = await fill(false);
+  const torn = crashedCopy();
   const last = fileOf(torn, '.log', 2);
   const bytes = readFileSync(last);
   let end = 0;
@@ -140,7 +142,7 @@ test('predicts what recovery does after kill -9, a power cut, corruption and a t
 });
 
 test('a torn write is reported as work for recovery, not as damage', async () => {
-  const directory = await fill(false);
+  const directory = crashedCopy();
   const file = fileOf(directory, '.log', 2);
   const bytes = readFileSync(file);
   let end = 0;
@@ -153,7 +155,7 @@ test('a torn write is reported as work for recovery, not as damage', async () =>
 });
 
 test('corruption in a sealed segment is reported with its position and extent, and the rest is counted', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   const file = fileOf(directory, '.log', 0);
   const first = batchSizeAt(readFileSync(file), 0);
   flip(file, first + 100);
@@ -164,12 +166,12 @@ test('corruption in a sealed segment is reported with its position and extent, a
   expect(damage!.what).toMatch(/CRC32C does not match/);
   const segment = found.partitions[0]!.segments[0]!;
   expect(segment.damaged).toMatchObject([{ from: first, to: 2 * first }]);
-  const sound = (await inspect(await fill(true))).partitions[0]!.segments[0]!;
+  const sound = (await inspect(closedPath)).partitions[0]!.segments[0]!;
   expect(segment.batches).toBe(sound.batches - 1);
 });
 
 test('a corrupted leader epoch, which no CRC covers, is detected by the segment seal', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   const file = fileOf(directory, '.log', 1);
   // Corrupt the last batch's epoch, so that epochs still do not decrease.
   const bytes = readFileSync(file);
@@ -185,7 +187,7 @@ test('a corrupted leader epoch, which no CRC covers, is detected by the segment 
 });
 
 test('without --verify, reads only what opening would read, and reports what it skipped', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   flip(fileOf(directory, '.log', 0), 100);
   const found = await inspect(directory, { verify: false });
   expect(damageOf(found)).toEqual([]);
@@ -195,14 +197,14 @@ test('without --verify, reads only what opening would read, and reports what it 
 });
 
 test('an index that contradicts the batches counts as damage; a missing or mismatched index does not, since it is rebuilt', async () => {
-  const wrong = await fill(true);
+  const wrong = closedCopy();
   flip(fileOf(wrong, '.index', 0), 7, 1);
   flip(fileOf(wrong, '.timeindex', 1), 7, 64);
   expect(damageOf(await inspect(wrong)).map(({ where }) => where)).toEqual([
     expect.stringMatching(/00000000000000000000\.index$/),
     expect.stringMatching(/\.timeindex$/),
   ]);
-  const gone = await fill(true);
+  const gone = closedCopy();
   rmSync(fileOf(gone, '.index', 0));
   writeFileSync(fileOf(gone, '.timeindex', 1), 'no index');
   const found = await inspect(gone);
@@ -211,7 +213,7 @@ test('an index that contradicts the batches counts as damage; a missing or misma
 });
 
 test('journal corruption that would prevent opening is reported with file and position', async () => {
-  const directory = await fill(false);
+  const directory = crashedCopy();
   const groups: { file: number; position: number }[] = [];
   await inspect(directory, { onGroup: (group) => groups.push(group) });
   const { file, position } = groups.at(-3)!;
@@ -223,7 +225,7 @@ test('journal corruption that would prevent opening is reported with file and po
 });
 
 test('an unreadable checkpoint counts as damage, whether or not the previous one is used instead', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   flip(join(directory, 'checkpoint'), 40);
   const found = await inspect(directory);
   expect(damageOf(found)[0]).toMatchObject({
@@ -239,23 +241,23 @@ test('an unreadable checkpoint counts as damage, whether or not the previous one
 });
 
 test('a missing partition, segment or journal counts as damage, and the rest is still shown', async () => {
-  const noPartition = await fill(true);
+  const noPartition = closedCopy();
   rmSync(partitionOf(noPartition), { recursive: true });
   expect(damageOf(await inspect(noPartition))[0]!.what).toMatch(/the partition directory t-0\.\w+ is missing/);
 
-  const noSegment = await fill(true);
+  const noSegment = closedCopy();
   rmSync(fileOf(noSegment, '.log', 1));
   const found = await inspect(noSegment);
   expect(damageOf(found)).toMatchObject([{ what: expect.stringContaining('the file is missing') }]);
   expect(found.partitions[0]!.segments.map(({ damaged }) => damaged.length)).toEqual([0, 1, 0]);
 
-  const noJournal = await fill(false);
+  const noJournal = crashedCopy();
   rmSync(join(noJournal, 'journal'), { recursive: true });
   expect((await inspect(noJournal)).journal).toMatchObject({ files: [], groups: 0, end: undefined });
 });
 
 test('shows the batch at a given partition and offset', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   const batches: BatchInspection[] = [];
   const found = await inspect(directory, {
     partition: 't-0',
@@ -273,7 +275,7 @@ test('shows the batch at a given partition and offset', async () => {
 });
 
 test('an offset outside the partition is refused with the valid range', async () => {
-  const directory = await fill(true);
+  const directory = closedCopy();
   await expect(inspectDirectory(directory, { partition: 't-0', offset: 50 })).rejects.toMatchObject({
     code: 'OFFSET_OUT_OF_RANGE',
     message: 'offset 50 is out of range: t-0 holds 0 to 49',
@@ -282,7 +284,7 @@ test('an offset outside the partition is refused with the valid range', async ()
 });
 
 test('after a crash, a missing index is not reported as valid; closing the log writes it', async () => {
-  const directory = await fill(false);
+  const directory = crashedCopy();
   const missing = fileOf(directory, '.log', 2).replace(/\.log$/, '.index');
   rmSync(missing, { force: true });
   const { segments } = (await inspect(directory)).partitions[0]!;

@@ -6,6 +6,7 @@ import { openStore } from '../../src/store/store.js';
 import { producedBatch } from '../../torture/images/produced-batch.js';
 import { powerCutImage, temporaryDirectory } from '../log/crash-image.js';
 import { Faults, openFailing } from '../log/failing-disk.js';
+import { sized } from '../size.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
@@ -14,15 +15,16 @@ test.each(['sync', 'none'] as const)(
   'the journal stays within its limit however much is appended under flush %s',
   async (flush) => {
     const path = temporaryDirectory();
+    const limits = { journalFileBytes: MIB / 4, journalMaxBytes: MIB, pendingMaxBytes: 0.75 * MIB };
     // Disable direct flush, which a slow disk would trigger: here, everything outside the journal must be covered by a
     // checkpoint.
-    const store = await openStore(path, { ...OPTIONS, directFlushBytes: 0, relaxedDirectFlushBytes: 0 });
+    const store = await openStore(path, { ...OPTIONS, ...limits, directFlushBytes: 0, relaxedDirectFlushBytes: 0 });
     const options = { segmentBytes: MIB, flush };
     const logs = [await store.openLog('t', 0, options), await store.openLog('t', 1, options)];
     let inFlight: Promise<unknown>[] = [];
     let most = 0;
     for (let i = 0; i < 400; i++) {
-      inFlight.push(logs[i % 2]!.append([{ value: `${i}`.padEnd(100_000, '.') }]));
+      inFlight.push(logs[i % 2]!.append([{ value: `${i}`.padEnd(25_000, '.') }]));
       if (inFlight.length === 16) {
         await Promise.all(inFlight);
         inFlight = [];
@@ -34,7 +36,7 @@ test.each(['sync', 'none'] as const)(
     const { checkpoints, journal } = store.stats();
     expect(checkpoints).toBeGreaterThan(5);
     expect(journal.fileRolls).toBeGreaterThan(20);
-    // The bound allows for 4 MiB not yet checkpointed, writes in flight at that limit, and preallocated files.
+    // The bound allows for 1 MiB not yet checkpointed, writes in flight at that limit, and preallocated files.
     expect(most).toBeLessThanOrEqual(12);
     const image = powerCutImage(path, () => false);
     await store.close();
@@ -127,7 +129,7 @@ test('async appends beyond their bound wait for the disk', async () => {
 });
 
 test('a checkpoint writes at most 32 epoch files and no snapshot of a first segment; closing writes the rest', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const count = (suffix: string) =>
     readdirSync(path, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith(suffix)).length;
@@ -245,15 +247,15 @@ test('a checkpoint that cannot remove a file has still updated all logs, also la
 });
 
 test('under heavy writes, each checkpoint captures only some logs, least recently captured first, and a power cut loses nothing', async () => {
-  const path = temporaryDirectory();
-  const store = await openStore(path, OPTIONS);
+  const path = temporaryDirectory({ onDisk: false });
+  const store = await openStore(path, { ...OPTIONS, journalFileBytes: MIB / 2, journalMaxBytes: 2 * MIB });
   const count = 80;
   const logs = await Promise.all(
     Array.from({ length: count }, (_, i) => store.openLog('t', i, { replicated: true, segmentBytes: 4 * MIB })),
   );
   const file = join(path, CHECKPOINT_FILE);
   const payload = Buffer.alloc(3000, 7);
-  const rounds = 100;
+  const rounds = sized(50, 100);
   let lag = 0;
   let most = 0;
   for (let round = 1; round <= rounds; round++) {
@@ -265,7 +267,7 @@ test('under heavy writes, each checkpoint captures only some logs, least recentl
     await logs[0]!.flush();
     await logs[0]!.whenWritable();
     const rows = decodeCheckpoint(readFileSync(file), file).logs;
-    if (round >= 50) lag = Math.max(lag, ...rows.map(({ epochs }) => round - (epochs.at(-1)?.[0] ?? 0)));
+    if (round >= 25) lag = Math.max(lag, ...rows.map(({ epochs }) => round - (epochs.at(-1)?.[0] ?? 0)));
     most = Math.max(most, readdirSync(join(path, 'journal')).length);
   }
   const { checkpoints, checkpointedLogs } = store.stats();
@@ -273,7 +275,7 @@ test('under heavy writes, each checkpoint captures only some logs, least recentl
   // Each checkpoint captures 32 logs, and sometimes another whose producer snapshot is due.
   expect(checkpointedLogs / checkpoints).toBeLessThan(40);
   // Each round writes 240 KB, so no log's checkpointed state is older than the journal's size limit allows.
-  expect(lag).toBeLessThan(40);
+  expect(lag).toBeLessThan(20);
   expect(most).toBeLessThanOrEqual(12);
   // Append a final record to each log: once it is durable, so is everything before it.
   for (const log of logs) log.appendControl(1000, payload, rounds);

@@ -8,11 +8,12 @@ import { journalFileName } from '../../src/disk/journal-format.js';
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
 import type { Log } from '../../src/log/log.js';
-import { type LogName, openStore, type Store } from '../../src/store/store.js';
+import type { LogName, Store } from '../../src/store/store.js';
 import { batchOf, TestCluster, until } from '../cluster/harness.js';
 import { openTestJournal } from '../disk/temporary-disk.js';
 import { Faults, openFailing } from '../log/failing-disk.js';
 import { temporaryDirectory } from '../temporary-directory.js';
+import { openStore } from './small-store.js';
 
 /**
  * "fsyncgate" on a real, thin-provisioned disk: a sync fails, and the store is reopened on the same page cache. Regression:
@@ -43,7 +44,7 @@ describe('bytes that a failed sync lost', async () => {
   }
 
   const CASES: readonly Case[] = [
-    { what: 'records that the journal has', flush: 'sync', records: 300, bytes: 1000, segmentBytes: MIB },
+    { what: 'records that the journal has', flush: 'sync', records: 30, bytes: 10_000, segmentBytes: MIB },
     // The page cache keeps these records in large folios, which are dropped as a whole.
     {
       what: 'records that only the page cache has',
@@ -211,7 +212,7 @@ describe('a failed sync is never retried', () => {
 describe('write-back errors', () => {
   const VALUE = Buffer.alloc(500_000, 'v');
   // A direct flush would leave nothing to write back.
-  const OPTIONS = { create: true, checkpointIntervalMs: 600_000, directFlushBytes: 0 };
+  const OPTIONS = { create: true, journalFileBytes: 2 ** 24, checkpointIntervalMs: 600_000, directFlushBytes: 0 };
 
   test('any error of a write-back fails the store before it relies on what was written', async () => {
     const directory = temporaryDirectory();

@@ -8,17 +8,19 @@ import { expect, test } from 'vitest';
 import type { Log } from '../../src/log/log.js';
 import { openStore } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';
+import { sized } from '../size.js';
 
 const CHILD = fileURLToPath(new URL('./kill-child.mjs', import.meta.url));
+/** 300 records take about 2 MB: a segment roll, several journal files and a checkpoint. */
+const RECORDS = sized(300, 2000);
 
 /**
- * Kills the child after `enough` more acknowledged records. @returns the log end at its start, and the acknowledged
+ * Kills the child after `RECORDS` more acknowledged records. @returns the log end at its start, and the acknowledged
  * offset
  */
 async function appendAndKill(
   path: string,
   flush: string,
-  enough: number,
   env = process.env,
 ): Promise<{ start: number; acknowledged: number }> {
   const child: ChildProcess = spawn(process.execPath, [CHILD, path, flush], {
@@ -33,7 +35,7 @@ async function appendAndKill(
     if (what === 'open') start = Number(value);
     // A line that the kill cut in two is not counted.
     if (what === 'acknowledged' && value !== undefined) acknowledged = Math.max(acknowledged, Number(value));
-    if (start >= 0 && acknowledged >= start + enough && !child.killed) child.kill('SIGKILL');
+    if (start >= 0 && acknowledged >= start + RECORDS && !child.killed) child.kill('SIGKILL');
   }
   const [code, signal] = await exited;
   expect([code, signal], 'the child ended by itself: was the package built (npm run build)?').toEqual([
@@ -50,7 +52,7 @@ async function checkRecords(log: Log): Promise<void> {
       const value = String(record.value);
       const number = Number.parseInt(value.slice('record '.length), 10);
       assert.equal(record.offset, offset++);
-      assert.equal(value, `record ${number}`.padEnd(200 + (number % 3000), '.'));
+      assert.equal(value, `record ${number}`.padEnd(200 + ((number * 997) % 12_000), '.'));
     }
     expect(offset).toBe(nextOffset);
   }
@@ -60,10 +62,10 @@ test.each(['sync', 'async', 'none'] as const)(
   'kill -9 loses nothing that was acknowledged under flush %s',
   async (flush) => {
     const path = temporaryDirectory();
-    for (let round = 0, end = 0; round < 3; round++) {
-      const { start, acknowledged } = await appendAndKill(path, flush, 2000);
+    for (let round = 0, end = 0; round < sized(flush === 'sync' ? 2 : 1, 3); round++) {
+      const { start, acknowledged } = await appendAndKill(path, flush);
       expect(start).toBe(end);
-      const store = await openStore(path);
+      const store = await openStore(path, { journalFileBytes: 2 ** 20 });
       const log = await store.openLog('t', 0, { flush });
       expect(log.recovery).toMatchObject({
         clean: false,
@@ -92,7 +94,6 @@ test('each backend recovers what the other acknowledged before it was killed', a
     const { start, acknowledged } = await appendAndKill(
       path,
       ['sync', 'async', 'none'][Math.floor(kill / 2) % 3]!,
-      1000,
       env,
     );
     expect(start).toBeGreaterThanOrEqual(end);

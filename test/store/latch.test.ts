@@ -9,9 +9,11 @@ import { openStore, type Store } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 
 const MIB = 1024 * 1024;
+/** A segment holds five of these, and a journal file two. */
+const VALUE = Buffer.alloc(180_000, 'x');
 const OPTIONS = {
   create: true,
-  journalFileBytes: 256 * 1024,
+  journalFileBytes: 512 * 1024,
   journalMaxBytes: MIB,
   // Without direct flush, the journal fills and rolls.
   directFlushBytes: 0,
@@ -22,10 +24,10 @@ const OPTIONS = {
 async function work(store: Store): Promise<void> {
   const log = await store.openLog('t', 0, { segmentBytes: MIB });
   for (let i = 0; i < 3; i++) {
-    await Promise.all(Array.from({ length: 10 }, () => log.append([{ value: 'x'.repeat(50_000) }])));
+    await Promise.all(Array.from({ length: 2 }, () => log.append([{ value: VALUE }])));
   }
   await store.checkpoint();
-  await log.deleteBefore(25);
+  await log.deleteBefore(5);
   const other = await store.openLog('t', 1, { replicated: true });
   const builder = new BatchBuilder();
   for (let i = 0; i < 3; i++) {
@@ -59,7 +61,7 @@ function wrongSyncs(events: readonly TraceEvent[]): string[] {
 async function failEachSync(failed: Set<string>): Promise<void> {
   for (let call = 1; ; call++) {
     const trace = new Trace();
-    const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+    const store = await openStore(temporaryDirectory({ onDisk: false }), { ...OPTIONS, trace });
     trace.fail({ error: 'EIO', call, kinds: ['sync-begin'] });
     const outcome = await work(store)
       .then(() => store.close())
@@ -96,7 +98,7 @@ test('a failed sync while the journal prepares its next file fails the store at 
   const log = await store.openLog('t', 0);
   trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: '00000000000000000002.wal' });
   // The append's own sync, of another file, may finish before the failure or never start.
-  const appended = await log.append([{ value: 'x'.repeat(100_000) }]).catch((error: unknown) => error);
+  const appended = await log.append([{ value: VALUE }]).catch((error: unknown) => error);
   if (appended instanceof Error) expect(appended).toMatchObject({ code: 'DISK_FAILED' });
   expect(await failure).toMatchObject({
     code: 'DISK_FAILED',

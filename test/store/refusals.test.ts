@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import type { StoreOptions } from '../../src/log/options.js';
 import { resolveStoreOptions } from '../../src/log/resolved-options.js';
-import { formatStore, openStore, readOwner } from '../../src/store/store.js';
+import { formatStore, openStore as openWithDefaults, readOwner } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';
+import { openStore } from './small-store.js';
 
 /** `openStore` without its types, to pass the arguments that an untyped caller could. */
-const openAnyhow = openStore as (path?: unknown, options?: unknown) => Promise<unknown>;
+const openAnyhow = openWithDefaults as (path?: unknown, options?: unknown) => Promise<unknown>;
 const formatAnyhow = formatStore as (path?: unknown, owner?: unknown) => Promise<unknown>;
 
 const invalid = (message: RegExp) => ({ code: 'INVALID_ARGUMENT', message: expect.stringMatching(message) });

@@ -14,7 +14,12 @@ import { openStore } from '../small-store.js';
 // right afterwards, the previous one no longer matched the journal, and the store did not open.
 describe('checkpoint corrupted after a crash', () => {
   const MIB = 1024 * 1024;
-  const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 16 * MIB, checkpointIntervalMs: 3_600_000 };
+  const OPTIONS = {
+    create: true,
+    journalFileBytes: MIB / 8,
+    journalMaxBytes: 16 * MIB,
+    checkpointIntervalMs: 3_600_000,
+  };
 
   function rot(directory: string): string {
     const file = join(directory, CHECKPOINT_FILE);
@@ -43,14 +48,14 @@ describe('checkpoint corrupted after a crash', () => {
   }
 
   test('the previous checkpoint is usable right after an unclean opening', async () => {
-    const crashed = await appendAll(temporaryDirectory(), 10);
-    expect(await endOf(rot(await appendAll(crashed, 5)))).toBe(15);
+    const crashed = await appendAll(temporaryDirectory(), 4);
+    expect(await endOf(rot(await appendAll(crashed, 2)))).toBe(6);
   });
 
   test('the previous checkpoint is usable after a clean opening that reuses journal files', async () => {
     const path = temporaryDirectory();
-    await appendAll(path, 300);
-    expect(await endOf(rot(await appendAll(path, 300)))).toBe(600);
+    await appendAll(path, 40);
+    expect(await endOf(rot(await appendAll(path, 40)))).toBe(80);
   });
 });
 

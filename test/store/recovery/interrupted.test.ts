@@ -8,13 +8,15 @@ import type { Log } from '../../../src/log/log.js';
 import { Store } from '../../../src/store/partition-store.js';
 import { openStore } from '../../../src/store/store.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
-import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import type { CrashUnit } from '../../../torture/twin/twin-file.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import type { TwinCall } from '../../../torture/twin/twin-process.js';
 import { PromptScheduler, SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
 import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
 import { Faults, openFailing } from '../../log/failing-disk.js';
 import { replicateRecords } from '../../log/replicated-records.js';
+
+const OPTIONS = { create: true, journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 };
 
 // The journal merges consecutive appends of a log into one record. Regression: a checkpoint between two merged appends put its
 // durable mark inside a record, and replay reported CORRUPT_JOURNAL for an intact store.
@@ -23,7 +25,7 @@ test.each(['sync', 'async', 'none'] as const)(
   async (flush) => {
     for (let round = 0; round < 4; round++) {
       const directory = `${temporaryDirectory()}/store`;
-      const store = await openStore(directory, { create: true, journalFileBytes: 1024 * 1024 });
+      const store = await openStore(directory, OPTIONS);
       const log = await store.openLog('events', 0, { flush });
       const appends: Promise<unknown>[] = [];
       const append = (count: number) => {
@@ -37,7 +39,7 @@ test.each(['sync', 'async', 'none'] as const)(
       const image = crashImage(directory);
       await store.close();
 
-      const reopened = await openStore(image);
+      const reopened = await openStore(image, OPTIONS);
       const recovered = await reopened.openLog('events', 0, { flush });
       expect(recovered.end).toBe(100);
       expect(recovered.recovery.damaged).toEqual([]);
@@ -53,7 +55,7 @@ describe('truncation by a recovery that was killed', () => {
   const VALUE = 'x'.repeat(100);
 
   function open(disk: TwinDisk, bootId: string): Promise<Store> {
-    return Store.open({ disk, path: '/twin', bootId }, { create: true, checkpointIntervalMs: 3_600_000 });
+    return Store.open({ disk, path: '/twin', bootId }, OPTIONS);
   }
 
   function openLog(store: Store): Promise<Log> {
@@ -108,7 +110,6 @@ describe('truncation by a recovery that was killed', () => {
  * relaxed flush mode were then marked as possibly having lost data.
  */
 describe('interrupted opening after a clean stop', () => {
-  const OPTIONS = { create: true, journalFileBytes: 2 ** 20 };
   const LOG = { flush: 'async', replicated: true } as const;
 
   async function openInBoot(path: string, bootId: string): Promise<Store> {
@@ -185,7 +186,7 @@ describe('recovery from an unsynced journal', () => {
   }
 
   function open(disk: TwinDisk): Promise<Store> {
-    return Store.open({ disk, path: '/twin', bootId: 'the same' }, { create: true, checkpointIntervalMs: 3_600_000 });
+    return Store.open({ disk, path: '/twin', bootId: 'the same' }, OPTIONS);
   }
 
   /** Runs until only stalled calls are left. */
@@ -230,7 +231,7 @@ describe('torn tail is cut off the file', () => {
 
   test('once the store is open, no file holds anything after the end of its log', async () => {
     const directory = `${temporaryDirectory()}/store`;
-    const store = await openStore(directory, { create: true });
+    const store = await openStore(directory, OPTIONS);
     const log = await store.openLog('events', 0, { flush: 'none' });
     for (let i = 0; i < 4; i++) await log.append([{ value: 'x'.repeat(100) }]);
     const { views } = log.viewsFrom(0, 1000, 'end');
@@ -242,7 +243,7 @@ describe('torn tail is cut off the file', () => {
     const bytes = readFileSync(segmentOf(image));
     bytes.fill(0, 2 * batchBytes + 70, 3 * batchBytes);
     writeFileSync(segmentOf(image), bytes);
-    const reopened = await openStore(image);
+    const reopened = await openStore(image, OPTIONS);
     expect(statSync(segmentOf(image)).size).toBe(2 * batchBytes);
     const recovered = await reopened.openLog('events', 0);
     expect(recovered.end).toBe(2);

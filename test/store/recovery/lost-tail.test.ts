@@ -11,10 +11,10 @@ import { Faults, openFailing } from '../../log/failing-disk.js';
 
 const TERM = 3;
 const VALUE_BYTES = 16 * 1024;
-const STORE = { create: true, journalFileBytes: 2 ** 20, checkpointIntervalMs: 3_600_000, directMarkMaxMs: 10_000 };
+const STORE = { create: true, journalFileBytes: 2 ** 19, checkpointIntervalMs: 3_600_000, directMarkMaxMs: 10_000 };
 
 /** Opens a replica with a saved term. Its idle checks run only when the test says so. */
-async function replica(flush = 'none', options = {}, path = temporaryDirectory()) {
+async function replica(flush = 'none', options = {}, path = temporaryDirectory({ onDisk: false })) {
   const checks = [];
   const after = (ms, task) => (ms === IDLE_CHECK_MS ? { unref: () => checks.push(task) } : setTimeout(task, ms));
   const store = await openFailing(path, new Faults(), { ...STORE, ...options }, { ...systemEnvironment, after });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { journalFileName } from '../../../src/disk/journal-format.js';
 import { inspectDirectory } from '../../../src/inspect/inspect-directory.js';
-import { type Checkpoint, CHECKPOINT_FILE, decodeCheckpoint } from '../../../src/journal/checkpoint.js';
+import { CHECKPOINT_FILE, type Checkpoint, decodeCheckpoint } from '../../../src/journal/checkpoint.js';
 import { openStore } from '../../../src/store/store.js';
 import { crashImage, powerCutImage, temporaryDirectory } from '../../log/crash-image.js';
 import { Faults, openFailing } from '../../log/failing-disk.js';
@@ -19,7 +19,7 @@ describe('journal file gone', () => {
    * Returns a crash image of two logs. The first log's records are only in the first journal file that recovery needs.
    */
   async function image(rolls: number): Promise<{ path: string; firstFile: string }> {
-    const directory = `${temporaryDirectory()}/store`;
+    const directory = `${temporaryDirectory({ onDisk: false })}/store`;
     const store = await openStore(directory, OPTIONS);
     const first = await store.openLog('first', 0);
     const second = await store.openLog('second', 0);
@@ -36,7 +36,7 @@ describe('journal file gone', () => {
 
   test('a store with an intact journal opens with all its records', async () => {
     const { path } = await image(2);
-    const store = await openStore(path);
+    const store = await openStore(path, OPTIONS);
     expect((await store.openLog('first', 0)).end).toBe(4);
     await store.close();
   });
@@ -45,7 +45,7 @@ describe('journal file gone', () => {
     const { path, firstFile } = await image(2);
     rmSync(firstFile);
     expect(readdirSync(join(path, 'journal')).length).toBeGreaterThan(1);
-    await expect(openStore(path)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
+    await expect(openStore(path, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
   });
 
   test.each([0, 2])(
@@ -55,7 +55,7 @@ describe('journal file gone', () => {
       const bytes = readFileSync(firstFile);
       bytes.fill(0, 0, 8 * KIB);
       writeFileSync(firstFile, bytes);
-      await expect(openStore(path)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
+      await expect(openStore(path, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
     },
   );
 });
@@ -86,7 +86,7 @@ describe('lost journal file', () => {
 
   /** Returns the image of a store that was opened twice. The second run's records are only in the journal. */
   async function image(checkpoints = 0): Promise<string> {
-    const directory = join(temporaryDirectory(), 'store');
+    const directory = join(temporaryDirectory({ onDisk: false }), 'store');
     await append(directory, 1);
     const store = await openStore(directory, OPTIONS);
     const log = await store.openLog('t', 0);
@@ -139,7 +139,7 @@ describe('lost journal file', () => {
   async function rolledImage(
     modes: readonly ('sync' | 'none')[] = ['sync'],
   ): Promise<{ path: string; last: string; end: number }> {
-    const directory = join(temporaryDirectory(), 'store');
+    const directory = join(temporaryDirectory({ onDisk: false }), 'store');
     const store = await openStore(directory, OPTIONS);
     const log = await store.openLog('t', 0);
     const other = await store.openLog('other', 0, { flush: modes.at(-1)! });
@@ -219,7 +219,7 @@ describe('lost journal file', () => {
   });
 
   test("a store opens after a crash between an opening's first checkpoint and the start of the journal", async () => {
-    const directory = join(temporaryDirectory(), 'store');
+    const directory = join(temporaryDirectory({ onDisk: false }), 'store');
     await append(directory, 3);
     const faults = new Faults();
     let checkpoints = 0;
@@ -237,7 +237,7 @@ describe('lost journal file', () => {
   });
 
   test('the store is not usable until a checkpoint records that the journal has begun', async () => {
-    const directory = join(temporaryDirectory(), 'store');
+    const directory = join(temporaryDirectory({ onDisk: false }), 'store');
     await append(directory, 3);
     const faults = new Faults();
     let checkpoints = 0;
@@ -252,7 +252,7 @@ describe('lost journal file', () => {
   });
 
   test.each(LOSSES)('after a clean stop a journal file that is %s is not an error', async (_, lose) => {
-    const path = join(temporaryDirectory(), 'store');
+    const path = join(temporaryDirectory({ onDisk: false }), 'store');
     await append(path, 3);
     const { journalFile: before } = checkpointOf(path);
     lose(journalFile(path));
@@ -268,7 +268,7 @@ describe('lost journal file', () => {
       code: 'CORRUPT_JOURNAL',
       message: expect.stringContaining(join(crashed, 'journal')),
     });
-    const stopped = join(temporaryDirectory(), 'store');
+    const stopped = join(temporaryDirectory({ onDisk: false }), 'store');
     await append(stopped, 3);
     rmSync(join(stopped, 'journal'), { recursive: true });
     await append(stopped, 2);

@@ -14,7 +14,7 @@ const OPTIONS = { journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 
 
 /** Each log has one record that a checkpoint covers, and one that only the journal does. */
 async function directoryAfter(end: 'close' | 'kill'): Promise<string> {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, { ...OPTIONS, create: true });
   onTestFinished(() => store.close());
   const logs = await Promise.all(PARTITIONS.map((partition) => store.openLog('t', partition)));

@@ -23,9 +23,8 @@ const LOG_OPTIONS = { segmentBytes: MIB };
 const NOTHING = (): boolean => false;
 const EVERYTHING = (): boolean => true;
 
-async function open(path: string): Promise<Store> {
-  const store = await openStore(path, STORE_OPTIONS);
-  return store;
+function open(path: string, options = {}): Promise<Store> {
+  return openStore(path, { ...STORE_OPTIONS, ...options });
 }
 
 /** Appends `count` batches of one record each, whose values begin with their offsets. */
@@ -41,7 +40,7 @@ async function valuesOf(log: Log): Promise<string[]> {
   const values: string[] = [];
   for (let offset = log.start; offset < log.end; ) {
     const { records, nextOffset } = await log.read(offset);
-    for (const record of records) values.push(record.value!.toString().replaceAll('.', ''));
+    for (const record of records) values.push(record.value!.toString().replace(/\.+$/, ''));
     offset = nextOffset;
   }
   return values;
@@ -68,7 +67,7 @@ function damage(file: string, position: number): void {
 }
 
 test('everything acknowledged survives kill -9, without a checkpoint', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 500);
@@ -91,7 +90,7 @@ test('everything acknowledged survives kill -9, without a checkpoint', async () 
 });
 
 test('everything acknowledged survives a power cut that loses every byte the segments did not sync', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 100);
@@ -108,7 +107,7 @@ test('everything acknowledged survives a power cut that loses every byte the seg
 });
 
 test('an interrupted recovery starts over at the next opening', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 200, 10_000);
@@ -131,7 +130,7 @@ test('an interrupted recovery starts over at the next opening', async () => {
 });
 
 test('a torn write after the durable end is truncated, and the generation increases', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 20);
@@ -160,7 +159,7 @@ test('a torn write after the durable end is truncated, and the generation increa
 });
 
 test('corruption below the durable mark is never truncated: the range is reported and refused, and the rest is served', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 100);
@@ -199,7 +198,7 @@ test('corruption below the durable mark is never truncated: the range is reporte
 test.each([100, 50_000])(
   'a file that ends below the durable mark is damage, with batches of %i bytes',
   async (bytes) => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await open(path);
     const log = await store.openLog('t', 0, LOG_OPTIONS);
     await append(log, 1, 10_000);
@@ -221,7 +220,7 @@ test.each([100, 50_000])(
 );
 
 test('a sealed segment that is gone is damage, not an empty log', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 300, 10_000);
@@ -240,7 +239,7 @@ test('a sealed segment that is gone is damage, not an empty log', async () => {
 });
 
 test('a partition directory that is gone stops the store from opening', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   await append(await store.openLog('t', 0, LOG_OPTIONS), 3);
   const image = crashImage(path);
@@ -253,7 +252,7 @@ test('a partition directory that is gone stops the store from opening', async ()
 });
 
 test('indexes that are missing or do not match the log are rebuilt from it', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 300, 10_000);
@@ -274,7 +273,7 @@ test('indexes that are missing or do not match the log are rebuilt from it', asy
 });
 
 test('recovery falls back from an unreadable checkpoint to the previous one, if the journal reaches back that far', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 50);
@@ -292,7 +291,7 @@ test('recovery falls back from an unreadable checkpoint to the previous one, if 
 });
 
 test('an unreadable checkpoint is an error once journal files were recycled', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 50);
@@ -310,7 +309,7 @@ test('an unreadable checkpoint is an error once journal files were recycled', as
 });
 
 test('partitions without any checkpoint are an error, not a fresh start', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   await append(await store.openLog('t', 0, LOG_OPTIONS), 3);
   const image = crashImage(path);
@@ -320,7 +319,7 @@ test('partitions without any checkpoint are an error, not a fresh start', async 
 });
 
 test('a crash between the two renames of a checkpoint is survived', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   await append(await store.openLog('t', 0, LOG_OPTIONS), 30);
   const image = crashImage(path);
@@ -332,7 +331,7 @@ test('a crash between the two renames of a checkpoint is survived', async () => 
 });
 
 test('term and vote survive a crash as soon as they are reported durable', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await new Promise<void>((resolve) => log.saveHardState({ term: 7, vote: 2 }, resolve));
@@ -344,7 +343,7 @@ test('term and vote survive a crash as soon as they are reported durable', async
 });
 
 test('the term never lies below the last epoch of the log', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
   const builder = new BatchBuilder();
@@ -362,7 +361,7 @@ test('the term never lies below the last epoch of the log', async () => {
 test.each(['async', 'none'] as const)(
   'an unclean stop under flush %s is reported, with whether the page cache survived',
   async (flush) => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await open(path);
     const log = await store.openLog('t', 0, { ...LOG_OPTIONS, flush });
     await append(log, 50);
@@ -393,8 +392,9 @@ test.each([
 ])(
   'a truncation survives a crash at any point (%s)',
   async (_name, survives) => {
-    const path = temporaryDirectory();
-    const store = await open(path);
+    const path = temporaryDirectory({ onDisk: false });
+    const small = { journalFileBytes: MIB / 4 };
+    const store = await open(path, small);
     const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
     const add = (count: number, epoch: number): void => {
       for (let i = 0; i < count; i++) {
@@ -434,7 +434,7 @@ test.each([
     images.push({ image: path, allowed: [again] });
 
     for (const { image, allowed } of images) {
-      const reopened = await open(image);
+      const reopened = await open(image, small);
       const found = await reopened.openLog('t', 0, LOG_OPTIONS);
       expect(allowed).toContainEqual(await valuesOf(found));
       expect(found.recovery.damaged).toEqual([]);
@@ -448,7 +448,7 @@ test.each([
 );
 
 test('deleted records stay deleted after a crash', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 400, 10_000);

@@ -4,14 +4,16 @@
  * for a deleted key. COMPACTED_RUNS sets the number of seeds, and COMPACTED_SEED the first.
  */
 import { expect, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { decodeBatch } from '../../../src/record/decode.js';
 import { lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';
-import { Prng } from '../../../harness/prng.js';
+import { sized } from '../../size.js';
 import { CompactedReplica, firstWord } from './compacted-replica.js';
 
-const runs = Number(process.env['COMPACTED_RUNS'] ?? 8);
-const firstSeed = Number(process.env['COMPACTED_SEED'] ?? 1);
+const runs = Number(process.env['COMPACTED_RUNS'] ?? sized(3, 8));
+// Seeds 8 to 10 cover both retentions, damage on all three replicas at once, and a refused repair.
+const firstSeed = Number(process.env['COMPACTED_SEED'] ?? sized(8, 1));
 const STEPS = 60;
 const KEYS = 12;
 const DAY_MS = 86_400_000;

@@ -1,14 +1,14 @@
 /** A replica of a compacted log on a simulated disk, which tests append to, compact, corrupt, kill and repair. */
 import { expect } from 'vitest';
+import type { Prng } from '../../../harness/prng.js';
 import { readLostBatches } from '../../../src/cluster/repair/lost-batches.js';
 import { PeerBatches, type RepairPeer } from '../../../src/cluster/repair/peer-batches.js';
 import { systemEnvironment } from '../../../src/environment.js';
 import { VarveError } from '../../../src/errors.js';
 import { ByteRation } from '../../../src/log/compaction/byte-ration.js';
 import type { Log } from '../../../src/log/log.js';
-import { Store } from '../../../src/store/partition-store.js';
 import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
-import type { Prng } from '../../../harness/prng.js';
+import { Store } from '../../../src/store/partition-store.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
@@ -97,10 +97,11 @@ export class CompactedReplica {
   rot(random: Prng, others: readonly CompactedReplica[]): boolean {
     const isKept = ({ from, to }: LostOffsets): boolean =>
       others.every(({ rotten }) => rotten.every((other) => other.to <= from || to <= other.from));
-    const batches = this.#batches().filter(isKept);
+    const all = this.#batches();
+    const batches = all.filter(isKept);
     if (batches.length === 0) return false;
     const { path, position, size, from, to } = random.pick(batches);
-    const inFile = this.#batches().filter((batch) => batch.path === path);
+    const inFile = all.filter((batch) => batch.path === path);
     const whole = { from: inFile[0]!.from, to: inFile.at(-1)!.to };
     if (random.chance(0.2) && isKept(whole)) {
       for (const batch of inFile) this.#fileSystem.flipBits(path, batch.position + 17, 4);

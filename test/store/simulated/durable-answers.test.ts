@@ -4,13 +4,14 @@
  */
 import { expect, test } from 'vitest';
 import type { Log } from '../../../src/log/log.js';
-import { Store } from '../../../src/store/partition-store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
+import { Store } from '../../../src/store/partition-store.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { PromptScheduler, SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
 
+const OPTIONS = { create: true, journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 };
 const STEPS_MAX = 1000;
 
 class Machine {
@@ -44,7 +45,7 @@ class Machine {
 }
 
 async function open(disk: TwinDisk, bootId: string): Promise<Log> {
-  const store = await Store.open({ disk, path: '/twin', bootId }, { create: true, checkpointIntervalMs: 3_600_000 });
+  const store = await Store.open({ disk, path: '/twin', bootId }, OPTIONS);
   return store.openLog('events', 0, { replicated: true, topicId: 'a'.repeat(32) });
 }
 

@@ -11,6 +11,7 @@ import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { encodeEmptyBatch, hasRemovedMarkersAt, isEmptyAt } from '../../../src/record/empty-batch.js';
 import { baseOffsetAt, isControlAt, stampBatch } from '../../../src/record/record-batch.js';
 import { encodeMarker, type TransactionResult } from '../../../src/record/transaction-marker.js';
+import { sized } from '../../size.js';
 import { CompactedReplica } from './compacted-replica.js';
 
 /** A leader's log with one offset per batch, and the values that a read-committed consumer must end up with. */
@@ -177,7 +178,7 @@ test('a repair does not join transactional records to a part of the log whose ma
 
 test('replicas that compact independently and catch up from each other agree on what was committed', async () => {
   let restarts = 0;
-  for (let seed = 1; seed <= Number(process.env['MARKER_RUNS'] ?? 3); seed++) {
+  for (let seed = 1; seed <= Number(process.env['MARKER_RUNS'] ?? sized(2, 3)); seed++) {
     const random = new Prng(seed);
     const history = new History();
     const replicas = [await history.replica(1), await history.replica(2), await history.replica(3)];

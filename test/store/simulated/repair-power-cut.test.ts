@@ -3,19 +3,20 @@
  * damaged segment or the complete new one. REPAIR_CUTS sets the number of seeds, and REPAIR_SEED the first.
  */
 import { afterEach, expect, test, vi } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import { VarveError } from '../../../src/errors.js';
 import type { BatchSource, Log } from '../../../src/log/log.js';
-import { Store } from '../../../src/store/partition-store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';
-import { Prng } from '../../../harness/prng.js';
+import { Store } from '../../../src/store/partition-store.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { type Choose, TwinFile } from '../../../torture/twin/twin-file.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
+import { sized } from '../../size.js';
 import { wallClock } from '../../wall-clock.js';
 
-const seeds = Number(process.env['REPAIR_CUTS'] ?? 6);
+const seeds = Number(process.env['REPAIR_CUTS'] ?? sized(3, 6));
 const firstSeed = Number(process.env['REPAIR_SEED'] ?? 1);
 const CRASHES_PER_SEED = 6;
 const BATCHES = 90;

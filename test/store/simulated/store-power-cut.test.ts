@@ -4,16 +4,17 @@
  * and TWIN_SEED the first.
  */
 import { afterEach, expect, test, vi } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import type { Log } from '../../../src/log/log.js';
 import { Store } from '../../../src/store/partition-store.js';
-import { Prng } from '../../../harness/prng.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { type Choose, TwinFile } from '../../../torture/twin/twin-file.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
+import { sized } from '../../size.js';
 import { wallClock } from '../../wall-clock.js';
 
-const seeds = Number(process.env['TWIN_CUTS'] ?? 15);
+const seeds = Number(process.env['TWIN_CUTS'] ?? sized(6, 15));
 const firstSeed = Number(process.env['TWIN_SEED'] ?? 1);
 const CRASHES_PER_SEED = 5;
 const OUTSTANDING = 4;

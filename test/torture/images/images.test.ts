@@ -3,17 +3,18 @@
 // number.
 import { afterAll, expect, test } from 'vitest';
 import { Tally } from '../../../torture/images/campaign.js';
-import { cutOperation, OPERATIONS, type Operation } from '../../../torture/images/operations.js';
-import { imageFailureText, tallyTable } from '../../../torture/images-report.js';
-import { cutCompaction } from './compaction-images.js';
 import type { ImageKind } from '../../../torture/images/image-kinds.js';
+import { cutOperation, OPERATIONS, type Operation } from '../../../torture/images/operations.js';
 import { Scratch } from '../../../torture/images/scratch.js';
-import { cutTransactions } from './transaction-images.js';
 import { WORKLOADS } from '../../../torture/images/workloads.js';
+import { imageFailureText, tallyTable } from '../../../torture/images-report.js';
+import { sized } from '../../size.js';
 import { fastDirectory } from '../../temporary-directory.js';
+import { cutCompaction } from './compaction-images.js';
+import { cutTransactions } from './transaction-images.js';
 
 /** The number of crash images per operation. */
-const images = Number(process.env['IMAGES'] ?? 6);
+const images = Number(process.env['IMAGES'] ?? sized(3, 6));
 const seed = Number(process.env['IMAGES_SEED'] ?? 1);
 const only = process.env['IMAGES_OPERATION'];
 const kinds = process.env['IMAGES_KIND'] ? ([process.env['IMAGES_KIND']] as ImageKind[]) : undefined;

@@ -4,10 +4,11 @@
  * seed.
  */
 import { expect, test } from 'vitest';
-import { runDiskSequence } from './disk-sequence.js';
+import { sized } from '../../size.js';
 import { runStoreSequence } from '../../store/simulated/store-sequence.js';
+import { runDiskSequence } from './disk-sequence.js';
 
-const sequences = Number(process.env['TWIN_SEQUENCES'] ?? 60);
+const sequences = Number(process.env['TWIN_SEQUENCES'] ?? sized(30, 60));
 const firstSeed = Number(process.env['TWIN_SEED'] ?? 1);
 
 /** @returns the summed coverage counts of the sequences */
