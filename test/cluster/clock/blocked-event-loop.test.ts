@@ -9,7 +9,7 @@ import { FrameType } from '../../../src/rpc/protocol.js';
 import { batchOf, sleep, startCluster, until } from '../harness.js';
 
 const PROGRAM = fileURLToPath(new URL('../../../dist/src/cli/main.js', import.meta.url));
-const ELECTION_MS = 500;
+const ELECTION_MS = 1000;
 
 function standStill(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -56,7 +56,7 @@ test('a follower that was stopped for longer than its election timeout does not 
   for (let i = 0; i < 3; i++) {
     child.kill('SIGSTOP');
     // The pause exceeds the follower's election timeout, but not the connection's idle timeout.
-    await sleep(2.2 * ELECTION_MS);
+    await sleep(1.8 * ELECTION_MS);
     child.kill('SIGCONT');
     const base = await client.produce(batchOf(`${i}`));
     await until('the follower goes on', async () => (await follower()).logEnd > base);

@@ -147,7 +147,7 @@ test.each([
   const { runtime } = cluster;
   if (isListening) await runtime.transport.listen({ ...local(port), onStream() {} });
   await cluster.leader();
-  const options = { brokers: [`127.0.0.1:${cluster.node(1).port}`], requestTimeoutMs: 3000 };
+  const options = { brokers: [`127.0.0.1:${cluster.node(1).port}`], requestTimeoutMs: 1000 };
   const timeout = { code: 'TIMEOUT', message: expect.stringMatching(`advertised address.* 127.0.0.1:${port}`) };
   await Promise.all([
     expect(closed(new Admin(options, runtime)).listOffsets('events', 0, 'latest')).rejects.toMatchObject(timeout),
@@ -158,7 +158,7 @@ test.each([
     ),
     // This record expires while the first attempt to connect is still going on.
     expect(
-      closed(new Producer({ ...options, requestTimeoutMs: 60_000, deliveryTimeoutMs: 3000 }, runtime)).send({
+      closed(new Producer({ ...options, requestTimeoutMs: 60_000, deliveryTimeoutMs: 1000 }, runtime)).send({
         topic: 'events',
         value: 'a',
       }),

@@ -17,7 +17,7 @@ describe('cluster without space', () => {
   test.skipIf(noSmallDisk)(
     'a cluster whose disks are all full deletes topics and records, and then accepts records again',
     async () => {
-      const disks = await Promise.all([1, 2, 3].map(() => smallDisk(32 * MIB)));
+      const disks = await Promise.all([1, 2, 3].map(() => smallDisk(24 * MIB)));
       const store = { journalFileBytes: MIB, journalMaxBytes: 4 * MIB, reserveBytes: 4 * MIB };
       const cluster = await startCluster(3, (id) => ({
         dataDirectory: join(disks[id - 1]!, 'node'),

@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import { BatchBuilder, decodeRead, type Partition, readBatchHeader, stampLogAppendTime } from '../../../src/main.js';
 import { completeBatch } from '../../../src/record/batch-header.js';
 import { codecFor } from '../../../src/record/codecs.js';
 import { COMPRESSIONS, type Compression } from '../../../src/record/types.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { Prng } from '../../../harness/prng.js';
-import { eventually, simulateCluster, until } from '../harness.js';
+import { eventually, simulateCluster, startCluster, until } from '../harness.js';
 import {
   code,
   denseCluster,
@@ -91,7 +91,9 @@ test('forwarded appends are compressed, and a frame may be reused at once', asyn
 });
 
 test('log append time is kept, and a wrong max timestamp is corrected', async () => {
-  const partition = await onLeader(await denseCluster(1, { compression: 'gzip' }));
+  // A lookup by timestamp decompresses on a real thread, so this test needs the real clock.
+  const topics = [{ name: 'events', offsets: 'dense', compression: 'gzip' }];
+  const partition = await onLeader(await startCluster(1, { topics }));
   const [wrong, stamped] = [batchOf('none', 'a', 'b'), batchOf('none', 'c')];
   wrong.writeBigInt64BE(-1n, 35);
   stampLogAppendTime(stamped, 5000);
