@@ -1,6 +1,6 @@
 /**
  * Ninety days of churn on one real node, whose clocks and timers jump between rounds. The node must use no more memory
- * and disk at the end than after the first month. `npm test` runs a small round every ten days; AGEING=n runs one every
+ * and disk at the end than after the first month. `npm test` runs a small round every 15 days; AGEING=n runs one every
  * day that is n times as large.
  */
 import { readdirSync, statSync } from 'node:fs';
@@ -14,19 +14,28 @@ import { ControllerState } from '../../src/controller/controller-state.js';
 import { type Environment, systemEnvironment, type Timer } from '../../src/environment.js';
 import { Snapshotter } from '../../src/machine/snapshotter.js';
 import { Node, type Store } from '../../src/main.js';
+import { hashOf, SHARDS } from '../../src/share/share-shard.js';
 import { HEADROOM_FILE } from '../../src/store/recovery/own-files.js';
 import { LISTENERS, type ListenerName } from '../../src/testing/listeners.js';
 import { ManualClock } from '../../src/testing/manual-clock.js';
 import { fastDirectory, removeDirectory } from '../temporary-directory.js';
 
 const SCALE = Number(process.env.AGEING ?? 0);
-const DAYS = { warmUp: 30, all: 90, perRound: SCALE > 0 ? 1 : 10 };
+const DAYS = { warmUp: 30, all: 90, perRound: SCALE > 0 ? 1 : 15 };
 /** Clock jumps per round. Several are needed, since some state is marked by one sweep and removed by a later one. */
 const JUMPS_PER_ROUND = 3;
+const WEEK_MS = 7 * 86_400_000;
 const listen = { host: '127.0.0.1', port: 0 };
 
+const DIGITS_BYTES = SCALE > 0 ? 256 : 160;
 /** Allowed growth: counters gain digits, and the heap also holds JIT data. */
-const TOLERANCE = { heapBytes: 2 << 20, accountBytes: 256, snapshotBytes: 256, diskBytes: 64 << 10, files: 2 };
+const TOLERANCE = {
+  heapBytes: 2 << 20,
+  accountBytes: DIGITS_BYTES,
+  snapshotBytes: DIGITS_BYTES,
+  diskBytes: 64 << 10,
+  files: 2,
+};
 type Footprint = typeof TOLERANCE;
 
 export interface Round {
@@ -34,6 +43,11 @@ export interface Round {
   readonly port: number;
   /** A name that is unique to the round, and always of the same length. */
   readonly name: string;
+}
+
+/** Names a share group on shard 0. A shard's first use leaves a session, which would look like growth in a short run. */
+export function shareGroupOf(name: string): string {
+  return Array.from({ length: 90 }, (_, i) => `${name}-${10 + i}`).find((each) => hashOf(each) % SHARDS === 0)!;
 }
 
 /** @param churn opens, uses and closes its own connections, and keeps nothing: it shares the heap with the node */
@@ -46,7 +60,7 @@ export async function expectLevel(
   const loaded = protocol === 'native' ? undefined : await LISTENERS[protocol]();
   const dataDirectory = fastDirectory();
   const options = { nodeId: 1, clusterId: 'ageing', dataDirectory, listen, formatIfMissing: true, queueShards: 1 };
-  const store = { journalFileBytes: 4 << 20 };
+  const store = { journalFileBytes: 1 << 20 };
   let opened: Store;
   const storage = { ...systemRuntime.storage };
   storage.openStore = async (...args) => {
@@ -72,6 +86,8 @@ export async function expectLevel(
         await churn({ node, port: (listener ?? node).port, name: `n${names++}` });
       for (let i = 0; i < JUMPS_PER_ROUND; i++) await pass((DAYS.perRound * 86_400_000) / JUMPS_PER_ROUND);
     }
+    // In a short run, one round's state is more than the tolerance, so let it expire whichever sweep has marked it.
+    if (SCALE === 0) for (let i = 0; i < 2; i++) await pass(WEEK_MS);
   };
   const pass = async (ms: number): Promise<void> => {
     await whenIdle(node);

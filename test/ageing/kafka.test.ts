@@ -5,7 +5,7 @@ import { ShareFetch, ShareGroupHeartbeat } from '../../src/brokers/kafka/protoco
 import { EndTxn, InitProducerId, TxnOffsetCommit } from '../../src/brokers/kafka/protocol/apis/transactions.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
 import { batchOf, fetchFrom, produce } from '../brokers/kafka/support/records.js';
-import { expectLevel } from './ageing.js';
+import { expectLevel, shareGroupOf } from './ageing.js';
 
 test("ninety days of Kafka connections, groups, transactional ids and topics do not grow a node's resource use", () =>
   expectLevel('kafka', async ({ node, port, name }) => {
@@ -27,9 +27,9 @@ test("ninety days of Kafka connections, groups, transactional ids and topics do 
     await send(groups.JoinGroup, 0, { groupId: name, sessionTimeoutMs: 45_000, protocolType: 'consumer', protocols });
     const member = { memberId: name, subscribedTopicNames: names, rebalanceTimeoutMs: 45_000, topicPartitions: [] };
     await send(groups.ConsumerGroupHeartbeat, 1, { groupId: `${name}-848`, ...member });
-    await send(ShareGroupHeartbeat, 1, { groupId: `${name}-share`, ...member });
+    await send(ShareGroupHeartbeat, 1, { groupId: shareGroupOf(name), ...member });
     const shared = names.map((each) => ({ topicId: node.partition(each, 0).topicId, partitions: [{}] }));
-    await send(ShareFetch, 2, { groupId: `${name}-share`, memberId: name, maxRecords: 1, topics: shared });
+    await send(ShareFetch, 2, { groupId: shareGroupOf(name), memberId: name, maxRecords: 1, topics: shared });
 
     for (const committed of [true, false]) {
       const transactionalId = `${name}-${committed}`;

@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest';
-import { hashOf, SHARDS } from '../../src/share/share-shard.js';
 import { TestClient } from '../brokers/rocketmq/client.js';
 import { GrpcClient, texts } from '../brokers/rocketmq/grpc-client.js';
-import { expectLevel } from './ageing.js';
+import { expectLevel, shareGroupOf } from './ageing.js';
 
 test("ninety days of RocketMQ connections, groups, timers, transactions and topics do not grow a node's resource use", () =>
   expectLevel('rocketmq', async ({ node, port, name }) => {
@@ -18,9 +17,7 @@ test("ninety days of RocketMQ connections, groups, timers, transactions and topi
     expect(responses.map(({ code }) => code)).toEqual([0, 0, 0, 0, 0]);
     expect(await client.lock(name, name, name, [0])).toEqual([0]);
     await client.read(name, 2);
-    // Keep all groups on one shard: a shard's first use leaves a session, which would look like growth in a short run.
-    const group = Array.from({ length: 90 }, (_, i) => `${name}-${10 + i}`).find((each) => hashOf(each) % SHARDS === 0);
-    expect(texts(await grpc.take(name, 1, { group: { name: group }, isRenewed: true }))).toEqual(['now']);
+    expect(texts(await grpc.take(name, 1, { group: { name: shareGroupOf(name) }, isRenewed: true }))).toEqual(['now']);
     client.socket.destroy();
     grpc.http2.destroy();
     await node.cluster.deleteTopic(name);
