@@ -91,7 +91,7 @@ export const storeMutants = [
     says: 'a thinned index forgets the timestamps that a truncation needs',
     file: 'src/segment/segment-indexes.ts',
     changes: [['if (time >= 0) times.append', 'if (time < -1) times.append']],
-    killer: { files: ['test/store/recovery/durable-mark.test.ts'], test: 'stay right' },
+    killer: { files: ['test/store/recovery/durable-mark.test.ts'], test: 'stay right', env: { MARK_SEEDS: '4' } },
   },
   {
     name: 'index-entries-not-written',

@@ -1,8 +1,8 @@
 // Failed syncs and writes, and running out of file descriptors.
-import { existsSync, mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, renameSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { PoweredDisk, whyNoPowerCut } from '../../harness/power/powered-disk.js';
+import { cutPower, PoweredDisk, whyNoPowerCut } from '../../harness/power/powered-disk.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { journalFileName } from '../../src/disk/journal-format.js';
 import { openDisk } from '../../src/disk/native-disk.js';
@@ -96,7 +96,7 @@ describe('bytes that a failed sync lost', async () => {
       const { end } = again.log;
       expect(end).toBeGreaterThanOrEqual(accepted);
       await again.store.close();
-      writeFileSync('/proc/sys/vm/drop_caches', '3');
+      await cutPower([{ disk, machine: { pause: () => {}, kill: async () => {} } }]);
 
       const after = await open();
       expect(after.log).toMatchObject({ start: 0, end, health: 'sound' });
