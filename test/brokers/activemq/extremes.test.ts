@@ -2,6 +2,7 @@
 import { deflateSync } from 'node:zlib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Pacer } from '../../../src/main.js';
+import { sized } from '../../size.js';
 import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
 import { queue, topic } from './openwire-client.js';
 import { sharedBroker } from './shared-broker.js';
@@ -52,7 +53,7 @@ test.each(seeds(1))('extreme STOMP requests are handled in paced steps, seed %d'
   const expectPaced = watchEngine();
   const [producer, subscriber] = [await broker.stomp(), await broker.stomp()];
   const names = (last = '') => repeats(100, (i) => `/${i % 2 ? 'queue' : 'topic'}/s${seed}.${i % 8}${last}`).join();
-  const subscriptions = count(30);
+  const subscriptions = count(sized(8, 30));
   for (let id = 0; id < subscriptions; id++) {
     const headers = {
       id,
@@ -91,15 +92,11 @@ test.each(seeds(1))('extreme OpenWire requests are handled in paced steps, seed 
   const compressed = () => {
     const body = compressible(32 * MIB);
     const length = int(Math.min(body.length, pick([1, 4 * MIB, 32 * MIB])));
-    return pick([
-      { destination: names(2), content: Buffer.concat([length, deflateSync(body)]), compressed: true },
-      {
-        destination: names(2),
-        content: deflateSync(Buffer.concat([length, body])),
-        compressed: true,
-        type: 'TextMessage',
-      },
+    const { deflate, ...fields } = pick([
+      { destination: names(2), deflate: () => Buffer.concat([length, deflateSync(body)]) },
+      { destination: names(2), deflate: () => deflateSync(Buffer.concat([length, body])), type: 'TextMessage' },
     ]);
+    return { ...fields, content: deflate(), compressed: true };
   };
   const nested = () => {
     const items = count(MIB - 1000);

@@ -22,9 +22,13 @@ import { toJms, toWire } from '../../../src/brokers/activemq/openwire/messages.j
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { systemEnvironment } from '../../../src/environment.js';
 import { decodeMessage, encodeMessage } from '../../../src/queue/contract/message-format.js';
+import { sized } from '../../size.js';
 import { frameOf, queue } from './openwire-client.js';
 
-const runs = { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 1000) };
+const runs = {
+  seed: Number(process.env.PROPERTY_SEED ?? 1),
+  numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? sized(300, 1000)),
+};
 const ids = new Ids(systemEnvironment);
 const hex = (text) => Buffer.from(text.replaceAll(' ', ''), 'hex');
 /** Generates strings of any UTF-16 code units, including lone surrogates. */

@@ -3,12 +3,13 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Client } from '../../../src/brokers/activemq/jms/client.js';
 import { routerOf } from '../../../src/brokers/activemq/jms/router.js';
-import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
 import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
 import { Node } from '../../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
 import { until } from '../../cluster/harness.js';
+import { sized } from '../../size.js';
 import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
 import { frameOf, OpenWireClient, queue, textOf, topic } from './openwire-client.js';
 
@@ -26,7 +27,7 @@ beforeAll(async () => {
     dataDirectory,
     listen: { host: '127.0.0.1', port: 0 },
     formatIfMissing: true,
-    store: { journalFileBytes: 4 * 2 ** 20 },
+    store: { journalFileBytes: 2 ** 20 },
     machines: queueMachines({ sessionTimeoutMs: 120_000 }),
     authorize: ({ names, operation, resource }) =>
       names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
@@ -364,7 +365,10 @@ test('no sequence of commands breaks the broker or loses a message that was not 
       await Promise.allSettled(commands.map((each) => client.request(each)));
       client.socket.destroy();
     }),
-    { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 1000) / 50 },
+    {
+      seed: Number(process.env.PROPERTY_SEED ?? 1),
+      numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? sized(400, 1000)) / 50,
+    },
   );
   await until('all is given back', async () => {
     const { consumers, unacknowledged } = await stats('fuzz.kept');

@@ -31,7 +31,7 @@ export function sharedBroker() {
   beforeAll(async () => {
     const node = await Node.start({
       ...{ nodeId: 1, clusterId: 'test', dataDirectory, listen: { host: '127.0.0.1', port: 0 }, formatIfMissing: true },
-      store: { journalFileBytes: 4 * 2 ** 20 },
+      store: { journalFileBytes: 2 ** 20 },
       machines: queueMachines({ sessionTimeoutMs: 120_000 }),
       onEvent: ({ level, event }) => void (level !== 'info' && broker.events.push(event)),
     });

@@ -5,12 +5,13 @@
 import amqp from 'amqplib';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
-import { listenOpenWire, listenStomp, startStomp } from '../../../src/exports/activemq.js';
 import { decodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { listenOpenWire, listenStomp, startStomp } from '../../../src/exports/activemq.js';
 import { listenAmqp } from '../../../src/exports/amqp.js';
 import { Node } from '../../../src/main.js';
 import { MAX_BODY_BYTES, openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
 import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
+import { sized } from '../../size.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 import { OpenWireClient, queue as queueOf } from './openwire-client.js';
 
@@ -21,7 +22,7 @@ let engine: QueueEngine;
 beforeAll(async () => {
   node = await Node.start({
     ...{ nodeId: 1, clusterId: 'test', dataDirectory, listen: { host: '127.0.0.1', port: 0 }, formatIfMissing: true },
-    store: { journalFileBytes: 4 * 2 ** 20 },
+    store: { journalFileBytes: 2 ** 20 },
     machines: queueMachines({ sessionTimeoutMs: 120_000 }),
     // Anonymous clients have all rights.
     authorize: ({ names, resource }) => names.length === 0 || resource?.name === 'permitted',
@@ -163,7 +164,7 @@ test.each(['1.0', '1.1', '1.2'])('in %s, well-formed frames with random headers 
   const commands = ['SEND', 'SEND', 'SEND', 'SUBSCRIBE', 'UNSUBSCRIBE', 'ACK', 'NACK', 'BEGIN', 'COMMIT', 'ABORT'];
   let last = {};
   const answers = new Set<string>();
-  for (let receipt = 0; receipt < Number(process.env.VARVE_FUZZ_RUNS ?? 1000) / 10; receipt++) {
+  for (let receipt = 0; receipt < Number(process.env.VARVE_FUZZ_RUNS ?? sized(500, 1000)) / 10; receipt++) {
     const command = random.pick(commands);
     const headers = { receipt, id: random.below(3), destination: random.pick(places), ack: 'client' };
     if (command.endsWith('ACK')) Object.assign(headers, last, { id: last['ack'] });

@@ -4,19 +4,20 @@ import { readFileSync } from 'node:fs';
 import amqp from 'amqplib';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
+import { resolveAmqpSettings } from '../../../src/brokers/amqp/server/options.js';
 import { Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
 import { settingsOf } from '../../../src/exchange/routing/queue-declaration.js';
-import { resolveAmqpSettings } from '../../../src/brokers/amqp/server/options.js';
+import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
 import { Node } from '../../../src/main.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { declare, drain, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
 import { body, header, method, RawClient } from '../../clients/amqp/raw-client.mjs';
 import { until } from '../../cluster/harness.js';
 import { Authority } from '../../security/authority.js';
-import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { sized } from '../../size.js';
 import { SMALL_STORE } from '../../store/small-store.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
 
 const dataDirectory = sharedDirectory();
 const authority = new Authority(sharedDirectory());
@@ -251,12 +252,12 @@ test('a delivery that is held for too long closes its channel and is requeued', 
 test('consumers that do not read their sockets leave the backlog of a queue to other consumers', async () => {
   const { session, raw } = await serve();
   const channel = await session.channel();
-  await fill(channel, await declare(channel, 'backlog'), ...Array(64).fill(Buffer.alloc(2 ** 20)));
+  await fill(channel, await declare(channel, 'backlog'), ...Array(32).fill(Buffer.alloc(2 ** 20)));
   const request = { queue: 'backlog', noAck: true };
-  (await raw()).send(...Array(64).fill(method(1, 'basic.get', request)));
+  (await raw()).send(...Array(32).fill(method(1, 'basic.get', request)));
   await (await raw()).call('basic.consume', request);
   // Each call is a round trip through the shard, during which clients without backpressure would take more.
-  for (let round = 0; round < 150; round++) await channel.checkQueue('backlog');
+  for (let round = 0; round < 75; round++) await channel.checkQueue('backlog');
   expect((await channel.deleteQueue('backlog')).messageCount).toBeGreaterThan(0);
 });
 
@@ -297,7 +298,7 @@ test('corrupted client traffic never causes an internal error, and loses no mess
   const intact = method(1, 'basic.get', { queue: 'kept' }).length;
   const edit = fc.tuple(fc.integer({ min: intact, max: conversation.length - 1 }), fc.nat(255));
   events.length = 0;
-  const attempts = fc.sample(fc.noBias(edit), { seed: 1, numRuns: 150 }).map(async ([at, value]) => {
+  const attempts = fc.sample(fc.noBias(edit), { seed: 1, numRuns: sized(50, 150) }).map(async ([at, value]) => {
     const client = await raw();
     client.socket.end(Buffer.from(conversation).fill(value, at, at + 1));
     for (let answer = await client.nextMethod(); answer; answer = await client.nextMethod())

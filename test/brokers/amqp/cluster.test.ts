@@ -7,7 +7,8 @@ import { declare, publish, Session, subscribe, text } from '../../clients/amqp/a
 import { startCluster, until } from '../../cluster/harness.js';
 
 test('any node serves any queue, and nothing is confirmed without a majority', async () => {
-  const cluster = await startCluster(3, { topics: [], machines: queueMachines({ sessionTimeoutMs: 120_000 }) });
+  const machines = queueMachines({ sessionTimeoutMs: 120_000 });
+  const cluster = await startCluster(3, { topics: [], machines, heartbeatMs: 200, electionMs: 1000 });
   const [{ topology }] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 1 })));
   const listeners = await Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true })));
   const session = new Session(

@@ -1,7 +1,7 @@
 /** Which consumer gets which message. Three nodes run in this process, and new connections rotate among them. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { listenAmqp } from '../../../src/exports/amqp.js';
 import { Link } from '../../../src/brokers/amqp/server/link.js';
+import { listenAmqp } from '../../../src/exports/amqp.js';
 import { Engine } from '../../../src/queue/engine.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { hashOf, shardOf } from '../../../src/queue/shard/shard-commands.js';
@@ -27,7 +27,9 @@ let engine: Engine;
 let addresses: string[];
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(3, { topics: [], machines: queueMachines({ sessionTimeoutMs: 120_000 }) });
+  const machines = queueMachines({ sessionTimeoutMs: 120_000 });
+  // The long election timeout keeps a busy machine from moving leaders.
+  cluster = await TestCluster.start(3, { topics: [], machines, heartbeatMs: 250, electionMs: 5000 });
   [engine] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 2 })));
   const options = { guest: true, maxMessageBytes: 17 * MIB };
   addresses = await Promise.all(

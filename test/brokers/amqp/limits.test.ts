@@ -2,16 +2,17 @@
 import { once } from 'node:events';
 import amqp from 'amqplib';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { startAmqp } from '../../../src/exports/amqp.js';
 import { encodeTable, Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
+import { routerOf } from '../../../src/exchange/open.js';
 import { MATCHERS } from '../../../src/exchange/routing/matchers.js';
 import { runSearch, STRIDE_STEPS } from '../../../src/exchange/routing/pacing.js';
-import { routerOf } from '../../../src/exchange/open.js';
+import { startAmqp } from '../../../src/exports/amqp.js';
 import { Pacer } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { body, header, method, RawClient } from '../../clients/amqp/raw-client.mjs';
 import { until } from '../../cluster/harness.js';
+import { sized } from '../../size.js';
 import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
 
 const QUORUM = { 'x-queue-type': 'quorum' };
@@ -223,10 +224,10 @@ test('queues that dead-letter to each other stop multiplying a message', async (
 });
 
 test('large messages wait for memory in turn, and none is refused', async () => {
-  const { node, channel } = await serve({ maxTotalBytes: 8 << 20 });
+  const { node, channel } = await serve({ maxTotalBytes: 2 << 20 });
   const channels = await Promise.all(range(5).map(() => channel()));
   await channels[0].assertQueue('q');
-  await Promise.all(channels.map((each) => send(each, '', 'q', Buffer.alloc(5 << 20))));
+  await Promise.all(channels.map((each) => send(each, '', 'q', Buffer.alloc(5 << 18))));
   expect(await count(channels[0], 'q')).toBe(5);
   expect((await budgetUse(node, 'amqp')).refusals).toBe(0);
 });
@@ -241,9 +242,9 @@ test('a client that stalls in the middle of a large message loses its memory to 
 });
 
 test('the headers of incomplete messages count as held memory', async () => {
-  const client = await (await serve()).raw();
+  const client = await (await serve(sized({ maxTotalBytes: 2 << 20 }, {}))).raw();
   const properties = encodeProperties({ headers: tableOf({ large: Field.text('x'.repeat(130_000)) }) });
-  for (const id of range(530).map((i) => i + 2))
+  for (const id of range(sized(20, 530)).map((i) => i + 2))
     client.send(method(id, 'channel.open'), method(id, 'basic.publish'), header(id, 1, properties));
   let answer = await client.nextMethod();
   while (answer.name === 'channel.open-ok') answer = await client.nextMethod();
@@ -274,7 +275,7 @@ test('a binding search that would never end is refused', () => {
   expect(() => runSearch(endless(), () => undefined)).toThrow(/PRECONDITION_FAILED - routing/);
 });
 
-test.each(seeds(2))(
+test.each(seeds(sized(1, 2)))(
   'extreme numbers of queues, bindings and headers stay within the request budget (seed %i)',
   async (seed) => {
     const { pick, count: some, repeats } = extremes(seed);

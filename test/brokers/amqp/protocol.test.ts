@@ -2,9 +2,6 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Reader, Writer } from '../../../src/exchange/format/bytes.js';
-import { AmqpError } from '../../../src/exchange/format/errors.js';
-import { Field, NESTING_MAX, tableOf } from '../../../src/exchange/format/field-table.js';
 import {
   decodeContentHeader,
   decodeFrame,
@@ -13,7 +10,11 @@ import {
   messageBytes,
 } from '../../../src/brokers/amqp/protocol/frames.js';
 import { decodeMethod, METHODS, writeMethod } from '../../../src/brokers/amqp/protocol/methods.js';
+import { Reader, Writer } from '../../../src/exchange/format/bytes.js';
+import { AmqpError } from '../../../src/exchange/format/errors.js';
+import { Field, NESTING_MAX, tableOf } from '../../../src/exchange/format/field-table.js';
 import { decodeProperties, encodeProperties } from '../../../src/exchange/format/properties.js';
+import { sized } from '../../size.js';
 
 const require = createRequire(import.meta.url);
 const amqplib = require(join(dirname(require.resolve('amqplib')), 'lib/defs.js'));
@@ -89,7 +90,7 @@ test('short strings are encoded and decoded as by Buffer, whatever strings were 
     expect(bytes.subarray(1)).toEqual(Buffer.from(value, written));
     expect(new Reader(bytes).shortString(read)).toBe(bytes.toString(read, 1));
   });
-  fc.assert(property, { seed: 1, numRuns: 2000 });
+  fc.assert(property, { seed: 1, numRuns: sized(500, 2000) });
 });
 
 test('FrameWriter encodes every method as the schema table does', () => {
@@ -155,6 +156,7 @@ test('damaged bytes give a protocol error, or values that are safe to read', () 
     outcomes.accepted++;
     for (const value of Object.values(decoded)) if (value instanceof Map) [...value.values()].map(read);
   });
-  fc.assert(property, { seed: 1, numRuns: 8000 });
-  expect(Math.min(outcomes.refused, outcomes.accepted)).toBeGreaterThan(500);
+  const numRuns = sized(2000, 8000);
+  fc.assert(property, { seed: 1, numRuns });
+  expect(Math.min(outcomes.refused, outcomes.accepted)).toBeGreaterThan(numRuns / 16);
 });

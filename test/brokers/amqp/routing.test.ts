@@ -1,9 +1,10 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { Confirms } from '../../../src/brokers/amqp/server/confirms.js';
 import { NO_FIELDS } from '../../../src/exchange/format/field-table.js';
 import { MATCHERS } from '../../../src/exchange/routing/matchers.js';
 import { delayQueueName, qualify, unqualify } from '../../../src/exchange/routing/names.js';
-import { Confirms } from '../../../src/brokers/amqp/server/confirms.js';
+import { sized } from '../../size.js';
 
 const wordsOf = (key) => (key === '' ? [] : key.split('.'));
 
@@ -35,7 +36,7 @@ test.each([
       const expected = bindings.filter(({ key, stays }) => stays && matches(wordsOf(key), wordsOf(routingKey)));
       expect(matching(matcher, routingKey)).toEqual(expected.map(({ key }) => key).sort());
     });
-    fc.assert(property, { seed: 1, numRuns: 1500 });
+    fc.assert(property, { seed: 1, numRuns: sized(500, 1500) });
   },
 );
 
@@ -51,7 +52,7 @@ test('no queue name can refer to another virtual host, or to the queue of delaye
     expect(unqualify(qualify(vhost, name))).toEqual({ vhost, name });
     expect(qualify('/', delayQueueName(vhost))).not.toBe(delayQueueName(vhost));
   });
-  fc.assert(property, { seed: 1, numRuns: 1000 });
+  fc.assert(property, { seed: 1, numRuns: sized(300, 1000) });
 });
 
 test('a multiple confirm never covers a message whose result is unknown or different', () => {

@@ -5,23 +5,24 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { listenStomp } from '../../../src/exports/activemq.js';
-import { routerOf } from '../../../src/exchange/open.js';
-import { amqpMachines, listenAmqp } from '../../../src/exports/amqp.js';
+import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
 import { decodeProperties } from '../../../src/exchange/format/properties.js';
+import { routerOf } from '../../../src/exchange/open.js';
 import { qualify } from '../../../src/exchange/routing/names.js';
 import { fromRecord } from '../../../src/exchange/streams/records.js';
 import { topicNameFor } from '../../../src/exchange/streams/topics.js';
 import { beginSigning } from '../../../src/exchange/streams/user-signatures.js';
-import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
+import { listenStomp } from '../../../src/exports/activemq.js';
+import { amqpMachines, listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
 import { BatchBuilder, createBackup, decodeRead, Node, partitionOfKey, restoreBackup } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
-import { startBroker } from '../../../src/testing/main.js';
+import { controlsOf, startCluster } from '../../../src/testing/controls.js';
 import { TOPIC_PATTERN } from '../../../src/topic-name.js';
 import { declare, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
 import { until } from '../../cluster/harness.js';
-import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { sized } from '../../size.js';
 import { SMALL_STORE } from '../../store/small-store.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
 
 const STREAM = { 'x-queue-type': 'stream' };
 const FIRST = { arguments: { 'x-stream-offset': 'first' } };
@@ -76,14 +77,16 @@ function append(name, value, { index = 0, producer = undefined } = {}) {
 }
 
 test.skipIf(spawnSync('kcat', ['-V']).error)('kcat reads what amqplib has published, and the reverse', async () => {
-  const broker = await startBroker({ kafka: true, amqp: true, queues: [{ name: 'both', arguments: STREAM }] });
-  onTestFinished(() => broker.close());
+  const options = { kafka: true, amqp: true, queues: [{ name: 'both', arguments: STREAM }] };
+  const cluster = await startCluster(options, temporaryDirectory());
+  onTestFinished(() => cluster.close());
+  const addressOf = (listener) => `127.0.0.1:${cluster.nodeOf(1).listeners.get(listener).port}`;
   const kcat = (input, ...args) => {
-    const running = promisify(execFile)('kcat', ['-b', broker.kafka.brokers[0], '-t', 'both', ...args]);
+    const running = promisify(execFile)('kcat', ['-b', addressOf('kafka'), '-t', 'both', ...args]);
     running.child.stdin.end(input);
     return running;
   };
-  const session = new Session([new URL(broker.amqp.url).host], '');
+  const session = new Session([addressOf('amqp')], '');
   onTestFinished(() => session.close());
   const channel = await session.channel();
   await channel.bindQueue('both', 'amq.topic', '#');
@@ -95,7 +98,7 @@ test.skipIf(spawnSync('kcat', ['-V']).error)('kcat reads what amqplib has publis
   const [, second] = await (await subscribe(channel, 'both', FIRST)).take(2);
   expect([text(second), second.fields.routingKey]).toEqual(['from kcat', 'order.2']);
   expect(second.properties.headers).toEqual({ by: 'k', 'x-stream-offset': 1 });
-  await expect(broker.readQueue('both')).rejects.toThrow('use readTopic("both")');
+  await expect(controlsOf(cluster).readQueue('both')).rejects.toThrow('use readTopic("both")');
 });
 
 test('headers of every type survive a round trip through a stream, and are stored as text in the record', async () => {
@@ -127,7 +130,7 @@ test('any Kafka record converts to an AMQP message whose properties fit a frame'
     expect(properties.length).toBeLessThan(131_000);
     expect(routingKey.length).toBeLessThan(256);
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  fc.assert(property, { seed: 1, numRuns: sized(100, 300) });
 });
 
 test('consumers skip aborted transactions, and wait at open ones', async () => {
@@ -358,12 +361,13 @@ test('a binary record key is delivered in a header', () => {
 });
 
 test('a restored stream has its messages, its bindings and its own topic', async () => {
-  const channel = await open();
+  const source = await startAmqp();
+  onTestFinished(() => source.close());
+  const channel = await new Session(source.brokers, '').channel();
   await channel.bindQueue(await declare(channel, 'saved', STREAM), 'amq.direct', 'save');
   await publish(channel, 'amq.direct', 'save', 'before');
   const [directory, restored] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name));
-  withheld.clear();
-  await createBackup({ node, directory });
+  await createBackup({ node: source.node, directory });
   await restoreBackup({ directory, dataDirectory: restored, clusterId: 'restored' });
   const listen = { host: '127.0.0.1', port: 0 };
   const other = await Node.start({

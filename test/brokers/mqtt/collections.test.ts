@@ -5,10 +5,11 @@ import { FilterIndex } from '../../../src/brokers/mqtt/filter-index.js';
 import { Mailbox } from '../../../src/brokers/mqtt/mailbox.js';
 import { messageOf } from '../../../src/brokers/mqtt/messages.js';
 import { isFilter, matches } from '../../../src/brokers/mqtt/topics.js';
+import { sized } from '../../size.js';
 
 test('the deadline queue returns exactly the items that are due', () => {
   const [random, deadlines, model] = [new Prng(1), new Deadlines<number>(), new Map<number, number>()];
-  for (let now = 0; now < 2000; now++) {
+  for (let now = 0; now < sized(700, 2000); now++) {
     const [item, time] = [random.below(100), random.below(5) === 0 ? Infinity : now + random.below(200)];
     deadlines.set(item, time);
     model.set(item, time);
@@ -21,7 +22,7 @@ test('the filter index agrees with a linear scan of the filters', () => {
   const [random, index, all] = [new Prng(1), new FilterIndex(), [] as { filter: string }[]];
   const path = (levels: string[]) => Array.from({ length: 1 + random.below(3) }, () => random.pick(levels)).join('/');
   const sorted = (items: readonly { filter: string }[]) => items.map(({ filter }) => filter).sort();
-  for (let i = 0; i < 1000; i++) {
+  for (let i = 0; i < sized(400, 1000); i++) {
     const [item, topic] = [{ filter: path(['x', '$a', '', '+', '#']) }, path(['x', '$a', '']) || 'x'];
     if (all.length > random.below(80)) index.delete(all.splice(random.below(all.length), 1)[0]);
     if (isFilter(item.filter) && all.push(item)) index.add(item);

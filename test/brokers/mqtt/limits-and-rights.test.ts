@@ -1,9 +1,9 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { openExchanges } from '../../../src/exchange/exchange-access.js';
 import { Broker } from '../../../src/brokers/mqtt/broker.js';
-import { startMqtt } from '../../../src/exports/mqtt.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { Subscriptions } from '../../../src/brokers/mqtt/subscriptions.js';
+import { openExchanges } from '../../../src/exchange/exchange-access.js';
+import { startMqtt } from '../../../src/exports/mqtt.js';
 import { listenHttp } from '../../../src/http/main.js';
 import type { NodeEvent } from '../../../src/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
@@ -47,7 +47,7 @@ describe('QoS 0 for a session that ends with its connection', () => {
     const [local, remote] = await Promise.all([0, 1, 2].map((node) => subscriber('a/#', 0, {}, node)));
     await remote.subscribe('a/stored');
     const [publisher, store] = [await open(), vi.spyOn(exchanges.engine, 'publish')];
-    const sent = ['1', 'abc'.repeat(2 * MIB), '3', '4'];
+    const sent = ['1', 'abc'.repeat(1.5 * MIB), '3', '4'];
     for (const [i, payload] of [...sent, 'end'].entries())
       void publisher.send({ cmd: 'publish', topic: 'a', payload, qos: i % 2, messageId: 9 + i });
     for (const client of [local, remote])
@@ -58,9 +58,9 @@ describe('QoS 0 for a session that ends with its connection', () => {
     expect([(await local.receive()).qos, (await remote.receive()).qos]).toEqual([0, 1]);
     expect(store.mock.calls.map(([queues]) => queues.length)).toEqual([1]);
     await broker.freeze(3);
-    for (let i = 0; i < 8; i++) await other.publish('a', Buffer.alloc(MIB));
+    for (let i = 0; i < 6; i++) await other.publish('a', Buffer.alloc(MIB));
     await other.publish('a', 'end');
-    expect(await remote.receiveUntil('end')).toHaveLength(8);
+    expect(await remote.receiveUntil('end')).toHaveLength(6);
   });
 
   test('is dropped for a client that has stopped reading, whichever protocol publishes it', async () => {

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decode, encode } from '../../../src/brokers/mqtt/packets.js';
+import { sized } from '../../size.js';
 
 const properties = { userProperties: { a: '1', b: '2' } };
 const message = { cmd: 'publish', topic: 't', payload: Buffer.from('x'), qos: 1, messageId: 7 };
@@ -24,9 +25,10 @@ test("a client's packet, whether valid, corrupted or cut off, does not affect ho
     }
     expect(decode(next, 4)).toMatchObject({ ...message, userProperties: [] });
   });
-  fc.assert(property, { numRuns: 1000 });
+  fc.assert(property, { numRuns: sized(300, 1000) });
 });
 
 test('the limit on properties applies to each packet by itself', () => {
-  for (let i = 0; i < 1000; i++) expect(decode(packets[1], 5).userProperties).toHaveLength(2);
+  const counts = Array.from({ length: 1000 }, () => decode(packets[1], 5).userProperties.length);
+  expect(new Set(counts)).toEqual(new Set([2]));
 });

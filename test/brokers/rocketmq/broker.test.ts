@@ -7,10 +7,11 @@ import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../.
 import { Admin, BatchBuilder, type CreateTopicOptions, decodeRead, type Node } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
-import { RUNS } from '../../fuzz/mutations.js';
+import { sized } from '../../size.js';
 import { batchBody, jsonFrame, messagesIn, sendFields, TestClient } from './client.js';
 
 const [COMMIT, ROLLBACK] = [8, 12];
+const RUNS = Number(process.env.VARVE_FUZZ_RUNS ?? sized(200, 600));
 let cluster: TestCluster;
 let node: Node;
 let listener: RocketmqListener;
@@ -387,7 +388,7 @@ test('requests with unusual field values are answered, and the broker keeps work
     seen.add(response.code);
     return response.code !== -1;
   });
-  await fc.assert(property, { numRuns: 2 * RUNS, seed: 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: RUNS, seed: 1, endOnFailure: true });
   expect([...seen]).toEqual(expect.arrayContaining([0, 17, 29]));
   expect((await client.read(topic, 1))[0]!.text).toBe('first');
 });

@@ -1,14 +1,14 @@
 /** RocketMQ on three nodes in this process. */
 import { onTestFinished, test } from 'vitest';
-import { listenRocketmq, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { topicChanges } from '../../../src/cli/topic-spec.js';
+import { listenRocketmq, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import type { Node } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { startCluster, until } from '../../cluster/harness.js';
 import { sendFields, TestClient } from './client.js';
 
 test('a send needs the in-sync replicas of its topic, unless its replication is asynchronous, and a route needs a majority', async () => {
-  const cluster = await startCluster(3, { topics: [], machines: rocketmqMachines });
+  const cluster = await startCluster(3, { topics: [], machines: rocketmqMachines, heartbeatMs: 200, electionMs: 1000 });
   const [node] = cluster.nodes as [Node];
   await Promise.all(cluster.nodes.map((each) => openQueues(each, { shards: 1 })));
   const listener = await listenRocketmq(node);

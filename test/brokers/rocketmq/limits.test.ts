@@ -1,11 +1,12 @@
 /** The cost of requests, measured by the listener's counters, and the requests that it refuses. */
 import { deflateSync } from 'node:zlib';
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
-import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { GroupMachine } from '../../../src/brokers/rocketmq/storage/group-machine.js';
+import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import { BatchBuilder, decodePage } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { until } from '../../cluster/harness.js';
+import { sized } from '../../size.js';
 import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
 import { batchBody, type Frame, messagesIn, propertiesText, sendFields, TestClient } from './client.js';
 
@@ -37,12 +38,15 @@ function batchWith(properties: Record<string, string | number>): Buffer {
 }
 
 test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s throttle their client', async (topic) => {
-  const client = new TestClient(broker.port);
-  const body = deflateSync(Buffer.alloc(4_000_000));
-  expect(await codesOf(times(20, () => client.request(310, sendFields(topic, {}, ZLIB), body)))).toEqual([0]);
-  const { peakBytes } = await use();
-  expect(peakBytes).toBeGreaterThan(16 * MIB);
-  expect(peakBytes).toBeLessThan(80 * MIB);
+  const maxConnectionBytes = sized(1, 16) * MIB;
+  const own = await startRocketmq({ maxConnectionBytes });
+  onTestFinished(() => own.close());
+  const client = new TestClient(own.port);
+  const body = deflateSync(Buffer.alloc(maxConnectionBytes / 4 - 10_000));
+  expect(await codesOf(times(24, () => client.request(310, sendFields(topic, {}, ZLIB), body)))).toEqual([0]);
+  const { peakBytes } = await budgetUse(own.node, 'rocketmq');
+  expect(peakBytes).toBeGreaterThan(maxConnectionBytes);
+  expect(peakBytes).toBeLessThan(5 * maxConnectionBytes);
 });
 
 test('long polls at one offset share a read, and end with their connection', async () => {
@@ -65,8 +69,10 @@ test('long polls at one offset share a read, and end with their connection', asy
 test("another client's batches that inflate to many records are read a page at a time, without a gap", async () => {
   const { client, topic } = await setUp();
   const partition = broker.node.partition(topic, 0);
+  // A page of 4 MiB holds about 9,800 empty records.
+  const many = sized(11_000, 40_000);
   for (const [count, bytes] of [
-    [40_000, 0],
+    [many, 0],
     [3, 2 * MIB],
   ] as const) {
     const builder = new BatchBuilder();
@@ -78,7 +84,7 @@ test("another client's batches that inflate to many records are read a page at a
   expect(page.bytes).toBeLessThan(MIB + 1000);
   expect(page.nextOffset).toBe(page.records.length + 1);
   const messages = [];
-  for (let offset = 1; offset < 40_004; offset = messages.length + 1)
+  for (let offset = 1; offset < many + 4; offset = messages.length + 1)
     messages.push(...messagesIn((await client.pull(topic, offset, { maxMsgNums: 2 ** 30 })).body));
   expect(messages.every(({ offset }, i) => offset === i + 1)).toBe(true);
   const { body, properties } = messages.at(-1)!;
@@ -87,7 +93,8 @@ test("another client's batches that inflate to many records are read a page at a
 
 test('an expensive filter yields to the event loop between messages', async () => {
   const { client, topic } = await setUp();
-  await Promise.all(times(12, () => client.send(topic, 'x', { p: 'a'.repeat(4000) })));
+  const messages = sized(6, 12);
+  await Promise.all(times(messages, () => client.send(topic, 'x', { p: 'a'.repeat(4000) })));
   const subscription = `p LIKE '%${'a'.repeat(2000)}b'`;
   let [turns, isDone] = [0, false];
   const count = (): void => {
@@ -98,9 +105,9 @@ test('an expensive filter yields to the event loop between messages', async () =
   const before = await use();
   const { code, extFields } = await client.pull(topic, 0, { expressionType: 'SQL92', subscription });
   isDone = true;
-  expect([code, extFields.nextBeginOffset]).toEqual([20, '13']);
-  expect((await use()).steps - before.steps).toBeGreaterThan(12 * 7000);
-  expect(turns).toBeGreaterThanOrEqual(6);
+  expect([code, extFields.nextBeginOffset]).toEqual([20, `${messages + 1}`]);
+  expect((await use()).steps - before.steps).toBeGreaterThan(messages * 7000);
+  expect(turns).toBeGreaterThanOrEqual(messages / 2);
 });
 
 test('a request that the broker would not honour is refused, and not stored', async () => {
@@ -149,60 +156,63 @@ test("times come from the cluster's clock, not this node's", async () => {
   expect(messagesIn((await client.pull(topic, 1)).body)).toMatchObject([{ text: 'due', storedAt: ahead }]);
 });
 
-test.each(seeds(3))('extreme counts, repeats and compression stay within the budget: seed %i', async (seed) => {
-  const { pick, count, repeats, compressible } = extremes(seed);
-  const { client, topic } = await setUp();
-  const { msgId } = (await client.send(topic, deflateSync(compressible(MIB)), {}, ZLIB)).extFields;
-  const offset = `${BigInt(`0x${msgId!.slice(16)}`)}`;
-  const properties = (max: number) => Object.fromEntries(repeats(max, (i) => [i.toString(36), 1]));
-  const tags = () => repeats(6000, (i) => `t${i}`).join('||');
-  const kinds: (() => Parameters<TestClient['request']>)[] = [
-    () => [
-      310,
-      sendFields(pick([topic, '%RETRY%extreme']), properties(5000), ZLIB),
-      deflateSync(compressible(5 * MIB)),
-    ],
-    () => [310, sendFields(topic, { DELAY: 18 }, ZLIB), deflateSync(compressible(MIB))],
-    () => {
-      const message = batchWith(properties(pick([2, 5000])));
-      const batch = Buffer.concat(Array(count(Math.floor((4 * MIB) / message.length))).fill(message));
-      return [320, sendFields(topic, {}, { ...ZLIB, m: true }), deflateSync(batch)];
-    },
-    () => [
-      11,
-      {
-        consumerGroup: 'g',
-        topic,
-        queueId: 0,
-        queueOffset: 1,
-        maxMsgNums: count(2 ** 30),
-        sysFlag: 4,
-        subscription: pick(['*', tags()]),
+test.each(seeds(sized(1, 3)))(
+  'extreme counts, repeats and compression stay within the budget: seed %i',
+  async (seed) => {
+    const { pick, count, repeats, compressible } = extremes(seed);
+    const { client, topic } = await setUp();
+    const { msgId } = (await client.send(topic, deflateSync(compressible(MIB)), {}, ZLIB)).extFields;
+    const offset = `${BigInt(`0x${msgId!.slice(16)}`)}`;
+    const properties = (max: number) => Object.fromEntries(repeats(max, (i) => [i.toString(36), 1]));
+    const tags = () => repeats(6000, (i) => `t${i}`).join('||');
+    const kinds: (() => Parameters<TestClient['request']>)[] = [
+      () => [
+        310,
+        sendFields(pick([topic, '%RETRY%extreme']), properties(5000), ZLIB),
+        deflateSync(compressible(5 * MIB)),
+      ],
+      () => [310, sendFields(topic, { DELAY: 18 }, ZLIB), deflateSync(compressible(MIB))],
+      () => {
+        const message = batchWith(properties(pick([2, 5000])));
+        const batch = Buffer.concat(Array(count(Math.floor((4 * MIB) / message.length))).fill(message));
+        return [320, sendFields(topic, {}, { ...ZLIB, m: true }), deflateSync(batch)];
       },
-    ],
-    () => [33, { offset }],
-    () => [36, { offset, group: 'extreme', delayLevel: pick([-1, 18]) }],
-    () => [29, { topic, queueId: 0, timestamp: count(2 ** 41) }],
-    () => {
-      const subscriptionDataSet = [{ topic, subString: 'a' }];
-      return [
-        34,
-        {},
-        { clientID: 'c', consumerDataSet: repeats(1024, (i) => ({ groupName: `g${i}`, subscriptionDataSet })) },
-      ];
-    },
-    () => [34, {}, Buffer.from(`{"clientID":"c","x":[${'[],'.repeat(count(600_000))}0]}`)],
-    () => {
-      const mqSet = repeats(4096, (i) => ({ topic: pick([topic, `absent-${i}`]), brokerName: 'varve', queueId: 0 }));
-      return [pick([41, 42]), {}, { consumerGroup: 'g', clientId: 'c', mqSet }];
-    },
-  ];
-  for (const kind of kinds) {
-    const request = kind();
-    for (const code of await codesOf(times(count(6), () => client.request(...request))))
-      expect([0, 13, 14, 19, 20, 23, 29], `request ${request[0]}`).toContain(code);
-  }
-  expect((await new TestClient(broker.port).send(topic, 'last')).code).toBe(0);
-  client.socket.destroy();
-  await expectWithinBudget(broker.node, 'rocketmq');
-});
+      () => [
+        11,
+        {
+          consumerGroup: 'g',
+          topic,
+          queueId: 0,
+          queueOffset: 1,
+          maxMsgNums: count(2 ** 30),
+          sysFlag: 4,
+          subscription: pick(['*', tags()]),
+        },
+      ],
+      () => [33, { offset }],
+      () => [36, { offset, group: 'extreme', delayLevel: pick([-1, 18]) }],
+      () => [29, { topic, queueId: 0, timestamp: count(2 ** 41) }],
+      () => {
+        const subscriptionDataSet = [{ topic, subString: 'a' }];
+        return [
+          34,
+          {},
+          { clientID: 'c', consumerDataSet: repeats(1024, (i) => ({ groupName: `g${i}`, subscriptionDataSet })) },
+        ];
+      },
+      () => [34, {}, Buffer.from(`{"clientID":"c","x":[${'[],'.repeat(count(600_000))}0]}`)],
+      () => {
+        const mqSet = repeats(4096, (i) => ({ topic: pick([topic, `absent-${i}`]), brokerName: 'varve', queueId: 0 }));
+        return [pick([41, 42]), {}, { consumerGroup: 'g', clientId: 'c', mqSet }];
+      },
+    ];
+    for (const kind of kinds) {
+      const request = kind();
+      for (const code of await codesOf(times(count(6), () => client.request(...request))))
+        expect([0, 13, 14, 19, 20, 23, 29], `request ${request[0]}`).toContain(code);
+    }
+    expect((await new TestClient(broker.port).send(topic, 'last')).code).toBe(0);
+    client.socket.destroy();
+    await expectWithinBudget(broker.node, 'rocketmq');
+  },
+);

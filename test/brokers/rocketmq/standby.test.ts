@@ -1,16 +1,16 @@
 /** A client is connected to all three nodes, since each is a broker of its route. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startBroker, type TestBroker } from '../../../src/testing/main.js';
+import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import { until } from '../../cluster/harness.js';
 import { messagesIn, propertiesText, sendFields, TestClient } from './client.js';
 
-let broker: TestBroker;
-const portOf = (node: number): number => Number(broker.rocketmq.brokers[node - 1]!.split(':')[1]);
+let broker: EmbeddedRocketmq;
+const portOf = (node: number): number => Number(broker.brokers[node - 1]!.split(':')[1]);
 const connectAll = () => [1, 2, 3].map((node) => new TestClient(portOf(node))) as [TestClient, TestClient, TestClient];
 
 beforeAll(async () => {
   const topics = ['orders', 'keyed', 'requests'].map((name) => ({ name, partitions: 3 }));
-  broker = await startBroker({ nodes: 3, rocketmq: true, topics });
+  broker = await startRocketmq({ nodes: 3, topics });
 });
 afterAll(() => broker.close());
 
@@ -58,6 +58,7 @@ test('a consumer is a member until its last connection ends, and its heartbeats 
   await until('its end is noticed', async () => (await watcher.members('witness')).length === 0);
   expect(await watcher.members('team')).toEqual(['roamer', 'watcher']);
   // Each join causes one notification.
+  await until('it is told', () => watcher.notices.length >= 2);
   expect(watcher.notices).toHaveLength(2);
   await until('each is listed once', async () => {
     const { body } = await watcher.call(203, { consumerGroup: 'team' });

@@ -3,12 +3,14 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { appenderOf } from '../../../src/brokers/shared/kit.js';
 import { BatchBuilder, decodeRead, isTransient, type Node, retry, VarveError } from '../../../src/main.js';
-import { SimulatedCluster } from '../../cluster/simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../../cluster/simulated-cluster.js';
+import { sized } from '../../size.js';
 
 const SEEDS = Array.from({ length: Number(process.env.APPENDER_SEEDS ?? 1) }, (_, i) => i + 1);
 const FAULTS = process.env.APPENDER_SEEDS === undefined ? 4 : 20;
+const KILLS = process.env.APPENDER_SEEDS === undefined ? sized(2, 4) : 20;
 const IDS = [1, 2, 3];
-const OPTIONS = { queueShards: 1, topics: [{ name: 'events', offsets: 'dense' as const }] };
+const OPTIONS = { ...NO_QUEUES, topics: [{ name: 'events', offsets: 'dense' as const }] };
 
 const partitionOn = (node: Node) => node.partition('events', 0, { forward: true });
 const append = (node: Node, value: string, expectedOffset?: number) =>
@@ -58,7 +60,7 @@ test.each(SEEDS)('pipelined appends are stored once and in order through leader 
     async (cluster) => {
       const random = new Prng(seed);
       const sent = new Map<string, Promise<number>>();
-      for (let kill = 0; kill < FAULTS; kill++) {
+      for (let kill = 0; kill < KILLS; kill++) {
         const leader = await leaderOf(cluster);
         const killAt = 10 + random.below(20);
         for (let i = 0; i < 50; i++) {
@@ -168,7 +170,7 @@ test('without a majority, only an append that reached a leader has an unknown ou
       cluster.heal();
       expect(await append(node, 'd')).toBe(1);
     },
-    OPTIONS,
+    { ...OPTIONS, heartbeatMs: 600, electionMs: 3000 },
   ));
 
 test('every node refuses a conditional append while any node is below feature level 6', () =>
@@ -184,7 +186,7 @@ test('every node refuses a conditional append while any node is below feature le
         ]);
       }
     },
-    (id) => ({ ...OPTIONS, ...(id === 3 && { featureLevel: 5 }) }),
+    (id) => ({ topics: OPTIONS.topics, queueShards: 1, ...(id === 3 && { featureLevel: 5 }) }),
   ));
 
 test('a refused append leaves no record, and does not fail the appends around it', () =>

@@ -1,47 +1,66 @@
 /**
  * One large message goes to many subscribers of each protocol. A tenth of them never read it, and a tenth read slowly.
- * `BROADCAST_SUBSCRIBERS=1000 BROADCAST_MIB=10` is the full size. The node has its own process, so that its memory can be measured.
+ * `BROADCAST_SUBSCRIBERS=1000 BROADCAST_MIB=10` is the full size. With these variables the node has its own process,
+ * so that all of its memory can be measured.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import amqplib from 'amqplib';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { WebSocket } from 'ws';
 import { CreateTopics } from '../../../src/brokers/kafka/protocol/apis/admin.js';
 import { Fetch } from '../../../src/brokers/kafka/protocol/apis/data.js';
+import { listenHttp } from '../../../src/http/main.js';
 import { BatchBuilder } from '../../../src/main.js';
+import { queueMachines } from '../../../src/queue/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
+import { TestCluster } from '../../cluster/harness.js';
+import { removeDirectory } from '../../temporary-directory.js';
 import { OpenWireClient, topic } from '../activemq/openwire-client.js';
 import { RawClient } from '../kafka/support/client.js';
 import { produce } from '../kafka/support/records.js';
+import { ALL_MACHINES, DIALECTS } from './raw-clients.js';
 
 const MIB = 2 ** 20;
 const SUBSCRIBERS = Number(process.env['BROADCAST_SUBSCRIBERS'] ?? 20);
 const BODY = Buffer.alloc(Number(process.env['BROADCAST_MIB'] ?? 1) * MIB, 'varve');
 const MAX_RECORD_BYTES = 1_000_000;
 const STOMP_CONNECT = 'CONNECT\naccept-version:1.2\n\n\0';
-const folder = mkdtempSync(`${tmpdir()}/varve-`);
-let node: ReturnType<typeof spawn>;
-let ports: Record<string, number>;
+let pid = process.pid;
+let ports: Record<string, number> = {};
 
-beforeAll(async () => {
+beforeAll(() => (process.env['BROADCAST_SUBSCRIBERS'] === undefined ? startHere() : startProcess()));
+
+async function startHere() {
+  const machines = { ...ALL_MACHINES, ...queueMachines({ sessionTimeoutMs: 120_000 }) };
+  const cluster = await TestCluster.start(1, { machines, topics: [], store: { journalFileBytes: 4 * MIB } });
+  const [node] = cluster.nodes;
+  for (const name of ['mqtt', 'amqp', 'stomp', 'openwire', 'kafka'])
+    ports[`${name}Port`] = (await DIALECTS[name].listen(node, {})).port;
+  const http = await listenHttp(node);
+  ports.httpPort = http.port;
+  return () => Promise.resolve(http.close()).then(() => cluster.close());
+}
+
+async function startProcess() {
+  const folder = mkdtempSync(`${tmpdir()}/varve-`);
   const listen = ['', 'mqtt-', 'amqp-', 'stomp-', 'openwire-', 'http-', 'kafka-'].map(
     (name) => `--${name}listen=127.0.0.1:0`,
   );
   const flags = ['--id=1', '--cluster-id=c', `--data=${folder}/n`, '--format-if-missing', '--amqp-allow-anonymous'];
   const command = ['--max-old-space-size=384', 'dist/src/cli/main.js', 'node', ...flags, ...listen];
-  node = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] });
+  const node = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] });
+  pid = node.pid;
   ports = JSON.parse((await once(node.stdout, 'data'))[0]);
-});
-
-afterAll(async () => {
-  if (node.kill('SIGKILL')) await once(node, 'exit');
-  rmSync(folder, { recursive: true });
-});
+  return async () => {
+    if (node.kill('SIGKILL')) await once(node, 'exit');
+    removeDirectory(folder);
+  };
+}
 
 function owned(socket: Socket): Socket {
   onTestFinished(() => void socket.destroy());
@@ -184,10 +203,12 @@ function read(socket: Socket, isSlow: boolean): Promise<number> {
   });
 }
 
-/** Returns the node's peak anonymous memory while `work` runs. */
+/** Returns the node's peak anonymous memory while `work` runs. In this process, which other tests share, only the growth counts. */
 async function peakMiBDuring(work: Promise<unknown>): Promise<number> {
+  const usedMiB = () => Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))[1]) >> 10;
+  const before = pid === process.pid ? usedMiB() : 0;
   let peak = 0;
-  do peak = Math.max(peak, Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))[1]) >> 10);
+  do peak = Math.max(peak, usedMiB() - before);
   while (await Promise.race([work.then(() => false), sleep(20, true)]));
   return peak;
 }

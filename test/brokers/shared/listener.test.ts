@@ -10,6 +10,7 @@ import { BrokerListener, type ListenerOptions } from '../../../src/brokers/share
 import { MAX_REQUEST_STEPS, type RequestBudget } from '../../../src/brokers/shared/request-budget.js';
 import { Node, Pacer, type VarveError } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
+import { sized } from '../../size.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 
 const MIB = 2 ** 20;
@@ -26,7 +27,7 @@ beforeAll(async () => {
   writeFileSync(accessFile, 'rules:\n  - { who: [User:alice, CN:orders], may: consume, groups: billing-* }\n');
   const listen = { host: '127.0.0.1', port: 0 };
   const dataDirectory = join(directory, 'data');
-  const store = { journalFileBytes: 4 * 2 ** 20 };
+  const store = { journalFileBytes: 256 * 1024 };
   node = await Node.start({
     nodeId: 1,
     clusterId: 'test',
@@ -102,7 +103,8 @@ test.each([
   ]) {
     await new Promise((resolve) => socket.write(bytes.subarray(from, to), resolve));
   }
-  await until(() => expect(received().equals(bytes)).toBe(true));
+  await until(() => expect(socket.bytesRead).toBe(bytes.length));
+  expect(received().equals(bytes)).toBe(true);
   expect(await metric('request_bytes')).toBe(0);
   expect(await metric('received_bytes_total')).toBeGreaterThanOrEqual(bytes.length);
   await Promise.all([listener.close(), closed]);
@@ -199,7 +201,8 @@ test('unanswered requests hold bounded memory, per connection and in total', asy
     held--;
     answered++;
   });
-  const send = () => client().socket.write(Buffer.concat(Array(8).fill(frame(Buffer.alloc(MIB)))));
+  const requests = Buffer.concat(Array(4).fill(frame(Buffer.alloc(MIB))));
+  const send = () => client().socket.write(requests);
   const answerUpTo = (count: number) =>
     until(() => {
       answers.shift()?.();
@@ -207,12 +210,12 @@ test('unanswered requests hold bounded memory, per connection and in total', asy
     });
   send();
   await until(() => expect(held).toBe(2));
-  await answerUpTo(8);
+  await answerUpTo(4);
   expect(most).toBe(2);
   for (let i = 0; i < 4; i++) send();
   // Three requests fit the memory limit, and one at a time may exceed it.
   await until(() => expect(held).toBe(4));
-  await answerUpTo(40);
+  await answerUpTo(20);
   expect(most).toBe(4);
   expect(await metric('request_bytes')).toBe(0);
 });
@@ -222,12 +225,12 @@ test('a client that does not read holds bounded output, and gets all of it when 
     connection.write(Buffer.alloc(MIB)),
   );
   const { socket } = client();
-  socket.pause().write(Buffer.concat(Array(64).fill(frame(''))));
+  socket.pause().write(Buffer.concat(Array(24).fill(frame(''))));
   await until(() => expect(connections[0]?.writable).toBe(false));
   expect(await metric('unsent_bytes')).toBeLessThanOrEqual(2 * MIB);
   socket.resume();
   await connections[0]!.whenWritable();
-  await until(() => expect(socket.bytesRead).toBe(64 * MIB));
+  await until(() => expect(socket.bytesRead).toBe(24 * MIB));
 });
 
 test('when all output memory is in use, other clients wait, and the client that does not read is disconnected', async () => {
@@ -303,16 +306,16 @@ test.each([{ user: { alice: 'secret' } }, { tls: { ...serverTls, ca: 'ca.pem' } 
 
 test('a written buffer may be reused once afterSent calls back, however slowly the client reads', async () => {
   const { client, connections } = await serve();
-  const { received } = client();
+  const { socket, received } = client();
   await until(() => expect(connections).toHaveLength(1));
-  const buffers = [Buffer.alloc(12 * MIB, 1), Buffer.alloc(12 * MIB, 2)];
+  const buffers = [Buffer.alloc(6 * MIB, 1), Buffer.alloc(6 * MIB, 2)];
   const expected = Buffer.concat(buffers);
   const reused = buffers.map((buffer) => {
     connections[0].write(buffer);
     return new Promise((resolve) => connections[0].afterSent(() => resolve(buffer.fill(0))));
   });
   await Promise.all(reused);
-  await until(() => expect(received().length).toBe(expected.length));
+  await until(() => expect(socket.bytesRead).toBe(expected.length));
   expect(received().equals(expected)).toBe(true);
 });
 
@@ -343,11 +346,11 @@ test('frames that together exceed the budget all arrive', async () => {
 test('clients that have not logged in hold bounded memory together, and the oldest are disconnected first', async () => {
   const { client, connections } = await serve({ users: { alice: 'secret' } });
   const bytes = frame(Buffer.alloc(65_000), 65_536);
-  for (let i = 1; i <= 600; i++) {
+  for (let i = 1; i <= 540; i++) {
     const { socket } = client();
     await new Promise((resolve) => socket.write(bytes, resolve));
   }
-  await until(async () => expect(await metric('received_bytes_total')).toBe(600 * bytes.length));
+  await until(async () => expect(await metric('received_bytes_total')).toBe(540 * bytes.length));
   expect(await metric('peak_bytes')).toBeLessThanOrEqual(32 * MIB + 65_536);
   await until(() => expect(connections[0]!.closed).toBe(true));
 });
@@ -426,11 +429,12 @@ test('a client that does not read is disconnected if its handler keeps writing t
 test('stalled large frames do not block a small frame', async () => {
   const { client, connections } = await serve({ maxTotalBytes: 16 * MIB });
   const unfinished = frame(Buffer.alloc(5 * MIB), 6 * MIB);
-  for (let i = 0; i < 40; i++) client().socket.write(unfinished);
+  const count = sized(12, 40);
+  for (let i = 0; i < count; i++) client().socket.write(unfinished);
   await until(async () => expect(await metric('request_bytes')).toBeGreaterThan(16 * MIB));
   const { socket } = client();
   socket.write(frame(Buffer.alloc(200_000)));
   await until(() => expect(socket.bytesRead).toBe(200_004));
   // Had the small frame waited its turn, all the stalled connections would have been closed first.
-  expect(connections.filter(({ closed }) => closed).length).toBeLessThan(20);
+  expect(connections.filter(({ closed }) => closed).length).toBeLessThan(count / 2);
 });

@@ -28,7 +28,8 @@ const optionsOf = (id: number, own: Partial<NamedListenerOptions> = {}): Listene
 
 async function start(size: number, listen: (node: Node, id: number) => Promise<unknown>, overrides: Overrides = {}) {
   const own = (id: number) => (typeof overrides === 'function' ? overrides(id) : overrides);
-  const cluster = await simulateCluster(size, (id) => ({ machines: ALL_MACHINES, topics: [], ...own(id) }));
+  const common = { machines: ALL_MACHINES, topics: [], queueShards: 1, heartbeatMs: 200, electionMs: 1000 };
+  const cluster = await simulateCluster(size, (id) => ({ ...common, ...own(id) }));
   for (const node of cluster.nodes) await listen(node, node.options.nodeId);
   await cluster.node(1).cluster.ensureTopic(TOPIC, { replicas: size });
   await sleep(3000);

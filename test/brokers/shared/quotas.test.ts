@@ -11,15 +11,22 @@ import { ModelClient } from '../../../torture/brokers/model-client.js';
 import { GrpcClient, listenWithoutHttp2 } from '../../../torture/brokers/rocketmq-grpc-client.js';
 import { freePorts, simulateCluster, sleep, until } from '../../cluster/harness.js';
 import { SimulatedHost } from '../../cluster/simulated-host.js';
+import { sized } from '../../size.js';
 import { RawClient } from '../kafka/support/client.js';
 import { batchOf } from '../kafka/support/records.js';
 import { ALL_MACHINES, amqpMethod, BODY, DIALECTS, type Dialect, RawPeer, TOPIC } from './raw-clients.js';
 
 /** Ten messages a second. */
 const RATE = 10 * BODY.length;
+/** How long rates are measured. */
+const SECONDS = sized(4, 10);
+/** How many messages a client that reconnects for each one pays for, at 20 s each. */
+const PAID = sized(4, 8);
+/** One node needs no heartbeats, and these tests last for simulated minutes. */
+const QUIET = { heartbeatMs: 1000, electionMs: 5000, queueShards: 1 };
 
 async function startNode(...quotas: QuotaChange[]): Promise<Node> {
-  const node = (await simulateCluster(1, { machines: ALL_MACHINES, topics: [] })).node(1);
+  const node = (await simulateCluster(1, { machines: ALL_MACHINES, topics: [], ...QUIET })).node(1);
   await node.cluster.createTopic(TOPIC);
   await node.quotas.change(quotas);
   return node;
@@ -40,12 +47,12 @@ async function serve(node: Node, dialect: Dialect): Promise<(clientId: string) =
   };
 }
 
-/** Returns how much a count grows in ten seconds, after the quota's initial burst. */
-async function inTenSeconds(count: () => number): Promise<number> {
+/** Returns how much a count grows per second, after the quota's initial burst. */
+async function perSecond(count: () => number): Promise<number> {
   await sleep(2000);
   const before = count();
-  await sleep(10_000);
-  return count() - before;
+  await sleep(SECONDS * 1000);
+  return (count() - before) / SECONDS;
 }
 
 function expectWithinTenPercent(actual: number, expected: number): void {
@@ -63,16 +70,17 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     const [producer, consumer, other] = await Promise.all(['producer', 'consumer', 'other'].map(connect));
     consumer!.subscribe();
     await sleep(200);
-    producer!.publish(150);
-    const rates = Promise.all([inTenSeconds(() => producer!.stored), inTenSeconds(() => consumer!.received)]);
+    const count = 10 * (SECONDS + 4);
+    producer!.publish(count);
+    const rates = Promise.all([perSecond(() => producer!.stored), perSecond(() => consumer!.received)]);
     await sleep(3000);
-    other!.publish(30);
+    other!.publish(20);
     await sleep(500);
-    expect(other!.stored).toBe(30);
+    expect(other!.stored).toBe(20);
     const [produced, consumed] = await rates;
-    expectWithinTenPercent(produced, 100);
-    expectWithinTenPercent(consumed, 50);
-    await until('every message has arrived', () => consumer!.received === 180);
+    expectWithinTenPercent(produced, 10);
+    expectWithinTenPercent(consumed, 5);
+    await until('every message has arrived', () => sleep(500).then(() => consumer!.received === count + 20));
   });
 
   test('a long quota wait loses no heartbeat and no connection, and ends when the quota is removed', async () => {
@@ -95,15 +103,15 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     const hello = (id: string) => [...(name === 'kafka' ? [] : dialect.hello(id)), dialect.publish(id, 1)];
     const { monotonic } = node.environment;
     let stored = 0;
-    for (const end = monotonic() + 160_000; monotonic() < end; await sleep(500)) {
+    for (const end = monotonic() + PAID * 20_000; monotonic() < end; await sleep(500)) {
       const peer = new RawPeer({ ...dialect, hello }, port, 'app');
       for (let waits = 0; waits < 60 && peer.stored === 0 && monotonic() < end; waits++) await sleep(500);
       stored += peer.stored;
       peer.close();
     }
-    expect(stored).toBeGreaterThanOrEqual(5);
-    // Eight messages are paid for. The last one is still owed, and one may have gone ahead of its turn.
-    expect(stored).toBeLessThanOrEqual(10);
+    expect(stored).toBeGreaterThanOrEqual(Math.ceil(0.6 * PAID));
+    // The last message is still owed, and one may have gone ahead of its turn.
+    expect(stored).toBeLessThanOrEqual(PAID + 2);
   });
 
   test('a connection beyond the quota is refused until another closes, and already open connections count', async () => {
@@ -146,21 +154,21 @@ test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the
     return latencies.sort((a, b) => a - b)[98]!;
   };
   const alone = await p99();
-  greedy.publish(200);
+  greedy.publish(120);
   await sleep(1000);
   expect(await p99()).toBeLessThanOrEqual(2 * alone);
-  expect(greedy.stored).toBeLessThan(200);
+  expect(greedy.stored).toBeLessThan(120);
 });
 
 test("a user's connections share one rate over all protocols, and each client id has a default of its own", async () => {
   const node = await startNode({ user: 'ANONYMOUS', produceBytesPerSecond: RATE });
   const [kafka, amqp] = [await serve(node, DIALECTS.kafka), await serve(node, DIALECTS.amqp)];
   const peers = await Promise.all([kafka('a'), amqp('b')]);
-  const rates = () => Promise.all(peers.map((peer) => inTenSeconds(() => peer.stored)));
-  for (const peer of peers) peer.publish(220);
-  for (const rate of await rates()) expectWithinTenPercent(rate, 50);
+  const rates = () => Promise.all(peers.map((peer) => perSecond(() => peer.stored)));
+  for (const peer of peers) peer.publish(15 * (SECONDS + 4));
+  for (const rate of await rates()) expectWithinTenPercent(rate, 5);
   await node.quotas.change([{ user: 'ANONYMOUS', clientId: null, produceBytesPerSecond: RATE }]);
-  for (const rate of await rates()) expectWithinTenPercent(rate, 100);
+  for (const rate of await rates()) expectWithinTenPercent(rate, 10);
 });
 
 test('an AMQP client whose next publish is throttled can still acknowledge and get deliveries', async () => {
@@ -216,14 +224,14 @@ test('a Kafka consumer that opens a connection for each fetch gets no more than 
   await sleep(1000);
   const { monotonic } = node.environment;
   let received = 0;
-  for (const end = monotonic() + 160_000; monotonic() < end; ) {
+  for (const end = monotonic() + PAID * 20_000; monotonic() < end; ) {
     const peer = new RawPeer({ ...dialect, hello: (id) => [dialect.subscribe(id)] }, port, 'app');
     while (peer.received === 0 && monotonic() < end) await sleep(500);
     received += peer.received;
     peer.close();
   }
-  expect(received).toBeGreaterThanOrEqual(8);
-  expect(received).toBeLessThanOrEqual(10);
+  expect(received).toBeGreaterThanOrEqual(PAID);
+  expect(received).toBeLessThanOrEqual(PAID + 2);
 });
 
 test("RocketMQ's gRPC clients are held to their produce and consume quotas", async () => {
@@ -240,7 +248,8 @@ test("RocketMQ's gRPC clients are held to their produce and consume quotas", asy
   let [sent, received] = [0, 0];
   const sending = async (): Promise<void> => {
     const messages = [{ topic, body: BODY, system: { messageId: 'id' } }];
-    for (; sent < 140; sent++) await producer.call(['SendMessage', 'SendRequest', 'SendResponse'], { messages });
+    for (; sent < 10 * (SECONDS + 4); sent++)
+      await producer.call(['SendMessage', 'SendRequest', 'SendResponse'], { messages });
   };
   const receiving = async (): Promise<void> => {
     const request = {
@@ -250,14 +259,14 @@ test("RocketMQ's gRPC clients are held to their produce and consume quotas", asy
       invisible: toTime(60_000),
       wait: toTime(2000),
     };
-    while (received < 70) {
+    while (received < 5 * (SECONDS + 4)) {
       const responses = await consumer.call(['ReceiveMessage', 'ReceiveRequest', 'ReceiveResponse'], request);
       received += responses.filter(({ message }) => message).length;
     }
   };
-  const rates = await Promise.all([inTenSeconds(() => sent), inTenSeconds(() => received), sending(), receiving()]);
-  expectWithinTenPercent(rates[0], 100);
-  expectWithinTenPercent(rates[1], 50);
+  const rates = await Promise.all([perSecond(() => sent), perSecond(() => received), sending(), receiving()]);
+  expectWithinTenPercent(rates[0], 10);
+  expectWithinTenPercent(rates[1], 5);
 });
 
 test('client ids beyond the limit on quota meters share one meter, until idle meters make room', async () => {

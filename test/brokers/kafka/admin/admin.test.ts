@@ -20,6 +20,8 @@ const timeoutMs = 60_000;
 
 const kafka = useKafka({
   nodes: 3,
+  // The long election timeout keeps a busy machine from moving leaders.
+  node: { heartbeatMs: 250, electionMs: 5000 },
   kafka: { autoCreateTopics: true },
   families: [
     {

@@ -1,11 +1,12 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { Fetch } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { decode, encode } from '../../../../src/brokers/kafka/protocol/codec.js';
 import { encodeResponse } from '../../../../src/brokers/kafka/protocol/frames.js';
-import { Fetch } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { MAX_ELEMENTS } from '../../../../src/brokers/kafka/protocol/reader.js';
 import { type Fields, parseFields } from '../../../../src/brokers/kafka/protocol/schema.js';
 import { mutate, mutations, RUNS } from '../../../fuzz/mutations.js';
+import { sized } from '../../../size.js';
 import { APIS } from './tables.js';
 
 const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex');
@@ -151,7 +152,7 @@ test('a mutated message is refused with PROTOCOL_ERROR, or decodes to something 
       const again = encode(fields, version, decoded, flexible);
       expect(encode(fields, version, decode(fields, version, again, flexible), flexible).equals(again)).toBe(true);
     }),
-    { numRuns: 5 * RUNS },
+    { numRuns: sized(2, 5) * RUNS },
   );
   expect([...outcomes].sort()).toEqual(['decoded', 'refused']);
 });

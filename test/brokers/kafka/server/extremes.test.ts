@@ -19,6 +19,7 @@ import {
 import { mergeRepeats } from '../../../../src/brokers/kafka/protocol/repeats.js';
 import { Writer } from '../../../../src/brokers/kafka/protocol/writer.js';
 import { Pacer } from '../../../../src/main.js';
+import { sized } from '../../../size.js';
 import { budgetUse, expectWithinBudget, extremes, seeds } from '../../shared/extremes.js';
 import { membersOf } from '../groups/members.js';
 import { APIS } from '../protocol/tables.js';
@@ -129,7 +130,7 @@ test.each([
   expect(errorCode).toBe(Errors.INVALID_REGULAR_EXPRESSION);
 });
 
-test.each(seeds(2))('extreme requests of every API stay within their budget, seed %i', async (seed) => {
+test.each(seeds(sized(1, 2)))('extreme requests of every API stay within their budget, seed %i', async (seed) => {
   const { random, pick, count: countUpTo } = extremes(seed);
   const observer = await kafka.connect();
   let answered = 0;

@@ -95,7 +95,7 @@ export class TestKafka {
       peers,
       formatIfMissing: true,
       balanceAfterMs: 0,
-      store: { journalFileBytes: 4 * 1024 * 1024 },
+      store: { journalFileBytes: 1024 * 1024 },
       onEvent: (event) => this.events.push(event),
       ...(this.#options.racks && { rack: this.#options.racks[id - 1] }),
       ...this.#options.node,

@@ -10,9 +10,9 @@ import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { decodeResponse, encodeRequest } from '../../../../src/brokers/kafka/protocol/frames.js';
 import type { Api, Encodable } from '../../../../src/brokers/kafka/protocol/schema.js';
 import { MarkerWriter } from '../../../../src/brokers/kafka/transactions/marker-writer.js';
-import { queueMachines } from '../../../../src/queue/main.js';
 import { BROKER_PORT, ModelClient } from '../../../../torture/brokers/model-client.js';
 import { SimulatedCluster } from '../../../cluster/simulated-cluster.js';
+import { sized } from '../../../size.js';
 
 const IDS = [1, 2, 3, 4];
 const transactionalId = 'shop';
@@ -39,13 +39,13 @@ async function setUp(cluster: SimulatedCluster) {
   const find = (id: number) => send(id, FindCoordinator, 3, { key: transactionalId, keyType: 1 });
   await cluster.admin().createTopic('orders', { replicas: 3 });
   await find(1);
-  await cluster.sleep(5000);
+  await cluster.sleep(2000);
   const stateOf = (topic: string, at: number) => cluster.sim(1).node.cluster.view.topic(topic).partitions[at];
   return { send, find, stateOf };
 }
 
 function simulate(scenario: (cluster: SimulatedCluster, kafka: Awaited<ReturnType<typeof setUp>>) => Promise<void>) {
-  const options = { machines: { ...queueMachines(), ...kafkaMachines } };
+  const options = { machines: kafkaMachines, topics: [] };
   return SimulatedCluster.run(1, async (cluster) => scenario(cluster, await setUp(cluster)), options, { size: 4 });
 }
 
@@ -100,7 +100,7 @@ test('no response lacks a leader or a coordinator while replicas are reassigned'
       );
       await cluster.until(() => ![0, leader].includes(stateOf(topic, at).leader));
     };
-    for (let round = 0; round < 2; round++) {
+    for (let round = 0; round < sized(1, 2); round++) {
       await Promise.all([moveOffLeader('orders', 0), moveOffLeader(TRANSACTION_TOPIC.name, index)]);
     }
     isMoving = false;

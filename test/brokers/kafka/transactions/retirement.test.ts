@@ -9,7 +9,8 @@ import { TransactionMachine } from '../../../../src/brokers/kafka/transactions/t
 import { systemEnvironment } from '../../../../src/environment.js';
 import { pack, unpack } from '../../../../src/machine/values.js';
 import { Pacer } from '../../../../src/main.js';
-import { until, useKafka } from '../support/cluster.js';
+import { sized } from '../../../size.js';
+import { simulateKafka, until, useKafka } from '../support/cluster.js';
 import { batchOf, produce } from '../support/records.js';
 
 const DAY_MS = 86_400_000;
@@ -136,9 +137,12 @@ test('a new id expiry applies to stored ids; until one is configured, snapshots 
 });
 
 describe('through the listener', () => {
-  const count = Number(process.env.TRANSACTIONAL_IDS ?? 600);
+  const count = Number(process.env.TRANSACTIONAL_IDS ?? sized(200, 600));
   const parallelism = count > 600 ? 100 : 2;
-  const kafka = useKafka({ kafka: { coordinatorMaxBytes: parallelism * 16 * 1024 } });
+  // Without retirement, the coordinators would be full after 140 ids at the smallest size.
+  const kafka = (count < 600 ? simulateKafka : useKafka)({
+    kafka: { coordinatorMaxBytes: parallelism * (count < 600 ? 8 : 16) * 1024 },
+  });
 
   test(`a job commits under ${count} transactional ids, and can still resume its first id and use it again`, async () => {
     const { name } = await kafka.createTopic();
