@@ -16,7 +16,7 @@ import { dial } from '../../src/rpc/dial.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
 import { CLIENT } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { startVarve, stop, varve, varveWithInput } from './varve.js';
+import { startDev, varve, varveWithInput } from './varve.js';
 
 const brokersOf = (text: string) =>
   nodeSettings(parseConfig(`id: 1\nclusterId: a\ndata: d\nlisten: 127.0.0.1:1\n${text}`, 'node.yaml')).brokers;
@@ -79,16 +79,16 @@ test('varve dev refuses overlapping ports', async () => {
 
 test('varve dev serves Kafka clients on every node, and creates topics on demand', async () => {
   const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
-  const args = `dev --json --no-http --topic t --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
-  const { child, line } = await startVarve(...args, '--data', temporaryDirectory());
-  expect(JSON.parse(line).kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
+  const args = `--json --no-http --topic t --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
+  const dev = await startDev(...args, '--data', temporaryDirectory());
+  expect(JSON.parse(dev.stdout).kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
 
   const client = await RawClient.connect(kafkaPorts[1]!);
   const ask = () => client.send(Metadata, 4, { topics: [{ name: 'new' }], allowAutoTopicCreation: true });
   await expect.poll(async () => (await ask()).topics[0]!.errorCode).toBe(0);
   const ports = async () => (await ask()).brokers.map((broker) => broker.port).sort();
   await expect.poll(ports).toEqual(kafkaPorts.toSorted());
-  expect(await stop(child, 'SIGINT')).toBe(0);
+  expect((await dev.interrupt()).code).toBe(0);
 });
 
 test('varve user edits the users file, keeps its other content, and stores no plain-text password', async () => {
