@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { CUT_CHANNEL, type Cut } from '../../src/cluster/session/backup-cut.js';
 import { batchOf, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 const ask = (cluster: TestCluster, node: number, ...request: string[]) =>
   cluster.node(node).channel(CUT_CHANNEL).request(node, request);
@@ -31,7 +32,7 @@ test('a cut under load that includes a write also includes every write acknowled
     }
   })();
   const cuts: number[][] = [];
-  for (let i = 0; i < 12; i++) {
+  for (let i = 0; i < sized(6, 12); i++) {
     const before = writes.length;
     await until('there are more writes', () => writes.length > before);
     cuts.push(await takeCut(cluster, 1 + (i % 3)));

@@ -34,6 +34,7 @@ test("a backlog in one replica's memory blocks publishers on other nodes, until 
         await times(10, () => engine.publish(queues, { body, ttlMs: 1e9 + (sent++ % 2) * 1e9 }));
         await cluster.sleep(150);
       }
+      expect(sent).toBeGreaterThan(10);
       expect(engine.blocked).toMatch(/^node 3 is low on memory .*queue-shard/);
       const onDelivery = (delivery: Delivery) => void delivery.ack().then(() => received++);
       const unblocked = engine.whenUnblocked();
@@ -42,7 +43,7 @@ test("a backlog in one replica's memory blocks publishers on other nodes, until 
       await cluster.until(() => received >= 20 * sent);
       expect(received).toBe(20 * sent);
     },
-    (id) => (id === 3 ? 0.3125 * MIB : 16 * MIB),
+    (id) => (id === 3 ? sized(0.1875, 0.3125) * MIB : 16 * MIB),
   ));
 
 test('a node at its memory limit refuses operations that add state, and serves those that remove it', () =>
