@@ -1,14 +1,14 @@
 /** Only the queue engine and the coordinators may use their internal topics. A program's own are not affected. */
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { kafkaMachines } from '../../src/exports/kafka.js';
-import { rocketmqMachines } from '../../src/exports/rocketmq.js';
 import { ControllerState } from '../../src/controller/controller-state.js';
 import { guardInternal } from '../../src/controller/internal-topics.js';
+import { kafkaMachines } from '../../src/exports/kafka.js';
+import { rocketmqMachines } from '../../src/exports/rocketmq.js';
 import { Admin, createBackup, Node, type NodeOptions, restoreBackup } from '../../src/main.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { batchOf, startCluster, untilVoters, withNewNode } from '../cluster/harness.js';
+import { batchOf, simulateCluster, startCluster, untilVoters, withNewNode } from '../cluster/harness.js';
 import { Authority } from '../security/authority.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
@@ -124,9 +124,9 @@ test('rights on all topics do not cover internal topics', async () => {
 });
 
 test('an internal topic gains replicas, has them moved, and loses them when a node is removed', async () => {
-  const { cluster, node } = await start();
+  const cluster = await simulateCluster(1, { topics: [], machines, heartbeatMs: 200, electionMs: 1000 });
   const name = '__rocketmq_groups';
-  await node.cluster.createTopic(name, { machine: INTERNAL[name] });
+  await cluster.node(1).cluster.createTopic(name, { machine: INTERNAL[name] });
   await withNewNode(cluster, 2);
   const admin = await withNewNode(cluster, 3);
   await admin.alterTopic(name, { targetReplicas: 3 });

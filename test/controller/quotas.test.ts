@@ -57,7 +57,11 @@ test.each([
 });
 
 test('quotas are refused while a node at feature level 5 may return; afterwards they reach every node and survive a restart', async () => {
-  const cluster = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: 5 } : {}));
+  const cluster = await simulateCluster(3, (id) => ({
+    heartbeatMs: 200,
+    electionMs: 1000,
+    ...(id === 3 && { featureLevel: 5 }),
+  }));
   const quota = { user: null, clientId: 'app', produceBytesPerSecond: 2 ** 40 };
   await cluster.node(1).cluster.sync();
   await cluster.stopNode(3);

@@ -24,7 +24,8 @@ const run = async (...args: string[]) => (await varve(...args, '--broker', clust
 beforeAll(async () => {
   cluster = await TestCluster.start(3, {
     machines: { ...amqpMachines, ...kafkaMachines },
-    heartbeatMs: 150,
+    queueShards: 3,
+    heartbeatMs: 300,
     electionMs: 3000,
   });
   const amqps = await Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true })));

@@ -164,7 +164,11 @@ test('a Kafka Read ACL does not grant DescribeConfigs, and does not remove it fr
 });
 
 test('deny rules, hosts and groups are refused while a node of an earlier release may return', async () => {
-  const mixed = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: 5 } : {}));
+  const mixed = await simulateCluster(3, (id) => ({
+    heartbeatMs: 200,
+    electionMs: 1000,
+    ...(id === 3 && { featureLevel: 5 }),
+  }));
   const { access } = mixed.node(1);
   await access.change([denial({ may: 'consume', isDeny: false, isExact: true })]);
   await mixed.stopNode(3);

@@ -11,7 +11,7 @@ import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { listenHttp } from '../../src/http/main.js';
 import { type AclRule, Admin, type Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
-import { startBroker } from '../../src/testing/main.js';
+import { controlsOf, endpointsOf, startCluster as startFixture } from '../../src/testing/controls.js';
 import { varve, varveWithInput } from '../cli/varve.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
 import { startCluster, TestCluster, until } from '../cluster/harness.js';
@@ -112,14 +112,19 @@ test("the dead letters of a console queue need its creator's right on their targ
 
 test("a delayed message needs its sender's right when it is due, and the fixture's reset ends enforcement", async () => {
   const queue = 'Consumer.a.VirtualTopic.later';
-  const broker = await startBroker({
-    amqp: true,
-    stomp: true,
-    users: { kept: 'secret', ousted: 'secret' },
-    queues: [queue],
-    exchanges: [{ name: 'later', type: 'x-delayed-message', arguments: { 'x-delayed-type': 'fanout' } }],
-    bindings: [{ exchange: 'later', queue }],
-  });
+  // The fixture runs in this thread, since the worker of `startBroker` would load all the code again.
+  const fixture = await startFixture(
+    {
+      amqp: true,
+      stomp: true,
+      users: { kept: 'secret', ousted: 'secret' },
+      queues: [queue],
+      exchanges: [{ name: 'later', type: 'x-delayed-message', arguments: { 'x-delayed-type': 'fanout' } }],
+      bindings: [{ exchange: 'later', queue }],
+    },
+    temporaryDirectory(),
+  );
+  const broker = { ...endpointsOf(fixture), ...controlsOf(fixture) };
   onTestFinished(() => broker.close());
   const admin = new Admin({ brokers: broker.varve.brokers });
   onTestFinished(() => admin.close());

@@ -47,7 +47,7 @@ test('a produce request whose response is too large for a frame closes its conne
 });
 
 test("a Raft message with a non-numeric partition closes the sender's connection", async () => {
-  cluster = await TestCluster.start(3);
+  cluster = await TestCluster.start(3, { heartbeatMs: 100, electionMs: 1500 });
   const leader = await cluster.leader();
   await cluster.stopNode(3);
   const { host, port } = cluster.peers[0]!;

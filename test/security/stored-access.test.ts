@@ -17,7 +17,7 @@ import { RawClient } from '../brokers/kafka/support/client.js';
 import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
 import { varveWithInput } from '../cli/varve.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { startCluster, TestCluster, until } from '../cluster/harness.js';
+import { simulateCluster, startCluster, TestCluster, until } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
@@ -26,7 +26,7 @@ let cluster: TestCluster;
 let ports: { amqp: number; kafka: number }[];
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(2, { machines, heartbeatMs: 150, electionMs: 3000 });
+  cluster = await TestCluster.start(2, { machines, queueShards: 2, heartbeatMs: 300, electionMs: 3000 });
   const listen = async (node: Node) => ({
     amqp: (await listenAmqp(node, { requireLogin: true })).port,
     kafka: (await listenKafka(node)).port,
@@ -133,7 +133,7 @@ test("a credential from Kafka's tools logs in over AMQP, and deleting it removes
 });
 
 test('no access change is stored while a node is below feature level 5', async () => {
-  const mixed = await startCluster(2, (id) => (id === 2 ? { featureLevel: 4 } : {}));
+  const mixed = await simulateCluster(2, (id) => (id === 2 ? { featureLevel: 4 } : {}));
   const change = mixed.node(1).access.change([{ type: 'set-vhost', vhost: { name: 'early' } }]);
   await expect(change).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
 });

@@ -7,7 +7,7 @@ import type { NodeOptions } from '../../../src/cluster/node-options.js';
 import { batchOf, eventually, freePorts, simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
 
 async function start(overrides: Partial<NodeOptions> = {}): Promise<{ cluster: TestCluster; admin: Admin }> {
-  const cluster = await simulateCluster(3, overrides);
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000, ...overrides });
   return { cluster, admin: adminOf(cluster) };
 }
 

@@ -5,6 +5,8 @@ import { Consumer } from '../../../src/client/consumer/consumer.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import { simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
 
+const FEW_HEARTBEATS = { heartbeatMs: 200, electionMs: 1000 };
+
 function clientsOf(cluster: TestCluster): { brokers: string[]; admin: Admin; producer: Producer } {
   const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
   const [admin, producer] = [new Admin({ brokers }, cluster.runtime), new Producer({ brokers }, cluster.runtime)];
@@ -15,7 +17,7 @@ function clientsOf(cluster: TestCluster): { brokers: string[]; admin: Admin; pro
 }
 
 test('a producer that started before its topic was created can write to it', async () => {
-  const cluster = await simulateCluster(3, { topics: [] });
+  const cluster = await simulateCluster(3, { topics: [], ...FEW_HEARTBEATS });
   const { brokers, admin, producer } = clientsOf(cluster);
   await expect(producer.send({ topic: 'orders', value: 'too early' })).rejects.toMatchObject({
     code: 'UNKNOWN_TOPIC',
@@ -53,7 +55,7 @@ test('invalid and outdated requests are refused with an error code', async () =>
 });
 
 test('settings change on every node while records are written, and none is lost', async () => {
-  const cluster = await simulateCluster(3, { topics: [] });
+  const cluster = await simulateCluster(3, { topics: [], ...FEW_HEARTBEATS });
   const { admin, producer } = clientsOf(cluster);
   await admin.createTopic('orders');
   const sent: Promise<unknown>[] = [];
@@ -76,7 +78,7 @@ test('settings change on every node while records are written, and none is lost'
 });
 
 test('a configured topic can gain partitions, and stays deleted even if the configuration still lists it', async () => {
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(3, FEW_HEARTBEATS);
   const { admin, producer } = clientsOf(cluster);
   await until('it is registered', async () => (await admin.listTopics()).length > 0);
   await admin.addPartitions('events', 3);

@@ -1,7 +1,7 @@
 /** Committed offsets on real nodes: durability, fencing, and the automatic commits of `run`. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { POSITIONS_TOPIC } from '../../../src/topic-name.js';
 import { Admin, Consumer, type ConsumerOptions, Producer, VarveError } from '../../../src/main.js';
+import { POSITIONS_TOPIC } from '../../../src/topic-name.js';
 import { simulateCluster, sleep, type TestCluster } from '../../cluster/harness.js';
 
 const brokersOf = ({ peers }: TestCluster): string[] => peers.map(({ host, port }) => `${host}:${port}`);
@@ -30,7 +30,7 @@ async function read(from: Consumer, count: number): Promise<string[]> {
 const numbers = (from: number, to: number): string[] => Array.from({ length: to - from }, (_, n) => `${from + n}`);
 
 test("a group's next consumer resumes at the committed offset, whichever nodes are stopped meanwhile", async () => {
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   await send(cluster, numbers(0, 30));
   const first = consumer(cluster);
   expect(await read(first, 10)).toEqual(numbers(0, 10));
@@ -53,7 +53,7 @@ test("a group's next consumer resumes at the committed offset, whichever nodes a
 });
 
 test('a commit goes to the next leader when the disk of the present one has failed', async () => {
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   await send(cluster, numbers(0, 10));
   const first = consumer(cluster);
   await read(first, 4);

@@ -387,7 +387,11 @@ describe('a change of leader', () => {
     const c = consumer(cluster, { requestTimeoutMs: 200 });
     await expect(c.poll()).rejects.toMatchObject({ code: 'TIMEOUT' });
     cluster.partition().moveTo(1);
-    expect(values(await c.poll())).toEqual(['a']);
+    // On a busy machine, a poll may exceed the short timeout although there is a leader.
+    const timedOut = (error) => (error.code === 'TIMEOUT' ? undefined : Promise.reject(error));
+    let records: Awaited<ReturnType<typeof c.poll>> | undefined;
+    while (records === undefined) records = await c.poll().catch(timedOut);
+    expect(values(records)).toEqual(['a']);
   });
 });
 

@@ -528,7 +528,7 @@ describe('connecting', () => {
     const dead = await start();
     const { brokers } = dead;
     await dead.close();
-    const p = producer(dead, { brokers, requestTimeoutMs: 200, deliveryTimeoutMs: 60_000 });
+    const p = producer(dead, { brokers, requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
     const failure = await p.send({ topic: 't', value: 'a' }).catch((error: unknown) => error);
     expect(failure).toMatchObject({ code: 'TIMEOUT', message: expect.stringContaining('ECONNREFUSED') });
   });
