@@ -20,7 +20,7 @@ let cluster: TestCluster;
 
 beforeAll(async () => {
   const topics = [{ name: 'deleted' }, { name: 'events', partitions: 2 }, { name: 'limited', maxBatchBytes: 16_384 }];
-  cluster = await TestCluster.start(3, { topics, heartbeatMs: 150, electionMs: 3000 });
+  cluster = await TestCluster.start(3, { topics, heartbeatMs: 300, electionMs: 3000 });
 });
 afterAll(() => cluster.close());
 

@@ -1,10 +1,11 @@
 /** An idempotent producer loses nothing, duplicates nothing and fails no send while real nodes stop. */
 import { expect, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';
+import type { Compression } from '../../src/record/types.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
 
-test.each(['none', 'lz4'] as const)(
+test.each(sized<Compression[]>(['lz4'], ['none', 'lz4']))(
   'every record is stored once and in order though its leader stops twice (compression %s)',
   async (compression) => {
     const cluster = await startCluster(3);

@@ -1,10 +1,10 @@
 // The JSON API of one node, with real clients on its other listeners.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { request } from 'node:http';
+import { Agent, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import amqp from 'amqplib';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import type { RequestOf, ResponseOf, RouteName } from '../../src/http/api/contract.js';
 import { type HttpListener, listenHttp } from '../../src/http/main.js';
@@ -23,10 +23,10 @@ const utf8 = (data: string) => ({ encoding: 'utf8', data }) as const;
 const basic = (user: string, password = 'secret') => ({ authorization: `Basic ${btoa(`${user}:${password}`)}` });
 const eventually = <T>(check: () => Promise<T>) => vi.waitFor(check, { timeout: 50_000, interval: 50 });
 
-function send(route: string, fields: object, headers: Record<string, string>) {
+function send(route: string, fields: object, headers: Record<string, string>, agent: Agent | false = false) {
   const [method, pathname] = route.split(' ');
   const path = method === 'GET' ? `${pathname}?${new URLSearchParams(fields as Record<string, string>)}` : pathname;
-  const options = { host: '127.0.0.1', port: http.port, method, path, agent: false };
+  const options = { host: '127.0.0.1', port: http.port, method, path, agent };
   return new Promise<{ status: number; text: string; headers: Record<string, unknown> }>((resolve, reject) => {
     request({ ...options, headers: { 'content-type': 'application/json', ...headers } }, async (response) => {
       const text = Buffer.concat(await response.toArray()).toString();
@@ -215,11 +215,13 @@ test('dead letters are edited and redriven, and those that do not fit the target
 test('every route refuses an unauthenticated client, and shows a user without rights nothing', async () => {
   const routes = http.routes.map(({ method, path }) => `${method} ${path.replace(/:\w+(\{.*?\})?/g, 'x')}`);
   expect(routes).toEqual(expect.arrayContaining([...PUBLIC, ...Object.keys(SAMPLES)]));
+  const agent = new Agent({ keepAlive: true });
+  onTestFinished(() => agent.destroy());
   const isAlias = (route: string) => route.endsWith('/') && routes.includes(route.slice(0, -1));
   for (const route of routes.filter((each) => !PUBLIC.includes(each) && !isAlias(each))) {
     const sample = SAMPLES[route as RouteName] ?? {};
-    expect((await send(route, sample, {})).status, route).toBe(401);
-    const { status, text } = await send(route, sample, basic('nobody'));
+    expect((await send(route, sample, {}, agent)).status, route).toBe(401);
+    const { status, text } = await send(route, sample, basic('nobody'), agent);
     // As in RabbitMQ, a missing right is 401 too, and only the body tells it from a failed login.
     if (route.includes(' /api/')) expect([status, JSON.parse(text).error], route).toEqual([401, 'not_authorised']);
     else if (status !== 200) expect(status, `${route} ${text}`).toBe(403);

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { systemRuntime } from '../../src/cluster/node/node-runtime.js';
 import { type ByteStream, type Transport, tcpTransport } from '../../src/rpc/transport.js';
-import { batchOf, eventually, startCluster, type TestClient, until } from '../cluster/harness.js';
+import { batchOf, eventually, sleep, startCluster, type TestClient, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
 
 /** Flips one bit in some of the writes. */
@@ -45,10 +45,13 @@ test('bit flips between nodes close connections, but lose no record', async () =
   const node3 = await cluster.startNode(3, {}, { ...systemRuntime, transport: sick });
   await cluster.settled();
 
+  const isConnected = () => node3.status().peers.every(({ control, data }) => control && data);
   sick.isSick = true;
   const values: string[] = [];
   let client: TestClient | undefined;
   for (let i = 0; sick.flips < sized(12, 25); i++) {
+    // Without its connections node 3 writes little, so records would bring no flips.
+    if (!isConnected()) await sleep(50);
     const value = `${i}`;
     // When node 3 leads, the client's connection is corrupted too, including its handshake.
     client ??= await cluster.client(await cluster.leader()).catch(() => undefined);
@@ -61,7 +64,7 @@ test('bit flips between nodes close connections, but lose no record', async () =
     );
   }
   sick.isSick = false;
-  await until('node 3 is connected', () => node3.status().peers.every(({ control, data }) => control && data));
+  await until('node 3 is connected', isConnected);
   await cluster.settled();
   expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
   let stored: string[] = [];

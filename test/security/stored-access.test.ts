@@ -228,7 +228,7 @@ test('a stored user and rule are enforced over RocketMQ', async () => {
 
 test("a stored rule holds for certificates on a node's own port", async () => {
   const authority = new Authority();
-  const secured = await startCluster(2, (id) => ({ tls: authority.node(id), heartbeatMs: 150, electionMs: 3000 }));
+  const secured = await startCluster(2, (id) => ({ tls: authority.node(id), heartbeatMs: 300, electionMs: 3000 }));
   const clients = [await secured.client(2, authority.client('in')), await secured.client(2, authority.client('out'))];
   const refusals = async (type: 'add-rule' | 'remove-rule') => {
     const rule = { who: 'CN:in', may: 'admin', on: 'cluster', name: '', isPrefix: false } as const;
@@ -238,6 +238,7 @@ test("a stored rule holds for certificates on a node's own port", async () => {
     const answers = await Promise.allSettled(clients.map(({ connection }) => connection.request(FrameType.Status, [])));
     return answers.map((answer) => answer.status === 'rejected' && answer.reason.code);
   };
+  await secured.node(1).access.whenCurrent();
   await until('all features are on', () => secured.node(1).cluster.view.featureLevel >= 5);
   expect(await refusals('add-rule')).toEqual([false, 'NOT_AUTHORIZED']);
   expect(await refusals('remove-rule')).toEqual(['NOT_AUTHORIZED', 'NOT_AUTHORIZED']);

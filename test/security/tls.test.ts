@@ -16,7 +16,7 @@ import { sharedDirectory, temporaryDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
 /** Timeouts with which a busy machine causes no election. */
-const STEADY = { heartbeatMs: 150, electionMs: 3000 };
+const STEADY = { heartbeatMs: 300, electionMs: 3000 };
 const NODE_2: Handshake = {
   kind: 'node',
   channel: 'data',
@@ -48,6 +48,7 @@ test("a cluster with the guide's openssl certificates replicates, and serves cli
     caFile: join(cwd, 'ca.pem'),
   });
   const cluster = await startCluster(3, (id) => ({ tls: filesOf(`node-${id}`), ...STEADY }));
+  await Promise.all(cluster.nodes.map(({ access }) => access.whenCurrent()));
   await cluster.leader();
   const tls = filesOf('alice');
   const producer = new Producer({ brokers: cluster.brokers, tls });
@@ -183,6 +184,7 @@ test('certificates and the CA itself are renewed under load, and no connection n
   const [earlyClient, lateClient] = [authority.client('early'), next.client('late')];
   const old = { ...authority.client('old'), caFile: next.caFile };
   const cluster = await startCluster(3, (id) => ({ tls: files.get(id)!, ...STEADY }));
+  await Promise.all(cluster.nodes.map(({ access }) => access.whenCurrent()));
   const leader = await cluster.leader();
   await until('all nodes are connected', () =>
     cluster.nodes.every((node) => node.status().peers.every(({ control, data }) => control && data)),
