@@ -132,7 +132,7 @@ test('the limit on scheduled repetitions applies to all parts of a composite des
 test("a producer's work does not grow with the cost of its subscribers' selectors", async () => {
   const [producer, subscriber] = [await broker.stomp(), await broker.openWire()];
   const selector = `p LIKE '%${'a'.repeat(2000)}b'`;
-  for (let i = 0; i < 40; i++) await subscriber.consume(topic('slow'), { selector, prefetchSize: 0 });
+  for (let i = 0; i < sized(10, 40); i++) await subscriber.consume(topic('slow'), { selector, prefetchSize: 0 });
   const before = (await budgetUse(broker.node, 'stomp')).steps;
   await producer.ask('SEND', { destination: '/topic/slow', p: 'a'.repeat(4000) });
   const steps = (await budgetUse(broker.node, 'stomp')).steps - before;
@@ -159,7 +159,8 @@ test('a slow filter yields to the event loop, when consuming and when pulling', 
 
 test('many subscriptions of a client that does not read take the memory of a few messages', async () => {
   const [producer, subscriber] = [await broker.openWire(), await broker.stomp()];
-  for (let id = 0; id < 40; id++) await subscriber.ask('SUBSCRIBE', { id, destination: '/topic/wide', ack: 'client' });
+  for (let id = 0; id < sized(12, 40); id++)
+    await subscriber.ask('SUBSCRIBE', { id, destination: '/topic/wide', ack: 'client' });
   subscriber.socket.pause();
   await producer.send(topic('wide'), 'x'.repeat(4 * MIB));
   await producer.send(topic('wide'), 'after');

@@ -2,10 +2,11 @@ import { once } from 'node:events';
 import mqtt from 'mqtt';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { WebSocket } from 'ws';
+import { WebSocketTunnel } from '../../../src/brokers/shared/websocket.js';
 import { type ActiveMqListener, listenStomp } from '../../../src/exports/activemq.js';
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/exports/mqtt.js';
-import { WebSocketTunnel } from '../../../src/brokers/shared/websocket.js';
 import type { NodeEvent } from '../../../src/main.js';
+import { sized } from '../../size.js';
 
 const events: NodeEvent[] = [];
 let broker: EmbeddedMqtt;
@@ -26,7 +27,7 @@ async function open(port: number, protocols: string[], origin?: string): Promise
 
 test('MQTT.js sends and receives a large message', async () => {
   const client = await mqtt.connectAsync(`ws://${broker.brokers[0]}/mqtt`, { connectTimeout: 600_000 });
-  const payload = Buffer.alloc(3_000_000, 'abc');
+  const payload = Buffer.alloc(sized(1_200_000, 3_000_000), 'abc');
   await client.subscribeAsync('a', { qos: 1 });
   const received = new Promise<Buffer>((resolve) => client.once('message', (_, bytes) => resolve(bytes)));
   await client.publishAsync('a', payload, { qos: 1 });

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { encode } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { startRocketmq } from '../../../src/exports/rocketmq.js';
 import { until } from '../../cluster/harness.js';
+import { sized } from '../../size.js';
 import { messagesIn, sendFields, TestClient } from './client.js';
 import { framed, GrpcClient, receiveRequest } from './grpc-client.js';
 
@@ -12,7 +13,7 @@ const body = Buffer.alloc(3 << 20, 'large');
 let broker: Awaited<ReturnType<typeof startRocketmq>>;
 
 beforeAll(async () => {
-  broker = await startRocketmq();
+  broker = await startRocketmq(sized({ maxTotalBytes: 16 << 20 }, {}));
 });
 afterAll(() => broker.close());
 
@@ -24,7 +25,7 @@ test('a large message arrives intact, even while more clients than fit the memor
     const stream = new GrpcClient(broker.port).open('ReceiveMessage').end(framed(request));
     return once(stream, 'response');
   };
-  await Promise.all(Array.from({ length: 40 }, stall));
+  await Promise.all(Array.from({ length: sized(8, 40) }, stall));
   const [received] = await new GrpcClient(broker.port).receive('large');
   expect([received.body.equals(body), received.system.tag]).toEqual([true, 'tag']);
   const pulled = (await client.pull('large', 0)).body;

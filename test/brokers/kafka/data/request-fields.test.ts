@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { Fetch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { Pacer } from '../../../../src/main.js';
+import { sized } from '../../../size.js';
 import { budgetUse } from '../../shared/extremes.js';
 import { useKafka } from '../support/cluster.js';
 import { batchOf, produce } from '../support/records.js';
@@ -12,15 +13,16 @@ const kafka = useKafka();
 test('a Produce with very many batches takes several event-loop turns, and the next request is appended after it', async () => {
   const { name } = await kafka.createTopic();
   const client = await kafka.connect();
-  const partitionData = new Array(5000).fill({ records: batchOf(['x']) });
+  const count = sized(2500, 5000);
+  const partitionData = new Array(count).fill({ records: batchOf(['x']) });
   const [{ responses }, next] = await Promise.all([
     client.send(Produce, 9, { acks: -1, timeoutMs: 60_000, topicData: [{ name, partitionData }] }),
     produce(client, name, batchOf(['next'])),
   ]);
   expect(responses[0].partitionResponses.map(({ baseOffset }) => baseOffset)).toEqual([...partitionData.keys()]);
-  expect(next.baseOffset).toBe(5000);
+  expect(next.baseOffset).toBe(count);
   const { steps, peakTurnSteps } = await budgetUse(kafka.node(), 'kafka');
-  expect(steps).toBeGreaterThan(5 * Pacer.SLICE_STEPS);
+  expect(steps).toBeGreaterThan((count / 1000) * Pacer.SLICE_STEPS);
   expect(peakTurnSteps).toBeLessThan(2 * Pacer.SLICE_STEPS);
 });
 
