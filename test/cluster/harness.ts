@@ -24,6 +24,8 @@ import { fastDirectory, removeDirectory } from '../temporary-directory.js';
 import { SimulatedHost } from './simulated-host.js';
 
 const DEADLINE_MS = 60_000;
+/** A longer election timeout means that the test wants no election from that node. */
+const MAX_SKIPPED_ELECTION_MS = 10_000;
 /** Temporary errors: there is no leader, or not all nodes have registered. */
 const NOT_YET: ReadonlySet<string> = new Set([
   'NOT_LEADER',
@@ -157,7 +159,33 @@ export class TestCluster {
     const cluster = new TestCluster(directory, peers, overrides);
     for (const { id } of peers) await cluster.startNode(id, {}, runtimeOf(id));
     if (size === 1) await cluster.#knowsAcls();
+    else if (cluster.#host === undefined) cluster.#electEarly();
     return cluster;
+  }
+
+  /**
+   * The groups of a new cluster wait a whole election timeout for their first leader. Once all nodes are connected, this runs down
+   * the timer of one replica of each group, taking the nodes with the shortest timeout in turn.
+   */
+  #electEarly(): void {
+    const { nodes } = this;
+    const shortestMs = Math.min(MAX_SKIPPED_ELECTION_MS, ...nodes.map(({ options }) => options.electionMs));
+    const candidates = nodes.filter(({ options }) => options.electionMs === shortestMs);
+    const isReady = (node: Node) =>
+      node.replicas.every(({ membership }) => membership.configuration.voters.length > 0) &&
+      node.status().peers.every(({ control, data }) => control && data);
+    const giveUpAt = performance.now() + shortestMs;
+    const attempt = (): void => {
+      if (performance.now() > giveUpAt || nodes.some((node) => node !== this.node(node.options.nodeId))) return;
+      if (!nodes.every(isReady)) return void setTimeout(attempt, 10).unref();
+      for (const [turn, node] of candidates.entries()) {
+        const own = node.replicas.filter((_, i) => i % candidates.length === turn);
+        for (const replica of own) {
+          for (let i = 0; i < shortestMs && replica.term === 0 && replica.role === 'follower'; i++) replica.tick();
+        }
+      }
+    };
+    setTimeout(attempt, 10).unref();
   }
 
   directoryOf(id: number): string {
