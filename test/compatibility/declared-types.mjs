@@ -2,9 +2,9 @@
  * Flattens the type declarations of a built package into facts, one for each member, parameter and union alternative, so that an
  * addition leaves the existing facts true. Exported object types are referred to by name; others are spelled out, and may be renamed.
  */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { API, SignatureKind, SymbolFlags } from 'typescript/unstable/sync';
+import { API, SignatureKind, SymbolFlags, TypeFlags } from 'typescript/unstable/sync';
 
 /** Names that the declarations expose, but that only the project's own simulator and tests use. */
 const INTERNAL = new Set([
@@ -63,12 +63,22 @@ function rememberAnswers(client) {
   };
 }
 
+const marksInternals = new Map();
+
+function mayBeInternal({ path }) {
+  if (!marksInternals.has(path)) marksInternals.set(path, readFileSync(path, 'latin1').includes('@internal'));
+  return marksInternals.get(path);
+}
+
 function flatten(checker, exported, dist) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
   const isOurs = (symbol) => symbol.declarations.some(({ path }) => path.toLowerCase().startsWith(dist));
   const nameOf = ({ name }) => name.replace(/^__(@\w+)@\d+$/, '$1');
-  const isInternal = (symbol) => checker.getJsDocTagsOfSymbol(symbol).some(({ name }) => name === 'internal');
+  const isInternal = (symbol) =>
+    symbol.declarations.some(mayBeInternal) &&
+    checker.getJsDocTagsOfSymbol(symbol).some(({ name }) => name === 'internal');
+  const typesOf = (symbols) => (symbols.length === 0 ? [] : checker.getTypeOfSymbol(symbols));
 
   function describe(path, type, parents = []) {
     const name = names.get(type.getAliasSymbol()?.id) ?? names.get(type.getSymbol()?.id);
@@ -79,7 +89,7 @@ function flatten(checker, exported, dist) {
 
   function spellOut(path, type, parents) {
     const symbol = type.getSymbol();
-    if (type.isUnionType() && checker.typeToString(type) !== 'boolean') {
+    if (type.isUnionType() && !(type.flags & TypeFlags.Boolean)) {
       for (const each of type.getTypes()) describe(path, each, parents);
     } else if (type.isStringLiteralType() && path.startsWith('torture:ANOMALIES.')) {
       // These literals are descriptions for people, which may be reworded.
@@ -123,12 +133,12 @@ function flatten(checker, exported, dist) {
 
   function members(path, type, parents) {
     requiredMembers(path, type);
-    for (const member of checker.getPropertiesOfType(type)) {
-      const memberPath = `${path}.${nameOf(member)}`;
-      if (member.name === 'prototype' || member.name.includes('#') || INTERNAL.has(memberPath)) continue;
-      if (isInternal(member) || (member.declarations.length > 0 && !isOurs(member))) continue;
-      describe(memberPath, checker.getTypeOfSymbol(member), parents);
-    }
+    const visible = checker.getPropertiesOfType(type).filter((member) => {
+      const { name, declarations } = member;
+      if (name === 'prototype' || name.includes('#') || INTERNAL.has(`${path}.${nameOf(member)}`)) return false;
+      return declarations.length === 0 || (isOurs(member) && !isInternal(member));
+    });
+    for (const [i, each] of typesOf(visible).entries()) describe(`${path}.${nameOf(visible[i])}`, each, parents);
     for (const { valueType } of checker.getIndexInfosOfType(type)) describe(`${path}[]`, valueType, parents);
     for (const each of checker.getSignaturesOfType(type, SignatureKind.Call)) signature(path, each, parents);
     for (const each of checker.getSignaturesOfType(type, SignatureKind.Construct)) {
@@ -138,13 +148,13 @@ function flatten(checker, exported, dist) {
 
   /** An optional parameter has `undefined` among its types; a new required parameter or option changes a "requires" fact. */
   function signature(path, call, parents) {
-    const types = call.getParameters().map((parameter) => checker.getTypeOfSymbol(parameter));
+    const types = typesOf(call.getParameters());
     const isOptional = (type) => type.isUnionType() && checker.isTypeAssignableTo(checker.getUndefinedType(), type);
     facts.add(`${path} requires {${types.flatMap((type, i) => (isOptional(type) ? [] : [i + 1]))}}`);
     for (const [i, type] of types.entries()) {
       if (INTERNAL.has(`${path}(${i + 1})`)) continue;
       describe(`${path}(${i + 1})`, type, parents);
-      const given = checker.getNonNullableType(type);
+      const given = type.isUnionType() ? checker.getNonNullableType(type) : type;
       if (!/(Options|Input|ProducerRecord)$/.test(given.getSymbol()?.name ?? '')) continue;
       const required = checker.getPropertiesOfType(given).filter(({ flags }) => !(flags & SymbolFlags.Optional));
       facts.add(`${path}(${i + 1}) requires {${required.map(({ name }) => name).sort()}}`);

@@ -1,15 +1,23 @@
 /** The releases that later versions must stay compatible with. The last one can be built from git history. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { gunzipSync } from 'node:zlib';
 
 export const RELEASE = 'adf4a5a2';
 /** The releases whose names, embedded stores and clusters are among the fixtures. */
 export const RELEASES = ['606fd5a', RELEASE];
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 export const FIXTURES = join(ROOT, 'test/compatibility/fixtures');
+
+/** Node.js inflates several times faster than `tar -z`. @returns what the release read back from the data */
+export function unpackFixture(release, name, folder) {
+  const input = gunzipSync(readFileSync(join(FIXTURES, release, `${name}.tar.gz`)), { chunkSize: 1 << 20 });
+  execFileSync('tar', ['--no-same-owner', '-xf', '-', '-C', folder], { input });
+  return JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8'));
+}
 
 /** Returns a built checkout of the release: `VARVE_RELEASE` if it is set, otherwise one that is built once and cached. */
 export function buildRelease() {

@@ -1,6 +1,6 @@
 /** Queue and broker data stored by each release opens intact and stays usable. */
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -9,25 +9,19 @@ import { queue, textOf, topic } from '../brokers/activemq/openwire-client.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
 import { fetchFrom } from '../brokers/kafka/support/records.js';
 import { until } from '../cluster/harness.js';
-import { fastDirectory, removeDirectory } from '../temporary-directory.js';
+import { sized } from '../size.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 import { type Brokers, DELAY_MS, ROUNDS, readBrokers, snapshotAll, startBrokers, writeBrokers } from './broker-data.js';
 import { checkLevel5, writeLevel5 } from './level-5-data.js';
-import { FIXTURES, RELEASE, ROOT } from './release.mjs';
+import { FIXTURES, RELEASE, ROOT, unpackFixture } from './release.mjs';
 
-const fixture = (release: string, how: string): string => join(FIXTURES, release, `brokers-${how}.tar.gz`);
 /** A built checkout of the last release. Set it to cover more of that release, never to make a failing test pass. */
 const WRITER = process.env.VARVE_WRITE_BROKERS_FIXTURE;
 const COMMIT = 8;
 
-function newFolder(): string {
-  const folder = fastDirectory();
-  onTestFinished(() => removeDirectory(folder));
-  return folder;
-}
-
 if (WRITER !== undefined) {
   test.each(['clean', 'killed'])('the release writes the fixture: %s', async (how) => {
-    const folder = newFolder();
+    const folder = temporaryDirectory();
     const brokers = await startBrokers(WRITER, join(folder, 'node'), { formatIfMissing: true });
     const halves = [await writeBrokers(brokers, 1)];
     await writeLevel5(brokers, 1);
@@ -47,7 +41,7 @@ if (WRITER !== undefined) {
     writeFileSync(join(folder, 'expected.json'), JSON.stringify(expected, null, 1));
     if (how === 'clean') await brokers.close();
     const flags = ['--owner=0', '--group=0', '--numeric-owner', '--sort=name', '--sparse', '--hole-detection=raw'];
-    execFileSync('tar', [...flags, '-czf', fixture(RELEASE, how), '-C', folder, '.']);
+    execFileSync('tar', [...flags, '-czf', join(FIXTURES, RELEASE, `brokers-${how}.tar.gz`), '-C', folder, '.']);
   });
 }
 
@@ -58,17 +52,16 @@ function setClock(to: number): void {
 }
 
 test.each([
-  ['6c923a3', 'killed', 4],
-  ['6c923a3', 'killed', FEATURE_LEVEL],
-  ['adf4a5a2', 'clean', 5],
-  ['adf4a5a2', 'killed', FEATURE_LEVEL],
-])('data stored by release %s (%s) is served at feature level %i', async (release, how, featureLevel) => {
+  ['6c923a3', 'killed', 4, FEATURE_LEVEL],
+  ['adf4a5a2', 'clean', 5, 5],
+  ['adf4a5a2', 'killed', FEATURE_LEVEL, FEATURE_LEVEL],
+  ...sized([], [4, FEATURE_LEVEL]).map((level) => ['6c923a3', 'killed', level, level]),
+])('data of release %s (%s) is served at feature level %i, and then at %i', async (release, how, ...levels) => {
   const hasLevel5 = release !== '6c923a3';
-  const folder = newFolder();
-  execFileSync('tar', ['--no-same-owner', '-xzf', fixture(release, how), '-C', folder]);
-  const { writtenAt, halves, access, state } = JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8'));
+  const folder = temporaryDirectory();
+  const { writtenAt, halves, access, state } = unpackFixture(release, `brokers-${how}`, folder);
   onTestFinished(() => void vi.restoreAllMocks());
-  const start = async (now: number): Promise<Brokers> => {
+  const start = async (now: number, featureLevel: number): Promise<Brokers> => {
     setClock(now);
     const brokers = await startBrokers(ROOT, join(folder, 'node'), { featureLevel });
     await until('the level is in effect', () => brokers.node.cluster.view.featureLevel === featureLevel);
@@ -76,7 +69,7 @@ test.each([
   };
 
   // Set the clock back by more than a test may take, since the half messages fall due after six seconds.
-  const first = await start(writtenAt - 180_000);
+  const first = await start(writtenAt - 180_000, levels[0]);
   const opened = await readBrokers(first);
   // A clean stop ends the sessions of the brokers' own consumers.
   if (how === 'clean') for (const { stats } of Object.values(state.queues)) delete stats.consumers;
@@ -94,7 +87,7 @@ test.each([
   await first.close();
 
   // Restart from the current code's snapshots, at a time when all delayed messages are due.
-  const second = await start(writtenAt + DELAY_MS + 1000);
+  const second = await start(writtenAt + DELAY_MS + 1000, levels[1]);
   for (const n of ROUNDS) {
     await checkTimers(second, n);
     await checkActiveMq(second, n);

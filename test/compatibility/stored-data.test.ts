@@ -1,15 +1,16 @@
 // Data written by a release opens intact, and can be written to. generate.mjs made the fixtures.
-import { execFileSync } from 'node:child_process';
 import fs, { readFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import * as varve from '../../src/main.js';
+import { until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { lead, onLeadingLedger, produce, readCluster, readPartition, startCluster } from './cluster-data.mjs';
 import { openEmbedded, PRODUCERS, readEmbedded, readRecords, writeRound } from './embedded-data.mjs';
-import { FIXTURES, RELEASES } from './release.mjs';
+import { RELEASES, unpackFixture } from './release.mjs';
 import { writeLedger } from './workload.mjs';
 
 /** Recovery depends on whether the machine has rebooted since the data was written. src/disk/boot-id.ts reads these files. */
@@ -26,19 +27,19 @@ function setBootId(id: string): void {
   });
 }
 
-function unpack(name: string, store: string, rebooted = false) {
+function unpack(release: string, name: string, store: string, rebooted = false) {
   const folder = temporaryDirectory();
-  execFileSync('tar', ['--no-same-owner', '-xzf', join(FIXTURES, `${name}.tar.gz`), '-C', folder]);
+  const expected = unpackFixture(release, name, folder);
   const [, writtenIn] = /"bootId":"(.*?)"/.exec(readFileSync(join(folder, store, 'checkpoint'), 'latin1'))!;
   setBootId(rebooted ? 'another boot' : writtenIn!);
-  return { folder, expected: JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8')) };
+  return { folder, expected };
 }
 
 const withCode = (code: string) => expect.objectContaining({ code });
 
-/** Repeats each case for every release. */
-const ofEachRelease = <Case extends { name: string }>(cases: Case[]) =>
-  RELEASES.flatMap((release) => cases.map((each) => ({ ...each, release, name: `${release}/${each.name}` })));
+/** Repeats each case for every release, and numbers the rows. */
+const ofEachRelease = (cases) =>
+  RELEASES.flatMap((release) => cases.map((each) => ({ ...each, release }))).map((each, row) => ({ ...each, row }));
 
 test.each(
   ofEachRelease([
@@ -47,9 +48,9 @@ test.each(
     { how: 'killed before a reboot', name: 'embedded-killed', rebooted: true, recovery: { pageCacheSurvived: false } },
   ]),
 )(
-  'an embedded store of $release that was $how opens with all its data, and accepts new writes',
-  async ({ name, rebooted, recovery }) => {
-    const { folder, expected } = unpack(name, 'store', rebooted);
+  'an embedded store of $release that was $how opens with all its data and producer state',
+  async ({ release, name, rebooted, recovery, row }) => {
+    const { folder, expected } = unpack(release, name, 'store', rebooted);
     let embedded = await openEmbedded(varve, join(folder, 'store'));
     onTestFinished(() => embedded.close());
     const { logs, produce } = embedded;
@@ -81,6 +82,8 @@ test.each(
     expect(await readCommitted()).toContain('open');
     expect(await readCommitted()).not.toContain('aborted');
 
+    // Every other row covers each release and each kind of stop.
+    if (row % sized(2, 1) !== 0) return;
     await writeRound(embedded, 2);
     const written = await readEmbedded(embedded);
     for (const topic of ['codecs', 'async', 'none', 'producers']) {
@@ -105,18 +108,25 @@ test.each(
     { how: 'killed', name: 'cluster-killed', clean: false },
   ]),
 )(
-  'three nodes of $release that were $how restart with all their data, and every replica can lead',
-  async ({ name, clean }) => {
-    const { folder, expected } = unpack(name, 'node-1');
+  'three nodes of $release that were $how restart with all their data, and their replicas can lead',
+  async ({ release, name, clean, row }) => {
+    const { folder, expected } = unpack(release, name, 'node-1');
     const cluster = await startCluster(varve, folder, await freePorts(3));
     onTestFinished(() => cluster.close());
     const { admin, brokers, nodes } = cluster;
     for (const node of nodes) expect(node.status().controller.recovery.clean).toBe(clean);
+    // Run down one election timer of each group.
+    await until('the nodes are connected', () =>
+      nodes.every((node) => node.status().peers.every(({ control, data }) => control && data)),
+    );
+    for (const replica of nodes[0].replicas) {
+      for (let i = 0; i < 1000 && replica.role === 'follower' && !replica.leader; i++) replica.tick();
+    }
     expect(await readCluster(cluster)).toEqual(expected);
 
     // Every replica leads in turn, serves all records, and takes one more. Each producer is new: had it been given a producer id
     // that the release gave out, its record would be dropped as a duplicate.
-    const checkReplicas = async (topic: string, partition: number, { members, start, records }) => {
+    const checkReplicas = async ({ topic, partition, members, start, records }) => {
       const all = [...records];
       for (const { node } of members) {
         await lead(admin, topic, partition, node);
@@ -129,18 +139,21 @@ test.each(
       }
     };
     const { ledger: _ledger, ...topics } = expected.topics;
-    await Promise.all(
-      Object.entries(topics).flatMap(([topic, { partitions }]) =>
-        partitions.map((each, i) => checkReplicas(topic, i, each)),
-      ),
+    const partitions = Object.entries(topics).flatMap(([topic, { partitions }]) =>
+      partitions.map((each, partition) => ({ topic, partition, ...each })),
     );
+    // The rows share out the partitions.
+    await Promise.all(partitions.filter((_, i) => (i + row) % sized(4, 1) === 0).map(checkReplicas));
 
+    // The rest runs once for each release and each kind of stop.
+    if (sized([0, 3], []).includes(row)) return expect(cluster.errors).toEqual([]);
     for (const { topic, partition, offset } of expected.groups['group-1']) {
+      const next = topics[topic].partitions[partition].records.find((record) => record.offset >= offset);
+      if (!next) await produce(cluster, topic, [{ partition, value: 'new' }]);
       const consumer = new varve.Consumer({ brokers, topic, partition, name: 'group-1' });
       const { value: first } = await consumer[Symbol.asyncIterator]().next();
       await consumer.commit();
       await consumer.close();
-      const next = topics[topic].partitions[partition].records.find((record) => record.offset >= offset);
       expect(first).toMatchObject(next ? { offset: next.offset } : { value: Buffer.from('new') });
       expect(await admin.committedPositions('group-1')).toContainEqual(
         expect.objectContaining({ partition, offset: first.offset + 1 }),
@@ -148,9 +161,9 @@ test.each(
     }
 
     await onLeadingLedger(cluster, (ledger) => writeLedger(ledger, 2));
-    for (const ledger of cluster.ledgers) {
-      await vi.waitFor(() => expect(ledger.machine.entries).toHaveLength(expected.ledger.length + 2), 30_000);
-    }
+    await until('all have the new commands', () =>
+      cluster.ledgers.every(({ machine }) => machine.entries.length === expected.ledger.length + 2),
+    );
     await admin.createTopic('deleted');
     await admin.waitForLeader('deleted', 0);
     expect((await readPartition(cluster, 'deleted', 0)).records).toEqual([]);

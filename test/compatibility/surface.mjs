@@ -4,7 +4,6 @@ import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { declaredTypes } from './declared-types.mjs';
 import { loadPackage } from './release.mjs';
@@ -33,10 +32,9 @@ function entryPoints(root) {
  */
 export async function describeSurface(root, settings, scratch, run) {
   const program = join(root, loadPackage(root, 'varve/package.json').bin.varve);
-  const commands = await node('--require', fileURLToPath(new URL('list-commands.cjs', import.meta.url)), program);
   const sections = {
     export: entryPoints(root).flatMap(([specifier]) => runtimeExports(specifier, loadPackage(root, specifier))),
-    command: commands.trim().split('\n'),
+    command: commandFacts(await commandLine(root), 'varve'),
     setting: settings.map(({ key }) => key),
     ...(await describeNode(root, program, join(scratch, 'data'), run)),
   };
@@ -66,6 +64,38 @@ export function brokenFacts(pinned, current) {
     const isMet = (names) => names.split(',').every((name) => name === '' || before.split(',').includes(name));
     return path === undefined || !requirements.some(([each, names]) => each === path && isMet(names));
   });
+}
+
+/** The command that the checkout's `varve` would parse its arguments with. */
+async function commandLine(root) {
+  const { prototype } = loadPackage(root, 'commander').Command;
+  const { parseAsync } = prototype;
+  let program;
+  prototype.parseAsync = function () {
+    program = this;
+  };
+  await loadPackage(root, './dist/src/cli/program.js').runProgram([]);
+  prototype.parseAsync = parseAsync;
+  return program;
+}
+
+function commandFacts({ registeredArguments, options, commands }, path) {
+  const needed = registeredArguments.filter(({ required }) => required).map((_, i) => i + 1);
+  const mandatory = options.filter((option) => option.mandatory && option.defaultValue === undefined);
+  const facts = [`${path} requires {${[...needed, ...mandatory.map(({ long }) => long)]}}`];
+  for (const [i, { variadic }] of registeredArguments.entries()) {
+    facts.push(`${path} argument ${i + 1}`);
+    if (variadic) facts.push(`${path} argument ${i + 1} repeats`);
+  }
+  for (const { long, short, required, optional, envVar, argChoices = [] } of options) {
+    if (required || optional) facts.push(`${path} ${long} <value>`);
+    if (!required) facts.push(`${path} ${long}`);
+    for (const each of [short, envVar, ...argChoices]) if (each) facts.push(`${path} ${long} ${each}`);
+  }
+  for (const child of commands) {
+    for (const name of [child.name(), ...child.aliases()]) facts.push(...commandFacts(child, `${path} ${name}`));
+  }
+  return facts;
 }
 
 /** Lists a module's exports, with the values of constants, such as the error codes. The types cover the members of classes. */
