@@ -1,27 +1,28 @@
 /** The programs and commands of docs/guides/build-a-broker.md, as processes on free ports. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
 import { Redis } from 'ioredis';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { ownBrokerCommand } from '../../src/cli/own-broker.js';
+import { Node } from '../../src/main.js';
 import { freePorts } from '../cluster/harness.js';
+import { createProject } from '../example-project.js';
+import { sized } from '../size.js';
 import { sharedDirectory } from '../temporary-directory.js';
-import { blocksOf, root } from './pages.js';
+import { blocksOf, read, root } from './pages.js';
 
 const GUIDE = 'docs/guides/build-a-broker.md';
 const [program] = blocksOf(GUIDE, 'js');
 const [runNotes, runStreams, redisCommands] = blocksOf(GUIDE, 'sh');
 const project = sharedDirectory();
 
-beforeAll(() => {
-  mkdirSync(join(project, 'node_modules'));
-  symlinkSync(fileURLToPath(root), join(project, 'node_modules/varve'));
+beforeAll(async () => {
+  await createProject(project);
   cpSync(new URL('examples/redis-streams', root), join(project, 'redis-streams'), { recursive: true });
 });
 
@@ -39,6 +40,21 @@ async function start(block: string, ...more: string[]) {
   onTestFinished(async () => void (await stop('SIGKILL')));
   for await (const line of createInterface(child.stdout)) return { ...JSON.parse(line), stop };
   throw new Error(await log);
+}
+
+/** Runs a node of the Redis Streams example in this process. */
+async function embedStreams(nodeId: number, ports: number[]) {
+  const file = join(project, `redis-streams/node-${nodeId}.mjs`);
+  writeFileSync(file, read('examples/redis-streams/server.mjs').replace('await runBroker', 'export default '));
+  const peers = ports.map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
+  const node = await Node.start({
+    ...{ nodeId, peers, clusterId: 'streams', listen: { host: '127.0.0.1', port: ports[nodeId - 1] } },
+    ...{ dataDirectory: join(project, `d${nodeId}`), formatIfMissing: true, store: { journalFileBytes: 1 << 20 } },
+  });
+  onTestFinished(() => node.close());
+  const { listener } = await (await import(file)).default.start(node, { listen: { host: '127.0.0.1', port: 0 } });
+  onTestFinished(() => listener.close());
+  return { redisPort: listener.port };
 }
 
 test('the notes broker answers, reads settings, serves metrics and the console, and stops on SIGTERM', async () => {
@@ -82,11 +98,9 @@ test.each([
 
 test('the Redis Streams example serves ioredis on three nodes, and keeps a pipeline in order while one is killed', async () => {
   const ports = await freePorts(3);
-  const nodes = await Promise.all(
-    ['1', '2', '3'].map((id) =>
-      start(runStreams.replaceAll('$i', id).replaceAll(/:920(\d)/g, (_, i) => `:${ports[i - 1]}`)),
-    ),
-  );
+  const run = (id: number) =>
+    start(runStreams.replaceAll('$i', `${id}`).replaceAll(/:920(\d)/g, (_, i) => `:${ports[i - 1]}`));
+  const nodes = await Promise.all([run(1), ...[2, 3].map((id) => sized(embedStreams, run)(id, ports))]);
   const clients = nodes.map(({ redisPort }) => new Redis(redisPort, '127.0.0.1'));
   for (const client of clients) onTestFinished(() => client.disconnect());
   const commands = [...redisCommands.replaceAll("'", '').matchAll(/-p 638(\d) (\w+) (.*?) +# (.*)/g)];

@@ -34,14 +34,12 @@ test("the guide's commands tier a topic, back it up and restore it", async () =>
   mock.intercept = (_, response) => refuse(response, 403, 'AccessDenied');
   await run([['topic', 'alter', 'clicks:segmentBytes=1MiB,localRetentionBytes=1']]);
   await produce(node, Array(4).fill({ topic: 'clicks', partition: 0, value: 'x'.repeat(600_000) }));
-  await expect
-    .poll(() => doctor(), { interval: 250 })
-    .toMatchObject([{ level: 'failure', message: expect.stringContaining('AccessDenied') }]);
+  await expect.poll(() => node.status().tier?.error).toContain('AccessDenied');
+  expect(await doctor()).toMatchObject([{ level: 'failure', message: expect.stringContaining('AccessDenied') }]);
   mock.intercept = () => false;
   await expect.poll(() => node.status().partitions.find(({ topic }) => topic === 'clicks').logStart).toBeGreaterThan(0);
-  await expect
-    .poll(() => doctor(), { interval: 250 })
-    .toMatchObject([{ level: 'ok', message: expect.stringContaining('0.0 MiB waiting') }]);
+  await expect.poll(() => node.status().tier).toMatchObject({ lagBytes: 0, error: '' });
+  expect(await doctor()).toMatchObject([{ level: 'ok', message: expect.stringContaining('0.0 MiB waiting') }]);
 
   await run(backups);
   const restored = await startCluster(1, () => ({ clusterId: 'demo-restored', topics: [], dataDirectory }));

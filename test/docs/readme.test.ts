@@ -1,18 +1,45 @@
-// The TypeScript examples of the README and docs/reference compile against the published types and print their documented output.
-import { writeFileSync } from 'node:fs';
+// The programs of the README and the manual print their documented output. Those in TypeScript compile against the published types.
+import { execFile } from 'node:child_process';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { beforeAll, expect, test } from 'vitest';
-import { freePorts } from '../cluster/harness.js';
+import { freePorts, TestCluster } from '../cluster/harness.js';
 import { createProject, tsc } from '../example-project.js';
 import { sharedDirectory } from '../temporary-directory.js';
-import { blocksOf, read } from './pages.js';
-import { documentedOutput, runPrograms } from './programs.js';
+import { blocksOf, read, root } from './pages.js';
 
 const project = sharedDirectory();
 const reference = (page: string) => blocksOf(`docs/reference/${page}.md`, 'ts');
 const [embedded, replicated] = blocksOf('README.md', 'ts');
 let programs: Record<string, string>;
 let outputs: Record<string, string>;
+
+const RUNNER = `
+  import { mkdirSync, rmSync } from 'node:fs';
+  for (const name of process.argv.slice(1)) {
+    mkdirSync(name);
+    process.chdir(name);
+    await import('./' + name + '.js');
+    process.chdir('..');
+    rmSync(name, { recursive: true });
+    process.stdout.write('\\0');
+  }`;
+
+/**
+ * Runs each `<name>.js` of the project in an empty directory. They share one process, which loads Varve once, and which exits only
+ * if none of them has left anything open.
+ * @returns the output of each, by name
+ */
+async function runPrograms(names: string[]): Promise<Record<string, string>> {
+  const args = ['--input-type=module', '--eval', RUNNER, ...names];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: project });
+  const outputs = stdout.split('\0');
+  const late = outputs.pop();
+  if (late !== '') throw new Error(`printed after the last program had ended: ${late}`);
+  return Object.fromEntries(names.map((name, i) => [name, outputs[i]]));
+}
 
 beforeAll(async () => {
   const [port, ...ports] = await freePorts(4);
@@ -32,10 +59,17 @@ beforeAll(async () => {
   await createProject(project);
   for (const [name, code] of Object.entries({ ...programs, clients })) writeFileSync(join(project, `${name}.ts`), code);
   // Without skipLibCheck, the published declarations are checked too.
-  const compilerOptions = { target: 'ES2023', module: 'NodeNext', strict: true, types: ['node'] };
+  const compilerOptions = { target: 'ES2023', lib: ['ES2023'], module: 'NodeNext', strict: true, types: ['node'] };
   writeFileSync(join(project, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
   await tsc(project, '--skipDefaultLibCheck');
-  outputs = await runPrograms(project, Object.keys(programs));
+
+  symlinkSync(fileURLToPath(new URL('node_modules/amqplib', root)), join(project, 'node_modules/amqplib'));
+  const cluster = await TestCluster.start(1);
+  for (const guide of ['testing', 'tuning']) {
+    programs[guide] = blocksOf(`docs/guides/${guide}.md`, 'js')[0].replace('9101', `${cluster.node(1).port}`);
+    writeFileSync(join(project, `${guide}.js`), programs[guide]);
+  }
+  outputs = await runPrograms(Object.keys(programs)).finally(() => cluster.close());
 });
 
 test.each([
@@ -44,9 +78,13 @@ test.each([
   ['the program in the blocks of docs/reference/embedding.md', 'embedding'],
   ['the example of docs/reference/machines.md', 'machines'],
   ['the idempotent consumer of docs/reference/queues.md', 'queues'],
-])('%s compiles, prints its documented output, and exits', (_, name) => {
-  expect(outputs[name]).not.toBe('');
-  expect(outputs[name]).toBe(documentedOutput(programs[name]));
+  ['the program of docs/guides/testing.md', 'testing'],
+  ['the program of docs/guides/tuning.md', 'tuning'],
+])('%s prints its documented output, and exits', (_, name) => {
+  const documented = Array.from(programs[name].matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join('');
+  // The program of testing.md makes its own assertions.
+  if (name !== 'testing') expect(documented).not.toBe('');
+  expect(outputs[name]).toBe(documented);
 });
 
 test('the embedded example of the README is at most 15 lines', () => {
