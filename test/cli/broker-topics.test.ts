@@ -1,8 +1,8 @@
 /** CLI commands on topics that a broker's clients have created. */
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { type EmbeddedKafka, startKafka } from '../../src/exports/kafka.js';
 import { FittedTable } from '../../src/cli/reports/fitted-table.js';
+import { type EmbeddedKafka, startKafka } from '../../src/exports/kafka.js';
 import { varve } from './varve.js';
 
 let broker: EmbeddedKafka;

@@ -4,19 +4,16 @@ import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { freePorts } from '../../harness/free-ports.js';
 import { parseUsers } from '../../src/access/users.js';
-import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Authenticator } from '../../src/brokers/shared/authenticator.js';
 import { explained } from '../../src/cli/broker-command.js';
 import { parseConfig } from '../../src/cli/config-file.js';
 import { nodeSettings } from '../../src/cli/settings.js';
 import type { BrokerSecurity } from '../../src/main.js';
 import { dial } from '../../src/rpc/dial.js';
-import { RawClient } from '../brokers/kafka/support/client.js';
 import { CLIENT } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { startDev, varve, varveWithInput } from './varve.js';
+import { varve, varveWithInput } from './varve.js';
 
 const brokersOf = (text: string) =>
   nodeSettings(parseConfig(`id: 1\nclusterId: a\ndata: d\nlisten: 127.0.0.1:1\n${text}`, 'node.yaml')).brokers;
@@ -75,20 +72,6 @@ test('varve dev refuses overlapping ports', async () => {
     code: 2,
     stderr: expect.stringContaining('--kafka 9099 overlaps --port 9101'),
   });
-});
-
-test('varve dev serves Kafka clients on every node, and creates topics on demand', async () => {
-  const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
-  const args = `--json --no-http --topic t --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
-  const dev = await startDev(...args, '--data', temporaryDirectory());
-  expect(JSON.parse(dev.stdout).kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
-
-  const client = await RawClient.connect(kafkaPorts[1]!);
-  const ask = () => client.send(Metadata, 4, { topics: [{ name: 'new' }], allowAutoTopicCreation: true });
-  await expect.poll(async () => (await ask()).topics[0]!.errorCode).toBe(0);
-  const ports = async () => (await ask()).brokers.map((broker) => broker.port).sort();
-  await expect.poll(ports).toEqual(kafkaPorts.toSorted());
-  expect((await dev.interrupt()).code).toBe(0);
 });
 
 test('varve user edits the users file, keeps its other content, and stores no plain-text password', async () => {

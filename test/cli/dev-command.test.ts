@@ -1,13 +1,12 @@
-/** `varve dev` with a file, and with a command. */
+/** The settings of `varve dev`, from flags and from a file. */
 import { once } from 'node:events';
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
-import { connect } from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
 import { devSettings, listenerFlags } from '../../src/cli/dev-settings.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { startDev, varve, varveProcess } from './varve.js';
+import { varve } from './varve.js';
 
 function file(name: string, text: string, encoding: BufferEncoding = 'utf8'): string {
   const path = join(temporaryDirectory(), name);
@@ -83,42 +82,3 @@ test('varve dev names a port that is already in use', async () => {
     stderr: expect.stringContaining(`port ${port} (--kafka) is already in use`),
   });
 });
-
-test('a command run by varve dev finds what was declared, its exit code is passed on, and the folder is removed', async () => {
-  const config = file('varve.yaml', 'nodes: 1\nport: 0\namqp: 0\nusers: { alice: s3:cret }\nqueues: jobs, mail');
-  const program = `
-    const connection = await (await import('amqplib')).connect(process.env.AMQP_URL);
-    console.log((await (await connection.createChannel()).checkQueue('mail')).queue);
-    console.log(process.env.AMQP_URL);
-    process.exit(7);`;
-  const command = [process.execPath, '--input-type=module', '-e', program];
-  const { code, stdout } = await varveProcess('dev', '--config', config, '--json', '--', ...command);
-  const [ready, ...output] = stdout.split('\n');
-  expect({ code, output }).toEqual({ code: 7, output: ['mail', JSON.parse(ready!).urls.amqp, ''] });
-  expect(existsSync(JSON.parse(ready!).data)).toBe(false);
-});
-
-test.each([
-  [{ password: 'p@ss' }, /^amqp:\/\/app:p%40ss@[\d.:]+\/shop$/, false],
-  [{ password_hash: Buffer.alloc(36).toString('base64') }, /^amqp:\/\/guest:guest@[\d.:]+$/, true],
-])(
-  'if the definitions give a user the credentials %j, the AMQP URL matches %s and works',
-  async (secret, url, isExplained) => {
-    const definitions = {
-      vhosts: [{ name: 'shop' }],
-      users: [
-        { name: 'monitor', password: 'm' },
-        { name: 'app', ...secret },
-      ],
-      permissions: [{ user: 'app', vhost: 'shop', configure: '.*', write: '.*', read: '.*' }],
-    };
-    const { stdout, stderr } = await startDev(
-      ...['--nodes', '1', '--port', '0', '--amqp', '0', '--no-http', '--json', '--data', temporaryDirectory()],
-      ...['--config', file('definitions.json', JSON.stringify(definitions))],
-    );
-    const { urls } = JSON.parse(stdout);
-    expect(urls.amqp).toMatch(url);
-    await (await connect(urls.amqp)).close();
-    expect(stderr.includes('the AMQP URL names guest')).toBe(isExplained);
-  },
-);

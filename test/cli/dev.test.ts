@@ -1,20 +1,45 @@
-/** A newcomer's first steps: start a cluster, produce and consume records, and kill a node. */
-import { spawn } from 'node:child_process';
+/** A newcomer's first steps. Each start of `varve dev` costs several processes, so each is used for several checks. */
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
-import { createInterface } from 'node:readline';
-import { expect, onTestFinished, test } from 'vitest';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { connect } from 'amqplib';
+import { expect, test } from 'vitest';
+import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
+import { RawClient } from '../brokers/kafka/support/client.js';
 import { freePorts } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { PROGRAM, startDev, startVarve, stop, varve, varveWithInput } from './varve.js';
+import { PROGRAM, startVarve, stop, varve, varveWithInput } from './varve.js';
+
+function config(name: string, text: string): string[] {
+  const path = join(temporaryDirectory(), name);
+  writeFileSync(path, text);
+  return ['--config', path, '--amqp', '0'];
+}
+
+/** RabbitMQ definitions whose only user with rights has these credentials. */
+function definitions(credentials: object): string[] {
+  const users = [
+    { name: 'monitor', password: 'm' },
+    { name: 'app', ...credentials },
+  ];
+  const permissions = [{ user: 'app', vhost: 'shop', configure: '.*', write: '.*', read: '.*' }];
+  const queues = [{ name: 'mail', vhost: 'shop', durable: true }];
+  return config('definitions.json', JSON.stringify({ vhosts: [{ name: 'shop' }], users, permissions, queues }));
+}
+
+async function expectMailQueue(url: string): Promise<void> {
+  const connection = await connect(url);
+  expect(await (await connection.createChannel()).checkQueue('mail')).toMatchObject({ queue: 'mail' });
+  await connection.close();
+}
 
 test('a command reports that no node answers while it keeps retrying', async () => {
   const [port] = await freePorts(1);
-  const args = ['consume', 'lines', '--broker', `127.0.0.1:${port}`];
-  const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'ignore', 'pipe'] });
-  onTestFinished(() => void child.kill('SIGKILL'));
-  const [line] = await once(createInterface({ input: child.stderr }), 'line');
-  expect(line).toMatch(/^varve: CONNECTION_LOST: .* Is the node running, .* Retrying …$/);
+  const ending = varve('consume', 'lines', '--broker', `127.0.0.1:${port}`);
+  await Promise.race([once(process.stderr, 'written'), ending]);
+  process.listeners('SIGINT').at(-1)!('SIGINT');
+  const { stderr } = await ending;
+  expect(stderr).toMatch(/^varve: CONNECTION_LOST: .* Is the node running, .* Retrying …\n$/);
 });
 
 test('a folder that cannot be created gives a one-line error and exit code 2', async () => {
@@ -24,13 +49,19 @@ test('a folder that cannot be created gives a one-line error and exit code 2', a
   });
 });
 
-test('records are produced and consumed, also after a node was killed and the cluster was stopped, and the nodes end when varve dev is killed', async () => {
+test('records survive a killed node and SIGINT, the AMQP URL works for a declared user or else for guest, and the nodes end when varve dev is killed', async () => {
   const [port] = await freePorts(1);
   const data = temporaryDirectory();
   const args = ['--nodes', '1', '--port', String(port), '--data', data, '--topic', 'lines:partitions=2', '--no-http'];
-  const dev = await startDev(...args, '--json');
-  const { brokers, pids } = JSON.parse(dev.stdout);
-  const broker = ['--broker', brokers.join()];
+  const dev = await startVarve(
+    'dev',
+    ...args,
+    ...config('varve.yaml', 'users: { alice: s3:cret }\nqueues: jobs, mail'),
+  );
+  expect(dev.line).toMatch(/^Started 1 node/);
+  await expect.poll(() => dev.output.stdout).toContain('Ctrl-C');
+  await expectMailQueue(dev.output.stdout.match(/amqp:\/\/alice:\S+/)![0]);
+  const broker = ['--broker', `127.0.0.1:${port}`];
 
   const produced = await varveWithInput('a:1\r\nb:2\n3', 'produce', 'lines', '--key-separator', ':', ...broker);
   expect(produced).toEqual({
@@ -42,10 +73,10 @@ test('records are produced and consumed, also after a node was killed and the cl
   expect(whole.stdout.split('\n').sort()).toEqual(['', '3', 'a:1', 'b:2']);
 
   const [unused] = await freePorts(1);
-  const status = await varve('status', '--json', '--broker', `127.0.0.1:${unused}, ${brokers[0]}`);
+  const status = await varve('status', '--json', '--broker', `127.0.0.1:${unused}, ${broker[1]}`);
   expect(JSON.parse(status.stdout)).toMatchObject({ nodeId: 1 });
 
-  process.kill(pids[0]!, 'SIGKILL');
+  process.kill(JSON.parse(status.stdout).pid, 'SIGKILL');
   const first = await varve('consume', 'lines', '--name', 'me', '--count', '1', ...broker);
   const rest = await varve('consume', 'lines', '--name', 'me', '--exit-at-end', ...broker);
   expect(`${first.stdout}${rest.stdout}`.split('\n').sort()).toEqual(['', '1', '2', '3']);
@@ -71,17 +102,50 @@ test('records are produced and consumed, also after a node was killed and the cl
     ),
   });
 
-  expect((await dev.interrupt()).code).toBe(0);
+  expect(await stop(dev.child, 'SIGINT')).toBe(0);
   expect(await varve('dev', '--nodes', '3', '--data', data)).toMatchObject({ code: 2 });
-  const again = await startVarve('dev', ...args);
-  expect(again.line).toMatch(/^Started 1 node/);
+  const hashed = definitions({ password_hash: Buffer.alloc(36).toString('base64') });
+  const again = await startVarve('dev', ...args, ...hashed, '--json');
+  const { brokers, urls, pids } = JSON.parse(again.line);
+  expect(brokers).toEqual([broker[1]]);
   const kept = await varve('consume', 'lines', '--exit-at-end', ...broker);
   expect(kept.stdout.split('\n').sort()).toEqual(['', '1', '1', '2', '2', '3', '3']);
 
-  const { pid } = JSON.parse((await varve('status', '--json', ...broker)).stdout);
-  expect(runs(pid)).toBe(true);
+  expect(urls.amqp).toMatch(/^amqp:\/\/guest:guest@[\d.:]+$/);
+  await (await connect(urls.amqp)).close();
+  await expect.poll(() => again.output.stderr).toContain('the AMQP URL names guest');
+
+  expect(runs(pids[0])).toBe(true);
   await stop(again.child, 'SIGKILL');
-  await expect.poll(() => runs(pid)).toBe(false);
+  await expect.poll(() => runs(pids[0])).toBe(false);
+});
+
+test('a command finds what was declared and Kafka on every node, its exit code is passed on, and the folder is removed', async () => {
+  const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
+  const args = `--json --no-http --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
+  const command = ['sh', '-c', 'echo "$AMQP_URL"; read -r code; exit "$code"'];
+  const { child, line, output } = await startVarve(
+    'dev',
+    ...args,
+    ...definitions({ password: 'p@ss' }),
+    '--',
+    ...command,
+  );
+  const { kafka, urls, data } = JSON.parse(line);
+  expect(urls.amqp).toMatch(/^amqp:\/\/app:p%40ss@[\d.:]+\/shop$/);
+  await expectMailQueue(urls.amqp);
+
+  expect(kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
+  const client = await RawClient.connect(kafkaPorts[1]!);
+  const ask = () => client.send(Metadata, 4, { topics: [{ name: 'new' }], allowAutoTopicCreation: true });
+  await expect.poll(async () => (await ask()).topics[0]!.errorCode).toBe(0);
+  const ports = async () => (await ask()).brokers.map((broker) => broker.port).sort();
+  await expect.poll(ports).toEqual(kafkaPorts.toSorted());
+
+  child.stdin.end('7\n');
+  expect(await once(child, 'close')).toEqual([7, null]);
+  expect(output).toEqual({ stdout: `${line}\n${urls.amqp}\n`, stderr: expect.not.stringContaining('names guest') });
+  expect(existsSync(data)).toBe(false);
 });
 
 /** A zombie counts as ended, since an orphan stays one where no init process reaps it. */

@@ -24,7 +24,7 @@ test('a slow reader gets the whole output', async () => {
   const directory = await temporaryDirectory();
   const store = await openStore(directory, { create: true, journalFileBytes: 2 ** 20 });
   const log = await store.openLog('events', 0);
-  await Promise.all(Array.from({ length: RECORDS }, (_, i) => log.append([{ value: `value ${i}` }])));
+  await log.append(Array.from({ length: RECORDS }, (_, i) => ({ value: `value ${i} `.repeat(5) })));
   await store.close();
   const { stdout } = await varve('inspect', directory, '--records');
   expect(stdout.length).toBeGreaterThan(100_000);

@@ -1,11 +1,26 @@
 /** The commands of an operator, as people and scripts run them, against nodes in this process. */
 import { rename } from 'node:fs/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { remarksOf } from '../../src/cli/reports/status-report.js';
+import { systemEnvironment } from '../../src/environment.js';
+import { Admin } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster, type FakeRequest } from '../client/fake-cluster.js';
 import { freePorts, startCluster, until } from '../cluster/harness.js';
 import { varve } from './varve.js';
+
+/** A replacement polls an unreachable node every 250 ms for 10 s. The next one gets a clock that gains 5 s in each pause. */
+function skipPausesOfReplace(brokers: string[]): void {
+  let skippedMs = 0;
+  const after = (ms, task) => {
+    if (ms === 250) skippedMs += 5000;
+    return setTimeout(task, ms);
+  };
+  const environment = { ...systemEnvironment, after, monotonic: () => performance.now() + skippedMs };
+  const admin = new Admin({ brokers, requestTimeoutMs: 3_600_000 }, { environment });
+  onTestFinished(() => admin.close());
+  vi.spyOn(Admin.prototype, 'replaceNode').mockImplementationOnce((...args) => admin.replaceNode(...args));
+}
 
 test('exit codes distinguish a healthy, an unhealthy and an unreachable cluster', async () => {
   const cluster = await startCluster(3);
@@ -51,6 +66,7 @@ test('exit codes distinguish a healthy, an unhealthy and an unreachable cluster'
     code: 1,
     stderr: 'varve: CHANGE_FAILED: node 9 has no replica of any partition\n',
   });
+  skipPausesOfReplace(cluster.brokers);
   expect((await varve('node', 'replace', `${other}`, ...broker)).stdout).toMatch(
     /^events-0: FAILED: node \d is unreachable/m,
   );

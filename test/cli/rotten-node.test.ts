@@ -13,15 +13,15 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
-import type { NodeStatus, PartitionStatus } from '../../src/cluster/status.js';
 import { staticTopicId } from '../../src/cluster/control/topic-id.js';
-import { openStore } from '../../src/store/store.js';
+import type { NodeStatus, PartitionStatus } from '../../src/cluster/status.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { batchSizeAt, isControlAt, stampBatch } from '../../src/record/record-batch.js';
 import { encodeMarker } from '../../src/record/transaction-marker.js';
 import { dial } from '../../src/rpc/dial.js';
 import { FrameType } from '../../src/rpc/protocol.js';
+import { openStore } from '../../src/store/store.js';
 import { CLIENT, freePorts, TestClient, until } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 

@@ -1,9 +1,8 @@
 // What every command does with paths, names and control characters.
-import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
 import { withLegacyNames } from '../../src/cli/legacy-names.js';
-import { formatStore } from '../../src/main.js';
+import { openStore } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { varve, workIn } from './varve.js';
 
@@ -11,8 +10,10 @@ test('~ is the home directory in flags and arguments', async () => {
   const home = temporaryDirectory();
   workIn(temporaryDirectory());
   vi.stubEnv('HOME', home);
-  expect(await varve('format', '--data=~/d', '--id', '1', '--cluster-id', '007')).toMatchObject({ code: 0 });
-  expect(existsSync(join(home, 'd'))).toBe(true);
+  await (await openStore(join(home, 'd'), { create: true, nodeId: 1, clusterId: '007' })).close();
+  expect((await varve('format', '--data=~/d', '--id', '1', '--cluster-id', 'c')).stderr).toContain(
+    `${home}/d is already formatted`,
+  );
   expect((await varve('inspect', '~/d')).stdout).toContain('node 1 of cluster 007');
 });
 
@@ -38,13 +39,13 @@ test.each([
     const onFound = vi.fn();
     expect(await withLegacyNames(options, onFound)).toEqual(options);
 
-    await formatStore(made, { nodeId: 1, clusterId: madeId });
+    await (await openStore(made, { create: true, nodeId: 1, clusterId: madeId })).close();
     expect(await withLegacyNames({ ...options, nodeId: 2 }, onFound)).toEqual({ ...options, nodeId: 2 });
     expect(onFound).not.toHaveBeenCalled();
     expect(await withLegacyNames(options, onFound)).toEqual({ ...options, dataDirectory: made, clusterId: madeId });
     expect(onFound).toHaveBeenCalledWith({ setting: 'data', configured: options.dataDirectory, used: made });
 
-    await formatStore(options.dataDirectory, { nodeId: 1, clusterId });
+    await (await openStore(options.dataDirectory, { create: true, nodeId: 1, clusterId })).close();
     expect(await withLegacyNames(options, onFound)).toEqual(options);
   },
 );

@@ -1,26 +1,19 @@
-/** `varve node`, `format` and `status`. A node that starts is a real process. */
+/** `varve node`, `format` and `status`. A `varve node` that starts is a real process. */
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { setFlagsFromString } from 'node:v8';
 import { pino } from 'pino';
-import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { Node } from '../../src/main.js';
 import { dial } from '../../src/rpc/dial.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, CLIENT, freePorts, TestClient, until } from '../cluster/harness.js';
+import { openStore } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { startVarve, stop, varve, workIn } from './varve.js';
 
 beforeEach(() => workIn(temporaryDirectory()));
-
-/** Starts a node and waits for its ready line. */
-async function startNode(...args: string[]) {
-  const { child, line } = await startVarve('node', '--log-level', 'warn', '--journal-file-bytes', '1MiB', ...args);
-  const ready = JSON.parse(line);
-  expect(ready.event).toBe('ready');
-  return { child, ready };
-}
 
 async function clientOf(port: number): Promise<TestClient> {
   return new TestClient((await dial({ host: '127.0.0.1', port, handshake: CLIENT })).connection);
@@ -40,7 +33,7 @@ async function expectNoStart(args: string[], stderr: RegExp): Promise<void> {
   expect(ended).toEqual({ code: 1, stdout: '', stderr: expect.stringMatching(stderr) });
 }
 
-function startInProcess(dataDirectory: string, more = {}): Promise<Node> {
+function startNode(dataDirectory: string, more = {}): Promise<Node> {
   const [listen, store] = [{ host: '127.0.0.1', port: 0 }, { journalFileBytes: 1 << 20 }];
   return Node.start({ nodeId: 1, clusterId: 'demo', dataDirectory, listen, store, ...more });
 }
@@ -51,15 +44,10 @@ describe('varve node', () => {
       'node.yaml',
       'id: 1\nclusterId: from-file\ndata: d1\nlisten: 127.0.0.1:0\ntopics:\n  - name: events\n    partitions: 2\nformatIfMissing: true\n',
     );
-    const { child, ready } = await startNode(
-      '--config',
-      'node.yaml',
-      '--cluster-id',
-      'demo',
-      '--metrics-listen',
-      '127.0.0.1:0',
-    );
-    expect(ready).toMatchObject({ clusterId: 'demo', nodeId: 1 });
+    const flags = '--config node.yaml --cluster-id demo --metrics-listen 127.0.0.1:0 --journal-file-bytes 1MiB';
+    const { child, line } = await startVarve('node', ...flags.split(' '));
+    const ready = JSON.parse(line);
+    expect(ready).toMatchObject({ event: 'ready', clusterId: 'demo', nodeId: 1 });
     const [broker, metrics] = [ready.port, ready.metricsPort].map((port) => `127.0.0.1:${port}`);
     await until('it is ready', async () => (await fetch(`http://${metrics}/readyz`)).ok);
     expect(await (await fetch(`http://${metrics}/metrics`)).text()).toContain(
@@ -86,14 +74,14 @@ describe('varve node', () => {
     const { highWatermark } = (await statusOf(ready.port)).partitions[0]!;
     expect(await stop(child, 'SIGTERM')).toBe(0);
 
-    const second = await startNode(...single('d1'));
+    const second = await startNode('d1');
+    onTestFinished(() => second.close());
     await until(
       'the node leads in a term of its own',
-      async () => (await statusOf(second.ready.port)).partitions[0]!.highWatermark > highWatermark,
+      async () => (await statusOf(second.port)).partitions[0]!.highWatermark > highWatermark,
     );
-    expect(await (await clientOf(second.ready.port)).readAll()).toEqual(['kept']);
-    expect((await statusOf(second.ready.port)).partitions[0]!.recovery.clean).toBe(true);
-    expect(await stop(second.child, 'SIGINT')).toBe(0);
+    expect(await (await clientOf(second.port)).readAll()).toEqual(['kept']);
+    expect((await statusOf(second.port)).partitions[0]!.recovery.clean).toBe(true);
   });
 
   test('explains what to do if the directory is not formatted', async () => {
@@ -105,10 +93,10 @@ describe('varve node', () => {
   });
 
   test.each([
-    ['2', 'demo'],
-    ['1', 'other'],
-  ])('refuses the directory of node %s of cluster %s', async (id, clusterId) => {
-    await varve('format', '--data', 'd', '--id', id, '--cluster-id', clusterId);
+    [2, 'demo'],
+    [1, 'other'],
+  ])('refuses the directory of node %s of cluster %s', async (nodeId, clusterId) => {
+    await (await openStore('d', { create: true, nodeId, clusterId })).close();
     await expectNoStart(single('d'), /^varve: DIRECTORY_MISMATCH: .*\n$/);
   });
 
@@ -156,20 +144,19 @@ describe('varve node', () => {
 
 describe('varve format', () => {
   test('creates a directory that a node accepts, and changes nothing when it refuses', async () => {
-    const made = await varve('format', '--data', 'd1', '--id', '1', '--cluster-id', 'demo');
+    const format = (data: string, id: string) => varve('format', '--data', data, '--id', '1', '--cluster-id', id);
+    const made = await format('d1', '007');
     expect(made.code).toBe(0);
-    expect(JSON.parse(made.stdout)).toMatchObject({ event: 'formatted', nodeId: 1, clusterId: 'demo' });
-    expect(await varve('format', '--data', 'd1', '--id', '1', '--cluster-id', 'demo')).toMatchObject({
+    expect(JSON.parse(made.stdout)).toMatchObject({ event: 'formatted', nodeId: 1, clusterId: '007' });
+    expect(await format('d1', '007')).toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/^varve: DIRECTORY_MISMATCH: d1 is already formatted.*\n$/),
     });
-    await (await startInProcess('d1')).close();
+    await (await startNode('d1', { clusterId: '007' })).close();
     await mkdir('music');
     await writeFile('music/song', 'la');
     const before = await readdir('.', { recursive: true });
-    const format = (data: string, clusterId: string) =>
-      varve('format', '--data', data, '--id', '1', '--cluster-id', clusterId);
-    expect(await format('d1', 'demo')).toMatchObject({ code: 1, stderr: expect.stringContaining('already formatted') });
+    expect(await format('d1', '007')).toMatchObject({ code: 1, stderr: expect.stringContaining('already formatted') });
     expect(await format('music', 'demo')).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('not empty (song)'),
@@ -183,7 +170,7 @@ describe('varve status', () => {
   test('names the nodes that a new cluster is waiting for', async () => {
     const [port, other] = await freePorts(2);
     const peers = [port, other].map((each, i) => ({ id: i + 1, host: '127.0.0.1', port: each }));
-    const node = await startInProcess('d1', {
+    const node = await startNode('d1', {
       listen: { host: '127.0.0.1', port },
       peers,
       topics: [{ name: 'events' }],

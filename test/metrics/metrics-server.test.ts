@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
-import type { Node } from '../../src/cluster/node/node.js';
-import { FrameType } from '../../src/rpc/protocol.js';
 import { MetricsServer } from '../../src/cli/broker-kit.js';
+import type { Node } from '../../src/cluster/node/node.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { dial } from '../../src/rpc/dial.js';
+import { FrameType } from '../../src/rpc/protocol.js';
 import { clientTransport } from '../../src/rpc/tls-transport.js';
 import { batchOf, CLIENT, startCluster, until } from '../cluster/harness.js';
 import { Authority } from '../security/authority.js';
@@ -67,7 +67,7 @@ describe('the metrics of a node', () => {
     expect(valueIn(text, 'nodejs_eventloop_lag_p99_seconds')).toBeDefined();
   });
 
-  test('include an fsync histogram whose buckets add up', async () => {
+  test("include an fsync histogram whose buckets add up, and follow Prometheus' conventions for help, types and counter names", async () => {
     const cluster = await startCluster(1);
     const client = await cluster.client(await cluster.leader());
     for (let i = 0; i < 20; i++) await client.produce(batchOf('x'));
@@ -83,12 +83,7 @@ describe('the metrics of a node', () => {
     expect(counts.at(-1)).toBeGreaterThanOrEqual(20);
     expect(counts.at(-1)).toBeLessThanOrEqual(syncs);
     expect(valueIn(text, `${name}_sum`)).toBeGreaterThan(0);
-  });
 
-  test("follow Prometheus' conventions: each has help and a type, and counters end in _total", async () => {
-    const cluster = await startCluster(1);
-    const get = await serve(cluster.node(1));
-    const { text } = await get('/metrics');
     const types = [...text.matchAll(/^# TYPE (varve_\S+) (\S+)$/gm)];
     expect(types.length).toBeGreaterThan(25);
     for (const [, name, type] of types) {

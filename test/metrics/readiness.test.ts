@@ -2,8 +2,7 @@
 import { expect, test } from 'vitest';
 import type { Node } from '../../src/main.js';
 import { notReadyBecause } from '../../src/metrics/readiness.js';
-import { queueMachines } from '../../src/queue/main.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../cluster/simulated-cluster.js';
 
 const ADDRESS = { host: 'example', port: 9092 };
 const reasonsOf = (node: Node): string[] => notReadyBecause(node.figures());
@@ -35,7 +34,7 @@ test('an unresponsive node is not ready, and the other two stay ready throughout
     const [silent] = nodes.splice(leader - 1, 1);
     cluster.isolate(leader);
     reasonsOf(silent!);
-    expect(await reasonsDuring(cluster, nodes, 15_000)).toEqual([]);
+    expect(await reasonsDuring(cluster, nodes, 10_000)).toEqual([]);
     expect(reasonsOf(silent!)).toEqual([
       expect.stringContaining('no known leader'),
       expect.stringContaining('queues are stalled'),
@@ -43,7 +42,7 @@ test('an unresponsive node is not ready, and the other two stay ready throughout
   }));
 
 test('readiness reports queues as stalled when their state machines have ended, although their logs have leaders', () =>
-  SimulatedCluster.run(2, async (cluster) => {
+  alone(2, async (cluster) => {
     const nodes = await whenReady(cluster);
     for (const node of nodes) node.machine('__queue_shards', 1).local!.close();
     expect(await reasonsDuring(cluster, nodes, 6500)).toContain(
@@ -62,18 +61,22 @@ test('readiness reports queue topics that an earlier release has deleted', () =>
   }));
 
 test('readiness reports a listener that only some nodes have, until all have it', () =>
-  SimulatedCluster.run(4, async (cluster) => {
-    const [first, second, third] = (await whenReady(cluster)) as [Node, Node, Node];
-    const lacks = (name: string) => expect.stringContaining(`the ${name} listener is not enabled on node 3`);
-    for (const node of [first, second]) for (const name of ['kafka', 'amqp']) node.advertise(name, ADDRESS);
-    // The third node gets a grace period, since it may just be starting.
-    expect(await reasonsDuring(cluster, [first, second], 3000)).toEqual([]);
-    await cluster.sleep(3000);
-    expect(reasonsOf(third)).toEqual([lacks('kafka'), lacks('amqp')]);
-    expect(first.figures().checked).toEqual({ reasons: [lacks('kafka')], warnings: [lacks('amqp')] });
-    for (const name of ['kafka', 'amqp']) third.advertise(name, ADDRESS);
-    await whenReady(cluster);
-  }));
+  SimulatedCluster.run(
+    4,
+    async (cluster) => {
+      const [first, second, third] = (await whenReady(cluster)) as [Node, Node, Node];
+      const lacks = (name: string) => expect.stringContaining(`the ${name} listener is not enabled on node 3`);
+      for (const node of [first, second]) for (const name of ['kafka', 'amqp']) node.advertise(name, ADDRESS);
+      // The third node gets a grace period, since it may just be starting.
+      expect(await reasonsDuring(cluster, [first, second], 3000)).toEqual([]);
+      await cluster.sleep(3000);
+      expect(reasonsOf(third)).toEqual([lacks('kafka'), lacks('amqp')]);
+      expect(first.figures().checked).toEqual({ reasons: [lacks('kafka')], warnings: [lacks('amqp')] });
+      for (const name of ['kafka', 'amqp']) third.advertise(name, ADDRESS);
+      await whenReady(cluster);
+    },
+    NO_QUEUES,
+  ));
 
 test('a failed state machine makes its node unready, until its topic is deleted', () => {
   const fragile = ({ node }) => ({
@@ -93,7 +96,7 @@ test('a failed state machine makes its node unready, until its topic is deleted'
     await first.cluster.deleteTopic('ledger');
     await whenReady(cluster);
   };
-  return SimulatedCluster.run(5, scenario, { machines: { ...queueMachines(), fragile } });
+  return SimulatedCluster.run(5, scenario, { machines: { fragile } });
 });
 
 test('the internal topic of a listener that no node runs any more causes only a warning', () =>

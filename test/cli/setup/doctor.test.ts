@@ -10,7 +10,7 @@ import { judgeFileSystem, judgeLimits, judgePorts } from '../../../src/cli/setup
 import { Node } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
-import { startVarve, varve } from '../varve.js';
+import { startVarve, stop, varve } from '../varve.js';
 
 /** One node on loopback, from `varve cluster init`, with its files where they were written. */
 async function initialized(...flags: string[]) {
@@ -42,7 +42,7 @@ test('doctor checks a host and its running node, and reports an advertised addre
   expect(before).toMatchObject({ code: 1, cluster: [{ level: 'failure', check: 'nodes' }] });
 
   edit(`kafka: 127.0.0.1:${kafka}`, `kafka: 127.0.0.1:${unused}`);
-  await startVarve('node', '--config', config, '--journal-file-bytes', '1MiB');
+  const { child } = await startVarve('node', '--config', config, '--journal-file-bytes', '1MiB');
   // The node's first election may be under way.
   await vi.waitFor(async () => {
     const { code, host, cluster } = await doctor('--config', config);
@@ -59,6 +59,7 @@ test('doctor checks a host and its running node, and reports an advertised addre
   await expect
     .poll(async () => (await varve('doctor', '--broker', `127.0.0.1:${port}`, '--timeout', '2m', ...tls)).stdout)
     .toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node.*FAILURE +addresses [^\n]*\n +Set advertise.kafka on/s);
+  expect(await stop(child, 'SIGINT')).toBe(0);
 });
 
 test('doctor waits for a cluster that is still starting', async () => {

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { deriveCredential, parseUsers } from '../../../src/access/users.js';
@@ -8,7 +8,7 @@ import { LISTENERS } from '../../../src/cli/dev-settings.js';
 import { nodeSettings, SETTINGS } from '../../../src/cli/settings.js';
 import { issue } from '../../../src/cli/setup/certificates.js';
 import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
-import { temporaryDirectory } from '../../temporary-directory.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
 import { varve, varveWithInput } from '../varve.js';
 
 function folder(out = temporaryDirectory()) {
@@ -23,6 +23,16 @@ function folder(out = temporaryDirectory()) {
     contents: () => Object.fromEntries(names().map((name) => [name, read(name)])),
     node: (host: string, id: number) => nodeSettings(readConfigFile(join(out, `hosts/${host}/node-${id}.yaml`))),
   };
+}
+
+const template = sharedDirectory();
+
+/** A copy of the folder of cluster "c", with the one host "a". */
+async function folderOfHostA() {
+  if (readdirSync(template).length === 0) await folder(template).init('a', '--cluster-id', 'c');
+  const copy = folder();
+  cpSync(template, copy.out, { recursive: true });
+  return copy;
 }
 
 test('each host gets a certificate for its node and host name, and no private key but its own', async () => {
@@ -81,19 +91,19 @@ test('the nodes of a host share its rack, and get separate disks and ports', asy
 
 test('later runs add hosts, complete the folder and renew certificates, but change no key and no configuration', async () => {
   const { out, init, read, contents, node } = folder();
-  await init('a', 'b', 'c', '--kafka');
+  await init('a', 'b', '--kafka');
   writeFileSync(join(out, 'hosts/a/node-1.yaml'), 'edited');
   const first = contents();
-  expect((await init('a', 'b', 'c', '--kafka')).stdout).toContain('nothing was written');
+  expect((await init('a', 'b', '--kafka')).stdout).toContain('nothing was written');
   expect(await init('--amqp')).toMatchObject({
     code: 2,
     stderr: expect.stringContaining('holds a cluster with ports'),
   });
   expect(contents()).toEqual(first);
 
-  expect((await init('d', 'e')).stdout).toContain('varve node add 4@d:9101');
+  expect((await init('c', 'd')).stdout).toContain('varve node add 3@c:9101');
   expect(contents()).toMatchObject({ ...first, 'cluster.json': expect.any(String) });
-  expect(node('d', 4).node).toMatchObject({ clusterId: node('b', 2).node.clusterId, peers: { length: 4 } });
+  expect(node('c', 3).node).toMatchObject({ clusterId: node('b', 2).node.clusterId, peers: { length: 3 } });
 
   rmSync(join(out, 'hosts/b/node-2.pem'));
   await init();
@@ -102,7 +112,7 @@ test('later runs add hosts, complete the folder and renew certificates, but chan
   const changed = Object.keys(second).filter((name) => second[name] !== read(name));
   expect(changed.map((name) => name.split('/').at(-1)).sort()).toEqual([
     'admin.pem',
-    ...[1, 2, 3, 4, 5].map((id) => `node-${id}.pem`),
+    ...[1, 2, 3, 4].map((id) => `node-${id}.pem`),
   ]);
   const [before, after] = [first['hosts/b/node-2.pem']!, read('hosts/b/node-2.pem')].map(
     (pem) => new X509Certificate(pem),
@@ -112,14 +122,13 @@ test('later runs add hosts, complete the folder and renew certificates, but chan
 });
 
 test("a new password reaches every host's folder, however it was set", async () => {
-  const { out, init, read } = folder();
+  const { out, init, read } = await folderOfHostA();
   const expectPassword = async (password: string) => {
     for (const host of ['a', 'b']) {
       const stored = parseUsers(read(`hosts/${host}/users.yaml`), host).get('admin')!.scram!['SCRAM-SHA-256']!;
       expect(await deriveCredential('SCRAM-SHA-256', password, stored.salt)).toEqual(stored);
     }
   };
-  await init('a');
   const first = read('admin/password');
   await varveWithInput('second', 'user', 'set', 'admin', '--users-file', join(out, 'users.yaml'));
   expect((await init('b')).stdout).toContain('users.yaml /etc/varve');
@@ -133,8 +142,7 @@ test("a new password reaches every host's folder, however it was set", async () 
 });
 
 test("a password that was changed in a host's folder is not undone, and no new host gets the old one", async () => {
-  const { out, init, contents } = folder();
-  await init('a');
+  const { out, init, contents } = await folderOfHostA();
   await varveWithInput('second', 'user', 'set', 'admin', '--users-file', join(out, 'hosts/a/users.yaml'));
   const before = contents();
   const stderr = expect.stringContaining('hosts/a/users.yaml differs');
@@ -144,9 +152,8 @@ test("a password that was changed in a host's folder is not undone, and no new h
 });
 
 test('renewed certificates keep the alternative names that an operator added, and --names adds more', async () => {
-  const { out, init, read } = folder();
+  const { out, init, read } = await folderOfHostA();
   const namesOf = (name: string) => new X509Certificate(read(`hosts/${name}.pem`)).subjectAltName;
-  await init('a', '--cluster-id', 'c');
   const ca = { certificate: read('ca.pem'), key: read('ca.key') };
   const subject = { commonName: 'own', hosts: ['node-1.c', 'a', '*.example', 'fd00::3'] };
   writeFileSync(join(out, 'hosts/a/node-1.pem'), await issue(ca, subject, read('hosts/a/node-1.key'), 1));
@@ -161,20 +168,16 @@ test('renewed certificates keep the alternative names that an operator added, an
   ]);
 });
 
-test('a new cluster enables virtualTopicAcls, and a host added to an older cluster does not', async () => {
-  const { out, init, read, node } = folder();
-  await init('a');
-  writeFileSync(
-    join(out, 'cluster.json'),
-    JSON.stringify({ ...JSON.parse(read('cluster.json')), virtualTopicAcls: undefined }),
-  );
-  await init('b');
+test('a new cluster enables virtualTopicAcls, and a host added to an older cluster.json, saved on Windows, does not', async () => {
+  const { out, init, read, node } = await folderOfHostA();
+  const older = JSON.stringify({ ...JSON.parse(read('cluster.json')), virtualTopicAcls: undefined }, null, 2);
+  writeFileSync(join(out, 'cluster.json'), `\uFEFF${older.replaceAll('\n', '\r\n')}`);
+  expect(await init('b')).toMatchObject({ code: 0 });
   expect([node('a', 1).node.virtualTopicAcls, node('b', 2).node.virtualTopicAcls]).toEqual([true, undefined]);
 });
 
 test('cluster init does not create a second CA in a folder whose CA key is missing', async () => {
-  const { out, init, contents } = folder();
-  await init('a');
+  const { out, init, contents } = await folderOfHostA();
   rmSync(join(out, 'ca.key'));
   const before = contents();
   expect(await init('b')).toMatchObject({ code: 2, stderr: expect.stringContaining('ca.key is missing') });
@@ -205,28 +208,19 @@ test.each([
   expect(names()).toEqual([]);
 });
 
-test('hosts can be added to a cluster.json that was saved on Windows', async () => {
-  const { out, init, read, names } = folder();
-  await init('a');
-  writeFileSync(join(out, 'cluster.json'), `\uFEFF${read('cluster.json').replaceAll('\n', '\r\n')}`);
-  expect(await init('b')).toMatchObject({ code: 0 });
-  expect(names()).toContain('hosts/b/node-2.yaml');
-});
-
 test.skipIf(noSmallDisk)('init on a full disk leaves no truncated file for the next run', async () => {
   const disk = await smallDisk(2 ** 20);
   const { init, contents, names } = folder(join(disk, 'cluster'));
   let failures = 0;
   for (; ; failures++) {
     await leave(disk, 4096 * failures);
-    const { code, stderr } = await init('a');
+    const { code, stderr } = await init('a', '--cluster-id', 'c');
     rmSync(join(disk, 'ballast'));
     if (code === 0) break;
     expect(stderr).toMatch(/space/);
   }
   expect(failures).toBeGreaterThan(3);
-  const whole = folder();
-  await whole.init('a');
+  const whole = await folderOfHostA();
   expect(names()).toEqual(whole.names());
   expect(Object.values(contents())).not.toContain('');
   expect(contents()['hosts/a/install.sh']).toBe(whole.read('hosts/a/install.sh'));
