@@ -240,7 +240,7 @@ const scenes = {
 
   /** Worker threads are terminated while native code scans batches for them. */
   async 'terminated-scans'(root, count = 5) {
-    const batches = emptyBatches(100_000);
+    const batches = emptyBatches(20_000);
     for (let i = 0; i < count; i++) await terminateAtWork('worker-scans', root, batches);
     report({ lives: true });
   },

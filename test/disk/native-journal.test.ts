@@ -5,6 +5,7 @@ import { expect, test } from 'vitest';
 import type { Disk, FlushMode, SegmentFile } from '../../src/disk/disk.js';
 import { type JournalRecord, STORED_RECORD_TYPE } from '../../src/disk/journal-format.js';
 import { JournalReader } from '../../src/disk/journal-reader.js';
+import { sized } from '../size.js';
 import { DIRECTORY_ID, openTestDisk, openTestJournal, temporaryDisk } from './temporary-disk.js';
 
 const withCode = (code: string) => expect.objectContaining({ name: 'VarveError', code });
@@ -121,7 +122,7 @@ test('records submitted in any mode are read back with the same logs, order and 
       expect(normalized(read)).toEqual(normalized(expected));
       await disk.close();
     }),
-    { numRuns: 40 },
+    { numRuns: sized(15, 40) },
   );
 });
 

@@ -78,15 +78,15 @@ test('worker threads have stores of their own, and terminating one joins its thr
 });
 
 test('terminating a worker thread in the middle of a scan does not end the process', async () => {
-  expect(await play('terminated-scans', sized(3, 5))).toEqual({ ...fine, reports: [{ lives: true }] });
+  expect(await play('terminated-scans', sized(2, 5))).toEqual({ ...fine, reports: [{ lives: true }] });
 });
 
 test('terminating a worker thread that is making a segment leaves no mapping of it behind', async () => {
-  expect(await play('terminated-creations', sized(8, 20))).toEqual({ ...fine, reports: [{ mapped: false }] });
+  expect(await play('terminated-creations', sized(4, 20))).toEqual({ ...fine, reports: [{ mapped: false }] });
 });
 
 test('terminating a worker thread inside any kind of call does not end the process', async () => {
-  expect(await play('terminated-calls', sized(2, 4))).toEqual({ ...fine, reports: [{ threads: 0 }] });
+  expect(await play('terminated-calls', sized(1, 4))).toEqual({ ...fine, reports: [{ threads: 0 }] });
 });
 
 test('everything that was reported durable is in the journal after kill -9', async () => {

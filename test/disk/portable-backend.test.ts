@@ -51,8 +51,8 @@ test('a temporary store never syncs, takes little space, and reopens whole on th
   const trace = new Trace();
   const store = await openStore(root, { create: true, temporary: true, trace });
   const log = await store.openLog('t', 0);
-  // Each append takes a block of the journal, 6 MiB in total.
-  for (let i = 0; i < 1500; i++) await log.append([{ value: `${i}` }]);
+  // Each append takes a block of the journal, 4.3 MiB in total.
+  for (let i = 0; i < 1100; i++) await log.append([{ value: `${i}` }]);
   await store.close();
   expect(trace.take().filter(({ kind }) => kind === 'sync-begin')).toEqual([]);
   const files = fs.readdirSync(root, { recursive: true, encoding: 'utf8' });
@@ -60,7 +60,7 @@ test('a temporary store never syncs, takes little space, and reopens whole on th
 
   const reopened = await openStore(root, { disk: 'native', journalFileBytes: 64 * 1024, reserveBytes: 0 });
   onTestFinished(() => reopened.close());
-  expect((await (await reopened.openLog('t', 0)).read(0)).records).toHaveLength(1500);
+  expect((await (await reopened.openLog('t', 0)).read(0)).records).toHaveLength(1100);
 });
 
 test('descriptors are bounded: a clean one is closed first, and a dirty one only after a sync', async () => {

@@ -1,6 +1,6 @@
 // A disk that can really be full: a file system of a few megabytes (tmpfs, or ext4 in a file), which only root can mount.
 import { spawnSync } from 'node:child_process';
-import { mkdir, mkdtemp, rm, truncate, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, statfs, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
@@ -77,8 +77,8 @@ export async function smallDisk(bytes: number): Promise<string> {
 /** Fills the disk with a file named `ballast` until about `freeBytes` are left. A store may be writing concurrently. */
 export async function leave(root: string, freeBytes: number): Promise<void> {
   for (;;) {
-    const { stdout } = spawnSync('df', ['--output=avail', '--block-size=1', root], { encoding: 'utf8' });
-    const available = Number(stdout.trim().split('\n').at(-1));
+    const { bavail, bsize } = await statfs(root);
+    const available = bavail * bsize;
     expect(available).toBeGreaterThan(freeBytes);
     try {
       await writeFile(join(root, 'ballast'), Buffer.alloc(available - freeBytes));
