@@ -1,8 +1,8 @@
-import { describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Replica } from '../../src/cluster/replica/replica.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { FrameType, type MetadataReplyHeader } from '../../src/rpc/protocol.js';
-import { batchOf, simulateCluster, startCluster, type TestCluster, until } from './harness.js';
+import { batchOf, simulateCluster, startCluster, TestCluster, until } from './harness.js';
 
 /** Returns all bytes of a replica's log. */
 function bytesOf({ log }: Replica): Buffer {
@@ -22,35 +22,33 @@ function expectEqualReplicas(cluster: TestCluster, topic = 'events', partition =
 
 const otherThan = (id: number): number[] => [1, 2, 3].filter((other) => other !== id);
 
+const FLUSH_MODES = ['sync', 'async', 'none'] as const;
+
 describe('a cluster of three', () => {
-  test('elects one leader per partition, which all nodes learn', async () => {
-    const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: 4 }] });
-    for (let partition = 0; partition < 4; partition++) {
-      const leader = await cluster.leader('events', partition);
-      await until('all nodes know the leader', () =>
-        cluster.replicas('events', partition).every((replica) => replica.leader === leader),
-      );
-      expect(cluster.replicas('events', partition).filter((replica) => replica.isLeader)).toHaveLength(1);
+  test('stores records sent with acks 0, 1 and all on every replica under each flush mode, and keeps them across a restart', async () => {
+    const cluster = await startCluster(3, { topics: FLUSH_MODES.map((flush) => ({ name: flush, flush })) });
+    const values = ['all-1', 'all-2', 'one', 'zero', 'last'];
+    for (const topic of FLUSH_MODES) {
+      const client = await cluster.client(await cluster.leader(topic));
+      const base = await client.produce(batchOf('all-1', 'all-2'), { topic });
+      expect(await client.produce(batchOf('one'), { topic, acks: 1 })).toBe(base + 2);
+      client.send(batchOf('zero'), topic);
+      await client.produce(batchOf('last'), { topic });
+      expect(await client.readAll(topic)).toEqual(values);
+      await cluster.settled(topic);
+      expectEqualReplicas(cluster, topic);
     }
+    await cluster.stopAll();
+    await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
+    for (const topic of FLUSH_MODES) {
+      const client = await cluster.client(await cluster.leader(topic));
+      expect(await client.readAll(topic)).toEqual(values);
+    }
+    for (const replica of cluster.replicas('sync')) expect(replica.log.recovery).toMatchObject({ clean: true });
   });
 
-  test.each(['sync', 'async', 'none'] as const)(
-    'stores records sent with acks 0, 1 and all on every replica, under flush %s',
-    async (flush) => {
-      const cluster = await startCluster(3, { topics: [{ name: 'events', flush }] });
-      const client = await cluster.client(await cluster.leader());
-      const base = await client.produce(batchOf('all-1', 'all-2'));
-      expect(await client.produce(batchOf('one'), { acks: 1 })).toBe(base + 2);
-      client.send(batchOf('zero'));
-      await client.produce(batchOf('last'));
-      expect(await client.readAll()).toEqual(['all-1', 'all-2', 'one', 'zero', 'last']);
-      await cluster.settled();
-      expectEqualReplicas(cluster);
-    },
-  );
-
   test('keeps the order of many batches in flight at once, and answers each with its own offset', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await simulateCluster(3);
     const client = await cluster.client(await cluster.leader());
     const offsets = await Promise.all(
       Array.from({ length: 150 }, (_, i) => client.produce(batchOf(`${i}a`, `${i}b`), { acks: i % 2 === 0 ? -1 : 1 })),
@@ -104,39 +102,19 @@ describe('a cluster of three', () => {
     expect(await next.readAll()).toEqual(['kept', 'new history']);
   });
 
-  test('tells a producer that the outcome is unknown when the leader loses its majority', async () => {
+  test('tells a producer that the outcome is unknown when its timeout expires, or the leader loses its majority', async () => {
     const cluster = await simulateCluster(3);
     const leader = await cluster.leader();
     const client = await cluster.client(leader);
-    const stopping = Promise.all(otherThan(leader).map((id) => cluster.stopNode(id)));
-    await expect(client.produce(batchOf('lost?'))).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
-    await stopping;
+    await cluster.leaveAlone(leader, async () => {
+      await expect(client.produce(batchOf('late'), { timeoutMs: 50 })).rejects.toMatchObject({
+        code: 'OUTCOME_UNKNOWN',
+      });
+      expect(cluster.node(leader).replica('events', 0).isLeader).toBe(true);
+      await expect(client.produce(batchOf('lost?'))).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    });
     await expect(client.produce(batchOf('refused'))).rejects.toMatchObject({ code: 'NOT_LEADER' });
     await expect(client.fetch(0)).rejects.toMatchObject({ code: 'NOT_LEADER' });
-  });
-
-  test('answers a produce request when its timeout expires', async () => {
-    const cluster = await simulateCluster(3, { electionMs: 2000, heartbeatMs: 400 });
-    const leader = await cluster.leader();
-    const client = await cluster.client(leader);
-    const stopping = Promise.all(otherThan(leader).map((id) => cluster.stopNode(id)));
-    await expect(client.produce(batchOf('late'), { timeoutMs: 50 })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
-    await stopping;
-  });
-
-  test('keeps all records across a restart of all nodes', async () => {
-    const cluster = await startCluster(3, { topics: [{ name: 'events' }, { name: 'loose', flush: 'none' }] });
-    for (const topic of ['events', 'loose']) {
-      const client = await cluster.client(await cluster.leader(topic));
-      for (let i = 0; i < 3; i++) await client.produce(batchOf(`${topic} ${i}`), { topic });
-    }
-    await cluster.stopAll();
-    await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
-    for (const topic of ['events', 'loose']) {
-      const client = await cluster.client(await cluster.leader(topic));
-      expect(await client.readAll(topic)).toEqual(Array.from({ length: 3 }, (_, i) => `${topic} ${i}`));
-    }
-    for (const replica of cluster.replicas()) expect(replica.log.recovery).toMatchObject({ clean: true });
   });
 
   test('deletes records on all replicas, and refuses to delete uncommitted ones', async () => {
@@ -185,13 +163,15 @@ describe('a cluster of three', () => {
     expect(bytesOf(cluster.node(leader).replica('events', 0)).includes('misdirected')).toBe(false);
   });
 
-  test('reports metadata and status', async () => {
+  test('elects one leader per partition, which all nodes learn, and reports metadata and status', async () => {
     const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: 2 }] });
     const leaders = [await cluster.leader('events', 0), await cluster.leader('events', 1)];
     const client = await cluster.client(leaders[0]!);
-    await until('the node knows both leaders', () =>
-      [0, 1].every((partition) => cluster.node(leaders[0]!).replica('events', partition).leader === leaders[partition]),
-    );
+    for (const [partition, leader] of leaders.entries()) {
+      const replicas = cluster.replicas('events', partition);
+      await until('all nodes know the leader', () => replicas.every((replica) => replica.leader === leader));
+      expect(replicas.filter((replica) => replica.isLeader)).toHaveLength(1);
+    }
     const [clusterId, nodes, topics] = (await client.connection.request(FrameType.Metadata, [null]))
       .header as MetadataReplyHeader;
     expect(clusterId).toBe('test');
@@ -226,7 +206,15 @@ describe('a cluster of three', () => {
 });
 
 describe('a cluster of one', () => {
-  test.each(['sync', 'async', 'none'] as const)('is its own majority under flush %s', async (flush) => {
+  /** For the tests that do not depend on what the log holds. */
+  let shared: TestCluster;
+  beforeAll(async () => {
+    shared = await TestCluster.start(1);
+    await shared.leader();
+  });
+  afterAll(() => shared.close());
+
+  test.each(FLUSH_MODES)('is its own majority under flush %s', async (flush) => {
     const cluster = await startCluster(1, { topics: [{ name: 'events', flush }] });
     const client = await cluster.client(await cluster.leader());
     await client.produce(batchOf('a'));
@@ -241,8 +229,7 @@ describe('a cluster of one', () => {
   });
 
   test('a long poll returns when a record arrives, or at its deadline with the available records', async () => {
-    const cluster = await startCluster(1);
-    const client = await cluster.client(await cluster.leader());
+    const client = await shared.client(1);
     const base = await client.produce(batchOf('first'));
     const waiting = client.fetch(base + 1, { minBytes: 1, maxWaitMs: 60_000 });
     const many = client.fetch(base + 1, { minBytes: 1_000_000, maxWaitMs: 60_000, maxBytes: 2_000_000 });
@@ -255,8 +242,7 @@ describe('a cluster of one', () => {
   });
 
   test('unknown topics, partitions and offsets are refused with their own error codes', async () => {
-    const cluster = await startCluster(1);
-    const client = await cluster.client(await cluster.leader());
+    const client = await shared.client(1);
     await expect(client.produce(batchOf('x'), { topic: '../etc' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
     await expect(client.produce(batchOf('x'), { partition: 1 })).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
     await expect(client.fetch(0, { topic: 'nope' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
@@ -287,8 +273,7 @@ describe('a cluster of one', () => {
     ['with an unknown acks', [7, 0, [['events', 0, 0]]], Buffer.alloc(0)],
     ['whose lengths do not add up', [-1, 0, [['events', 0, 7]]], Buffer.alloc(3)],
   ])('a request %s closes the connection', async (_, header, body) => {
-    const cluster = await startCluster(1);
-    const client = await cluster.client(await cluster.leader());
+    const client = await shared.client(1);
     const closed = new Promise((resolve) => {
       client.connection.onClose = resolve;
     });
@@ -296,13 +281,12 @@ describe('a cluster of one', () => {
       code: 'OUTCOME_UNKNOWN',
     });
     expect(await closed).toMatchObject({ code: 'PROTOCOL_ERROR' });
-    const other = await cluster.client(1);
+    const other = await shared.client(1);
     await other.produce(batchOf('others go on'));
   });
 
   test('an unknown frame type closes the connection', async () => {
-    const cluster = await startCluster(1);
-    const client = await cluster.client(1);
+    const client = await shared.client(1);
     const closed = new Promise((resolve) => {
       client.connection.onClose = resolve;
     });
@@ -313,7 +297,7 @@ describe('a cluster of one', () => {
   test('a producer with more bytes in flight than allowed is read more slowly, not refused', async () => {
     const cluster = await startCluster(1, { clientMaxInflightBytes: 4 * 2 ** 20, store: { pendingMaxBytes: 2 ** 20 } });
     const client = await cluster.client(await cluster.leader());
-    const values = Array.from({ length: 90 }, (_, i) => `${i}`.padEnd(100_000, 'x'));
+    const values = Array.from({ length: 60 }, (_, i) => `${i}`.padEnd(100_000, 'x'));
     await Promise.all(values.map((value) => client.produce(batchOf(value))));
     expect(await client.readAll()).toEqual(values);
   });

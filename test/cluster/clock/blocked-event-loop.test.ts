@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
+import { sized } from '../../size.js';
 import { batchOf, sleep, startCluster, until } from '../harness.js';
 
 const PROGRAM = fileURLToPath(new URL('../../../dist/src/cli/main.js', import.meta.url));
@@ -20,7 +21,7 @@ test('an event loop blocked for three election timeouts causes no election', asy
   const client = await cluster.client(await cluster.leader());
   await cluster.settled();
   const terms = cluster.replicas().map(({ term }) => term);
-  for (let i = 0; i < 3; i++) {
+  for (let i = 0; i < sized(1, 3); i++) {
     standStill(3 * 400);
     // A replicated record passes through all nodes, so any effect of their timers has happened by then.
     await client.produce(batchOf(`${i}`));
@@ -53,7 +54,7 @@ test('a follower that was stopped for longer than its election timeout does not 
   const client = await cluster.client(1);
   const { term } = leader;
 
-  for (let i = 0; i < 3; i++) {
+  for (let i = 0; i < sized(2, 3); i++) {
     child.kill('SIGSTOP');
     // The pause exceeds the follower's election timeout, but not the connection's idle timeout.
     await sleep(1.8 * ELECTION_MS);

@@ -4,7 +4,12 @@ import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const HOUR = 3_600_000;
 const MINUTES_30 = HOUR / 2;
-const OPTIONS = { queueShards: 1, topics: [{ name: 'events', partitions: 1, retentionMs: MINUTES_30 }] };
+const OPTIONS = {
+  heartbeatMs: 500,
+  electionMs: 2500,
+  queueShards: 1,
+  topics: [{ name: 'events', partitions: 1, retentionMs: MINUTES_30 }],
+};
 
 /** Sets up expiries and delays that are due in half an hour. @returns a function that tells which are still pending */
 async function timers(cluster: SimulatedCluster) {
@@ -97,7 +102,7 @@ test('a node that was frozen ignores stale clock samples', () =>
       await cluster.sleep(3000);
       expect(clockEvents(cluster)).toEqual([]);
     },
-    NO_QUEUES,
+    { ...NO_QUEUES, heartbeatMs: 200, topics: [] },
   ));
 
 test('cluster time follows a majority of the node clocks', () =>
@@ -127,5 +132,5 @@ test("a restarted node's time is not agreed until it has heard a majority", () =
       cluster.sim(2).start();
       await cluster.until(environment.isTimeAgreed);
     },
-    NO_QUEUES,
+    { ...NO_QUEUES, heartbeatMs: 200, topics: [] },
   ));

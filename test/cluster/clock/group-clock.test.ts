@@ -80,7 +80,7 @@ test('a leader whose heartbeat is refused for a group treats that peer as unreac
   expect(lost).toEqual([2]);
 });
 
-test('idle groups are quiescent on all nodes, and each wakes only for its own records', async () => {
+test('idle groups are quiescent on all nodes, wake only for their own records, detect a lost leader, and let it rejoin', async () => {
   const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: GROUPS }] });
   await allRest(cluster);
   const terms = cluster.nodes.map((node) => node.status().partitions.map(({ term }) => term));
@@ -95,19 +95,14 @@ test('idle groups are quiescent on all nodes, and each wakes only for its own re
   // Wait longer than any election timeout.
   await sleep(1000);
   expect(cluster.nodes.map((node) => node.status().partitions.map(({ term }) => term))).toEqual(terms);
-});
 
-test('quiescent groups detect a lost leader, become quiescent again, and let it rejoin', async () => {
-  const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: GROUPS }] });
-  await allRest(cluster);
   const victim = leaderOf(cluster, 0);
   await cluster.stopNode(victim);
   const partitions = Array.from({ length: GROUPS }, (_, partition) => partition);
   await until('every group has a leader', () => partitions.every((partition) => leaderOf(cluster, partition) !== 0));
   await allRest(cluster);
 
-  const client = await cluster.client(leaderOf(cluster, 0));
-  await client.produce(batchOf('b'));
+  await (await cluster.client(leaderOf(cluster, 0))).produce(batchOf('b'));
   await cluster.startNode(victim);
   await cluster.settled();
   await allRest(cluster);

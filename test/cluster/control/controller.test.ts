@@ -2,17 +2,17 @@
 import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Controller } from '../../../src/cluster/control/controller.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { FEATURE_LEVEL } from '../../../src/controller/controller-state.js';
 import { VarveError } from '../../../src/errors.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
+import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { eventually, simulateCluster, type TestClient, type TestCluster, until } from '../harness.js';
 
 let ids = 0;
 const newId = (): string => `${++ids}`.padStart(32, 'a');
 
 function creation(name: string, topicId = newId(), more: object = {}): object {
-  return { type: 'create-topic', name, topicId, partitions: 2, replicas: 0, settings: {}, ...more };
+  return { type: 'create-topic', name, topicId, partitions: 1, replicas: 0, settings: {}, ...more };
 }
 
 function create(client: TestClient, ...what: Parameters<typeof creation>): Promise<unknown> {
@@ -24,24 +24,23 @@ async function topicsAt(client: TestClient): Promise<string[]> {
   return (header[0] as [string][]).map(([name]) => name).sort();
 }
 
-async function nodesAt(cluster: TestCluster, node: number): Promise<unknown[][]> {
-  const { connection } = await cluster.client(node);
+async function nodesAt({ connection }: TestClient): Promise<unknown[][]> {
   const { header } = await connection.request(FrameType.DescribeCluster, []).catch(() => ({ header: [] }));
   return (header[3] as unknown[][] | undefined) ?? [];
 }
 
-/** Waits until all nodes are registered and know the controller's leader. */
-async function ready(cluster: TestCluster): Promise<void> {
-  await until('all nodes are registered, as each of them says', async () => {
-    const known = await Promise.all(cluster.nodes.map(({ options }) => nodesAt(cluster, options.nodeId)));
-    return known.every((nodes) => nodes.length === cluster.nodes.length);
-  });
+/** Waits until all nodes are registered and know the controller's leader. @returns a client of each */
+async function ready(cluster: TestCluster): Promise<TestClient[]> {
+  await cluster.leader(CONTROLLER_TOPIC);
+  const clients = await Promise.all(cluster.peers.map(({ id }) => cluster.client(id)));
+  for (const client of clients)
+    await until('all nodes are registered', async () => (await nodesAt(client)).length === clients.length);
+  return clients;
 }
 
 test('any node accepts commands, and its answers reflect all earlier ones', async () => {
   const cluster = await simulateCluster(3);
-  await ready(cluster);
-  const clients = await Promise.all([1, 2, 3].map((node) => cluster.client(node)));
+  const clients = await ready(cluster);
   const expected = ['events'];
   for (const round of [1, 2]) {
     for (const [i, client] of clients.entries()) {
@@ -64,9 +63,7 @@ test('a topic from the node configuration exists even before the controller has 
     return Promise.reject(new VarveError('NOT_LEADER', 'held back by the test'));
   });
   onTestFinished(() => held.mockRestore());
-  const cluster = await simulateCluster(1);
-  await ready(cluster);
-  const client = await cluster.client(1);
+  const [client] = await ready(await simulateCluster(1));
   await expect(topicsAt(client)).rejects.toMatchObject({ code: 'NOT_LEADER' });
   await expect(create(client, 'events')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
   held.mockRestore();
@@ -75,9 +72,7 @@ test('a topic from the node configuration exists even before the controller has 
 });
 
 test('an invalid command is refused before it reaches the log', async () => {
-  const cluster = await simulateCluster(1);
-  await ready(cluster);
-  const client = await cluster.client(1);
+  const [client] = await ready(await simulateCluster(1));
   await expect(create(client, '../../x')).rejects.toMatchObject({ code: 'INVALID_TOPIC' });
   await expect(create(client, CONTROLLER_TOPIC)).rejects.toMatchObject({ code: 'INVALID_TOPIC' });
   await expect(create(client, 'x', newId(), { partitions: 0 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
@@ -110,8 +105,9 @@ test('a node with a new disk follows the controller log as a non-voter, and is r
   rmSync(cluster.directoryOf(3), { recursive: true });
   await cluster.startNode(3);
   const { directoryId } = cluster.node(3).status();
-  await until('it is registered', async () => (await nodesAt(cluster, 3)).some((node) => node[1] === directoryId));
-  expect(await topicsAt(await cluster.client(3))).toContain('late');
+  const client = await cluster.client(3);
+  await until('it is registered', async () => (await nodesAt(client)).some((node) => node[1] === directoryId));
+  expect(await topicsAt(client)).toContain('late');
   const { voters } = cluster.node(1).replica(CONTROLLER_TOPIC, 0).membership.configuration;
   expect(voters.map(({ directory }) => directory)).not.toContain(directoryId);
 });

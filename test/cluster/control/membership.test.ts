@@ -1,9 +1,9 @@
 /** Adding and removing nodes in a running cluster, also when some support only an older feature level. */
 import { expect, test, vi } from 'vitest';
 import type { Admin } from '../../../src/client/admin/admin.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import type { VarveError } from '../../../src/errors.js';
 import { notReadyBecause } from '../../../src/metrics/readiness.js';
+import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { batchOf, freePorts, isNotYet, simulateCluster, type TestCluster, until } from '../harness.js';
 
 /** The feature level that adding nodes and moving replicas need. */
@@ -63,25 +63,18 @@ test('a new node replaces another, which is removed, without any restart', async
   expect(await reader.readAll()).toEqual(['a']);
 });
 
-test('a client that knew the cluster before a node was added moves replicas to that node', async () => {
+test('a node is not removed if no other can take its partitions; a client that knew the cluster then can use a new node', async () => {
   const cluster = await simulateCluster(3);
   await cluster.leader();
   const admin = cluster.admin();
+  const moved = await admin.removeNode(3);
+  expect(moved.map(({ error }) => error?.code)).toEqual(Array(3).fill('CHANGE_FAILED'));
+  expect((await admin.describeCluster()).nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
   await admin.describePartition('events', 0);
   await addFourth(cluster, admin);
   await admin.moveReplicas('events', 0, [1, 2, 4]);
   const { voters } = cluster.node(4).replica('events', 0).membership.configuration;
   expect(voters.map(({ id }) => id).sort()).toEqual([1, 2, 4]);
-});
-
-test('a node is not removed if no other node can take its partitions', async () => {
-  const cluster = await simulateCluster(3);
-  await cluster.leader();
-  const admin = cluster.admin();
-  const moved = await admin.removeNode(3);
-  expect(moved.map(({ error }) => error?.code)).toEqual(moved.map(() => 'CHANGE_FAILED'));
-  expect(moved).toHaveLength(3);
-  expect((await admin.describeCluster()).nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
 });
 
 /** Returns false for errors worth a retry. A node that was just stopped may still appear to be connected. */

@@ -22,20 +22,22 @@ describe('a large partition that moves back to a former node', () => {
   const MIB = 1024 * 1024;
   const ELECTION_MS = 200;
 
-  test('a partition moves back to a node that had it, however long the copy takes', async () => {
+  test('a partition moves back to a node that had it, however long the throttled copy takes', async () => {
     const cluster = await simulateCluster(3, { electionMs: ELECTION_MS });
     const client = await cluster.client(await cluster.leader());
     for (let i = 0; i < 7; i++) await client.produce(batchOf('x'.repeat(MIB / 2)));
-    const admin = await withNewNode(cluster, 4);
+    const admin = cluster.admin();
     const left = await cluster.leader();
     const others = [1, 2, 3].filter((id) => id !== left);
-    await admin.moveReplicas('events', 0, [...others, 4]);
+    await admin.moveReplicas('events', 0, others);
     await until('it holds nothing', () => cluster.node(left).replica('events', 0).log.end === 0);
 
+    expect(() => admin.moveReplicas('events', 0, [left], { throttle: 1000 })).toThrow(/at least 1048576/);
     const begunMs = Date.now();
     await admin.moveReplicas('events', 0, [left, others[0]!], { throttle: MIB });
     expect(Date.now() - begunMs).toBeGreaterThan(10 * ELECTION_MS);
     expect(cluster.node(left).replica('events', 0).isAbstaining).toBe(false);
+    expect(cluster.node(left).replica('events', 0).log.end).toBeGreaterThanOrEqual(7);
   });
 });
 

@@ -27,6 +27,6 @@ test.each(['leader', 'follower'])("a reassignment keeps to Kafka's %s throttle u
       await sim.sleep(4000);
       expect(cluster.view.reassignments).toEqual([]);
     },
-    { machines: kafkaMachines },
+    { machines: kafkaMachines, topics: [], heartbeatMs: 200 },
   ),
 );

@@ -9,7 +9,11 @@ const SLOW = { ...NORMAL, syncMinMs: 200, bytesPerMs: 10 };
 /** Runs a scenario beside a producer that writes to all partitions in rounds, so that the slowest one sets the pace. */
 function underLoad(
   flush: 'sync' | 'async',
-  scenario: (cluster: SimulatedCluster, roundsIn: (ms: number) => Promise<number>) => Promise<void>,
+  scenario: (
+    cluster: SimulatedCluster,
+    roundsIn: (ms: number) => Promise<number>,
+    pace: { ms: number },
+  ) => Promise<void>,
 ): Promise<void> {
   const store = { journalFileBytes: 2 << 20, reserveBytes: 64 << 10 };
   const topics = [{ name: 'events', partitions: PARTITIONS, flush }];
@@ -19,10 +23,11 @@ function underLoad(
       for (const { machine } of cluster.nodes) machine.disk = NORMAL;
       const producer = new Producer(...cluster.client());
       const send = (partition: number) => producer.send({ topic: 'events', partition, value: Buffer.alloc(2000) });
+      const pace = { ms: 200 };
       let rounds = 0;
       const load = async (): Promise<never> => {
         for (; ; rounds++)
-          await Promise.all([cluster.sleep(200), ...Array.from({ length: PARTITIONS }, (_, i) => send(i))]);
+          await Promise.all([cluster.sleep(pace.ms), ...Array.from({ length: PARTITIONS }, (_, i) => send(i))]);
       };
       const roundsIn = async (ms: number): Promise<number> => {
         const before = rounds;
@@ -30,9 +35,9 @@ function underLoad(
         return rounds - before;
       };
       await cluster.until(() => [1, 2, 3].every((id) => ledBy(cluster, id) === PARTITIONS / 3));
-      await Promise.race([load(), scenario(cluster, roundsIn)]);
+      await Promise.race([load(), scenario(cluster, roundsIn, pace)]);
     },
-    { ...NO_QUEUES, store, topics, balanceAfterMs: 1000 },
+    { ...NO_QUEUES, store, topics, balanceAfterMs: 1000, heartbeatMs: 200 },
   );
 }
 
@@ -47,7 +52,7 @@ function diskEvents({ events }: SimulatedCluster): string[] {
 test.each(['sync', 'async'] as const)(
   'with flush %s, a node hands over its partitions while its disk is slow',
   (flush) =>
-    underLoad(flush, async (cluster, roundsIn) => {
+    underLoad(flush, async (cluster, roundsIn, pace) => {
       const { machine, node } = cluster.sim(2);
       const normal = await roundsIn(2000);
       machine.disk = SLOW;
@@ -58,6 +63,7 @@ test.each(['sync', 'async'] as const)(
       if (flush === 'async') return;
 
       machine.disk = NORMAL;
+      pace.ms = 2000;
       await cluster.until(() => ledBy(cluster, 2) === PARTITIONS / 3);
       expect(node.figures().checked.warnings).toEqual([]);
       expect(diskEvents(cluster)).toEqual(['2 disk-slow', '2 disk-recovered']);

@@ -4,8 +4,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { Leaderships } from '../../../src/cluster/control/leaderships.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { FrameType, type MetadataReplyHeader } from '../../../src/rpc/protocol.js';
-import { batchOf, simulateCluster, startCluster, type TestCluster, until } from '../harness.js';
 import { openStore } from '../../store/small-store.js';
+import { batchOf, simulateCluster, startCluster, type TestCluster, until } from '../harness.js';
 
 async function create(cluster: TestCluster, name: string, more: object = {}): Promise<string> {
   const topicId = cluster.newTopicId();
@@ -46,19 +46,7 @@ async function read(cluster: TestCluster, topic: string): Promise<string[]> {
 const directories = (cluster: TestCluster, node: number, topic: string): string[] =>
   readdirSync(cluster.directoryOf(node)).filter((name) => name.startsWith(`${topic}-`));
 
-test('a topic is served once it is created, and after all nodes restart without it in their configuration', async () => {
-  const cluster = await simulateCluster(3, { topics: [] });
-  await create(cluster, 'orders');
-  await write(cluster, 'orders', 'a', 'b');
-  for (const node of [1, 2, 3]) {
-    await cluster.stopNode(node);
-    await cluster.startNode(node);
-  }
-  await write(cluster, 'orders', 'c');
-  expect(await read(cluster, 'orders')).toEqual(['a', 'b', 'c']);
-});
-
-test('a node that was down when a topic was created joins its Raft group, and does not bootstrap another', async () => {
+test('a node that was down when a topic was created joins its Raft group, and all nodes serve it after a restart', async () => {
   const cluster = await simulateCluster(3, { topics: [] });
   await create(cluster, 'first');
   await leaderOf(cluster, 'first');
@@ -71,6 +59,13 @@ test('a node that was down when a topic was created joins its Raft group, and do
   const memberships = replicasOf(cluster, 'orders').map((replica) => replica!.membership.configuration);
   expect(memberships[2]).toEqual(memberships[0]);
   expect(memberships[2]!.voters.map(({ id }) => id).sort()).toEqual([1, 2, 3]);
+
+  for (const node of [1, 2, 3]) {
+    await cluster.stopNode(node);
+    await cluster.startNode(node);
+  }
+  await write(cluster, 'orders', 'b');
+  expect(await read(cluster, 'orders')).toEqual(['a', 'b']);
 });
 
 test('a topic is deleted on all nodes, also one that was down, and can be recreated empty', async () => {
@@ -117,8 +112,9 @@ test('the data of an unknown topic is kept and reported', async () => {
 
 test('partitions are spread over racks, any node reports their leaders, and a replica can move to a node that had none', async () => {
   const cluster = await simulateCluster(4, (id) => ({ topics: [], rack: id % 2 === 0 ? 'even' : 'odd' }));
+  await cluster.leader('__controller');
+  const { connection } = await cluster.client(1);
   await until('all are registered', async () => {
-    const { connection } = await cluster.client(1);
     const answer = await connection.request(FrameType.DescribeCluster, []).catch(() => undefined);
     return (answer?.header[3] as unknown[] | undefined)?.length === 4;
   });

@@ -1,8 +1,7 @@
 /** State machines that nodes create from factories, used from every node of one cluster. */
-import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { Admin, type Entry, Node, type SessionInfo, type StateMachine } from '../../../src/main.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { temporaryDirectory } from '../../temporary-directory.js';
 import { batchOf, simulateCluster, type TestCluster, until } from '../harness.js';
 
 class List implements StateMachine<unknown, unknown, unknown[]> {
@@ -35,24 +34,24 @@ const code = (expected: string) => ({ code: expected });
 const create = () => new List();
 let cluster: TestCluster;
 
-beforeEach(async () => {
-  cluster = await simulateCluster(3, (id) => ({
-    topics: [{ name: 'configured', machine: 'list' }],
+async function start(size: number, topics = []): Promise<void> {
+  cluster = await simulateCluster(size, (id) => ({
+    topics,
     machines: {
       list: create,
       sized: () => Object.assign(create(), { memoryBytes: 7 }),
       brief: { create, sessionTimeoutMs: 1 },
       ...(id === 3 && { rare: create }),
     },
-    balanceAfterMs: 0,
   }));
-  await until('all nodes are registered', () => cluster.node(1).cluster.view.nodes.length === 3);
-});
+  await until('all nodes are registered', () => cluster.node(1).cluster.view.nodes.length === size);
+}
 
 const handleOn = (id: number, topic: string) => cluster.node(id).machine<List>(topic, 0);
 
 async function createTopic(name: string, options = {}): Promise<void> {
-  const attempt = () => cluster.node(1).cluster.createTopic(name, { machine: 'list', replicas: 3, ...options });
+  const attempt = () =>
+    cluster.node(1).cluster.createTopic(name, { machine: 'list', replicas: cluster.nodes.length, ...options });
   const isDone = () =>
     attempt().then(
       () => true,
@@ -66,6 +65,7 @@ async function createTopic(name: string, options = {}): Promise<void> {
 const submit = (id: number, topic: string, item: unknown) => handleOn(id, topic).session().submit(item);
 
 test('a channel carries requests in order to any node that serves it', async () => {
+  await start(2);
   const seen: unknown[] = [];
   const stop = cluster
     .node(2)
@@ -89,6 +89,7 @@ test('a channel carries requests in order to any node that serves it', async () 
 });
 
 test('every node can submit and query, with or without a replica; the state follows a move away and back', async () => {
+  await start(3);
   await createTopic('moving', { replicas: 1 });
   for (const id of [1, 2, 3]) {
     await handleOn(id, 'moving').ask(0);
@@ -126,6 +127,7 @@ test('every node can submit and query, with or without a replica; the state foll
 });
 
 test('a session applies each command once and in order while leadership moves, and then ends', async () => {
+  await start(3, [{ name: 'configured', machine: 'list' }]);
   const session = handleOn(1, 'configured').session();
   const answers: Promise<unknown>[] = [];
   await session.submit('first');
@@ -148,6 +150,7 @@ test('a session applies each command once and in order while leadership moves, a
 });
 
 test('a node without the machine factory reports that, and leaves leadership to a node that has it', async () => {
+  await start(3);
   await createTopic('rare', { machine: 'rare' });
   await until('node 3 leads', () => handleOn(3, 'rare').local?.isLeading === true);
   expect(await submit(1, 'rare', 'x')).toBe(1);
@@ -158,6 +161,7 @@ test('a node without the machine factory reports that, and leaves leadership to 
 });
 
 test('only the state machine can write to its topic or delete records from it', async () => {
+  await start(1);
   await createTopic('guarded');
   const { cluster: admin } = cluster.node(1);
   const invalid = code('INVALID_ARGUMENT');
@@ -187,6 +191,7 @@ test('only the state machine can write to its topic or delete records from it', 
 });
 
 test('a session ended by the leader accepts no more commands, and a restart ends the sessions of that node', async () => {
+  await start(3);
   await createTopic('brief', { machine: 'list' });
   const session = handleOn(2, 'brief').session();
   await session.submit('a');
@@ -213,18 +218,10 @@ test('a session ended by the leader accepts no more commands, and a restart ends
 });
 
 test('runMachine works as soon as createTopic has resolved; factories are checked at start', async () => {
-  const options = {
-    nodeId: 1,
-    clusterId: 'c',
-    dataDirectory: temporaryDirectory(),
-    formatIfMissing: true,
-    listen: { host: '127.0.0.1', port: 0 },
-  };
-  await expect(Node.start({ ...options, machines: { list: new List() as never } })).rejects.toMatchObject(
-    code('INVALID_CONFIG'),
-  );
-  const node = await Node.start(options, cluster.runtime);
-  onTestFinished(() => node.close());
+  const cluster = await simulateCluster(1, { topics: [] });
+  const options = { ...cluster.optionsOf(1), machines: { list: new List() as never } };
+  await expect(Node.start(options)).rejects.toMatchObject(code('INVALID_CONFIG'));
+  const node = cluster.node(1);
   const admin = new Admin({ node }, cluster.runtime);
   await admin.createTopic('q');
   expect(await node.runMachine('q', 0, new List()).caughtUp()).toBeUndefined();
@@ -232,6 +229,7 @@ test('runMachine works as soon as createTopic has resolved; factories are checke
 });
 
 test('a machine may have a field of its own named memoryBytes', async () => {
+  await start(1);
   await createTopic('sized', { machine: 'sized' });
   expect(await handleOn(1, 'sized').submit('a')).toBe(1);
   expect(

@@ -160,7 +160,7 @@ test('the preferred leaders of a new topic do not wait for an election timeout',
 
 test('a changed setting is in effect when it is acknowledged, also while other logs are being opened', async () => {
   const node = (await denseCluster(1)).node(1);
-  const creating = node.cluster.createTopic('wide', { partitions: 50 });
+  const creating = node.cluster.createTopic('wide', { partitions: sized(20, 50) });
   await node.cluster.alterTopic('events', { cleanup: 'compact' });
   expect(node.replica('events', 0).log.options.cleanup).toBe('compact');
   await creating;

@@ -12,11 +12,13 @@ const simulate = (seed, scenario) => SimulatedCluster.run(seed, scenario, { ...N
 async function setUp(cluster: SimulatedCluster) {
   const partitionOn = (id: number, options?) => cluster.sim(id).node.partition('t', 0, options);
   await cluster.sim(1).node.cluster.createTopic('t');
-  await cluster.sleep(5000);
+  await cluster.until(() =>
+    [1, 2, 3].every((id) => cluster.sim(id).node.cluster.view.topic('t')?.partitions[0].inSyncReplicas.length === 3),
+  );
   const { leader } = partitionOn(1);
   const append = (value: string) => partitionOn(leader).append(batchOf([value], undefined, 1));
   await append('a');
-  await cluster.sleep(5000);
+  await cluster.until(() => [1, 2, 3].every((id) => partitionOn(id).highWatermark === 1));
   return { partitionOn, leader, follower: (leader % 3) + 1, append };
 }
 
@@ -39,15 +41,6 @@ test('a follower serves nothing uncommitted, and nothing once it has lost its le
     expect(await cluster.time(waiting)).toBeLessThan(5000);
   }));
 
-test('a follower that is not in sync serves nothing', () =>
-  simulate(5, async (cluster) => {
-    const { partitionOn, leader, follower } = await setUp(cluster);
-    const local = partitionOn(follower);
-    expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
-    vi.spyOn(local, 'inSyncReplicas', 'get').mockReturnValue([leader]);
-    await expect(local.read(0, { fromFollower })).rejects.toMatchObject({ code: 'NOT_LEADER' });
-  }));
-
 test('a RocketMQ pull is served by the local replica', () =>
   simulate(6, async (cluster) => {
     const { partitionOn, follower } = await setUp(cluster);
@@ -57,11 +50,15 @@ test('a RocketMQ pull is served by the local replica', () =>
     expect(await valuesOf(queue.read(0, 0))).toEqual(['a']);
   }));
 
-test('a read with forwarding goes to the leader for records that the local replica does not yet know to be committed', () =>
+test('a forwarded read goes to the leader for records not yet known to be committed; a follower out of sync serves nothing', () =>
   simulate(2, async (cluster) => {
-    const { partitionOn, follower, append } = await setUp(cluster);
+    const { partitionOn, leader, follower, append } = await setUp(cluster);
     await append('b');
     expect(await valuesOf(partitionOn(follower, { forward: true }).read(1, { fromFollower }))).toEqual(['b']);
+    const local = partitionOn(follower);
+    expect(await valuesOf(local.read(0, { fromFollower }))).toContain('a');
+    vi.spyOn(local, 'inSyncReplicas', 'get').mockReturnValue([leader]);
+    await expect(local.read(0, { fromFollower })).rejects.toMatchObject({ code: 'NOT_LEADER' });
   }));
 
 test('a leader that expects readers on its followers announces each commit at once', () =>

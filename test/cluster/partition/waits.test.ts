@@ -1,10 +1,12 @@
 /** Calls of the broker API that wait, on simulated time. */
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
+
+const simulate = (scenario) => SimulatedCluster.run(1, scenario, { ...NO_QUEUES, topics: [] });
 
 test('concurrent ensureTopic calls return the same topic, and later calls do not change its settings', () =>
-  SimulatedCluster.run(1, async ({ nodes }) => {
+  simulate(async ({ nodes }) => {
     const topics = await Promise.all(nodes.map(({ node }) => node.cluster.ensureTopic('notes', { partitions: 2 })));
     topics.push(await nodes[0].node.cluster.ensureTopic('notes', { partitions: 5 }));
     expect(topics.map(({ topicId, partitions }) => [topicId, partitions.length])).toEqual(
@@ -13,16 +15,16 @@ test('concurrent ensureTopic calls return the same topic, and later calls do not
   }));
 
 test('ensureTopic waits for a node that has not joined yet', () =>
-  SimulatedCluster.run(1, async (cluster) => {
+  simulate(async (cluster) => {
     const ensured = cluster.sim(1).node.cluster.ensureTopic('notes', { replicas: 4 });
     await cluster.grow(cluster.admin());
     expect((await ensured).partitions[0].replicas).toHaveLength(4);
   }));
 
 test('a signal ends local reads, forwarded reads and the wait of a fetch session', () =>
-  SimulatedCluster.run(1, async (cluster) => {
+  simulate(async (cluster) => {
     await cluster.sim(1).node.cluster.createTopic('notes');
-    await cluster.sleep(3000);
+    await cluster.sleep(1000);
     const stop = new AbortController();
     const { signal } = stop;
     const waits = (maxWaitMs: number) => [

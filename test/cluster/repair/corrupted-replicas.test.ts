@@ -7,46 +7,25 @@ import { batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
 import { batchOf, simulateCluster, until, withNewNode } from '../harness.js';
 
 /**
- * A node scans its logs above their high watermarks at startup. Regression: corruption there kept the whole node from starting,
- * and the corrupted batch could not be truncated.
- */
-test('a node starts although a batch that was never committed is corrupted', async () => {
-  const cluster = await simulateCluster(3);
-  const leader = await cluster.leader();
-  const client = await cluster.client(leader);
-  await client.produce(batchOf('committed'));
-  await cluster.settled();
-  await cluster.leaveAlone(leader, () => client.produce(batchOf('by the leader alone'), { acks: 1 }));
-  await cluster.stopNode(leader);
-  const data = cluster.directoryOf(leader);
-  const file = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!, `${'0'.repeat(20)}.log`);
-  const bytes = readFileSync(file);
-  bytes[bytes.indexOf('by the leader alone')]! ^= 1;
-  writeFileSync(file, bytes);
-
-  for (const id of [1, 2, 3]) await cluster.startNode(id);
-  await (await cluster.client(await cluster.leader())).produce(batchOf('after'));
-  await cluster.settled();
-  // The new leader has other records at those offsets, so the corrupted batch is truncated.
-  await until('every replica is sound', () => cluster.replicas().every(({ log }) => log.health === 'sound'));
-});
-
-/**
  * Regression: a former leader had two corrupted batches, a replicated one followed by one that only it had. The second could be
- * neither repaired (no peer had it) nor truncated (the first was unreadable), so the replica never rejoined.
+ * neither repaired (no peer had it) nor truncated (the first was unreadable), so the replica never rejoined. Corruption in the
+ * second alone, which a node scans at startup because it is above the high watermark, kept the whole node from starting.
  */
 describe('corruption around a divergent log tail', () => {
   const COMMITTED = 'committed';
   const ALONE = 'by the leader alone';
 
-  function rot(file: string): void {
-    const bytes = readFileSync(file);
-    for (const text of [COMMITTED, ALONE]) bytes[bytes.indexOf(text)]! ^= 1;
-    writeFileSync(file, bytes);
-  }
+  const rot =
+    (...texts: string[]) =>
+    (file: string) => {
+      const bytes = readFileSync(file);
+      for (const text of texts) bytes[bytes.indexOf(text)]! ^= 1;
+      writeFileSync(file, bytes);
+    };
 
   test.each([
-    ['both have rotted', rot],
+    ['the uncommitted batch has rotted', rot(ALONE)],
+    ['both have rotted', rot(COMMITTED, ALONE)],
     ['their file is gone', (file: string) => rmSync(file)],
   ])('%s: records that no other replica has are truncated, and the rest is repaired', async (_what, damage) => {
     const cluster = await simulateCluster(3);
@@ -122,7 +101,7 @@ describe('corruption on the only voter', () => {
   test('the only voter remains leader when a new replica needs the corrupted records', async () => {
     const cluster = await simulateCluster(1, { topics: [{ name: 'events', segmentBytes: SEGMENT_BYTES }] });
     const first = await cluster.client(await cluster.leader());
-    await Promise.all(Array.from({ length: 120 }, () => first.produce(batchOf('.'.repeat(10_000)))));
+    await Promise.all(Array.from({ length: 24 }, () => first.produce(batchOf('.'.repeat(50_000)))));
     await cluster.stopNode(1);
     const directory = readdirSync(cluster.directoryOf(1)).find((name) => name.startsWith('events-0.'))!;
     const last = damage(join(cluster.directoryOf(1), directory, `${'0'.repeat(20)}.log`));

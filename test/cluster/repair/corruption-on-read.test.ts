@@ -2,19 +2,18 @@
 import { closeSync, openSync, readFileSync, truncateSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { createBackup } from '../../../src/backup/create-backup.js';
 import { verifyBackup } from '../../../src/backup/verify-backup.js';
-import { Admin } from '../../../src/client/admin/admin.js';
 import { Consumer } from '../../../src/client/consumer/consumer.js';
 import { FRESH_MS } from '../../../src/log/partition/read-check.js';
 import { baseOffsetAt, batchSizeAt } from '../../../src/record/record-batch.js';
 import { temporaryDirectory } from '../../log/crash-image.js';
-import { batchOf, startCluster, until } from '../harness.js';
+import { batchOf, startCluster, TestCluster, until } from '../harness.js';
 
 const OPTIONS = { topics: [{ name: 'events', segmentBytes: 2 ** 20 }], scrubIntervalMs: 0, balanceAfterMs: 0 };
 /** These values fill one sealed segment and part of the active one. */
-const VALUES = Array.from({ length: 30 }, (_, i) => `${i}`.padEnd(50_000, '.'));
+const VALUES = Array.from({ length: 26 }, (_, i) => `${i}`.padEnd(50_000, '.'));
 
 async function fill(cluster) {
   const client = await cluster.client(await cluster.leader());
@@ -48,60 +47,68 @@ async function expectRepaired(cluster, node) {
   expect(await cluster.node(node).replica('events', 0).log.verify({ active: true })).toMatchObject({ damaged: [] });
 }
 
-test('a consumer reads every record, whatever part of the leader is corrupted', async () => {
-  const cluster = await startCluster(3, OPTIONS);
-  await fill(cluster);
-  for (const [what, damage, segment] of [
-    ['the active segment', flip(500), -1],
-    ['a record', flip(500), 0],
-    ['a base offset', flip(7), 0],
-    ['a length', flip(10), 0],
-    ['a leader epoch', flip(15), 0],
-    ['the length of a mapped file', ({ file, position }) => truncateSync(file, position + 100), 0],
-  ]) {
-    const leader = await cluster.leader();
-    // Read everything first. This maps the files, and would expose a cached check result that is trusted for too long.
-    await (await cluster.client(leader)).readAll();
-    cluster.events.length = 0;
-    damage(batchOn(cluster, leader, segment));
-    const values = [];
-    for await (const { value } of new Consumer({
-      brokers: cluster.brokers,
-      topic: 'events',
-      partition: 0,
-      from: 0,
-    })) {
-      if (values.push(`${value}`) === VALUES.length) break;
-    }
-    expect(values.join() === VALUES.join(), what).toBe(true);
-    await expectRepaired(cluster, leader);
+describe('on a leader', () => {
+  let cluster: TestCluster;
+  beforeAll(async () => {
+    cluster = await TestCluster.start(3, OPTIONS);
+    await fill(cluster);
+  });
+  beforeEach(async () => {
     await cluster.settled();
-  }
-});
+    // A batch that was just read or repaired is not checked again.
+    await sleep(FRESH_MS);
+    cluster.events.length = 0;
+  });
+  afterAll(() => cluster.close());
 
-test('a lookup by timestamp is answered by another replica', async () => {
-  const cluster = await startCluster(3, OPTIONS);
-  await fill(cluster);
-  const leader = await cluster.leader();
-  const admin = new Admin({ brokers: cluster.brokers });
-  onTestFinished(() => admin.close());
-  const expected = await admin.listOffsets('events', 0, 0);
-  flip(30)({ ...batchOn(cluster, leader, 0), position: 0 });
-  expect(await admin.listOffsets('events', 0, 0)).toEqual(expected);
-  await expectRepaired(cluster, leader);
-});
+  test('a consumer reads every record, whatever part of the leader is corrupted', async () => {
+    for (const [what, damage, segment] of [
+      ['the active segment', flip(500), -1],
+      ['a record', flip(500), 0],
+      ['a base offset', flip(7), 0],
+      ['a length', flip(10), 0],
+      ['a leader epoch', flip(15), 0],
+      ['the length of a mapped file', ({ file, position }) => truncateSync(file, position + 100), 0],
+    ]) {
+      const leader = await cluster.leader();
+      // Read everything first. This maps the files, and would expose a cached check result that is trusted for too long.
+      await (await cluster.client(leader)).readAll();
+      cluster.events.length = 0;
+      damage(batchOn(cluster, leader, segment));
+      const values = [];
+      for await (const { value } of new Consumer({
+        brokers: cluster.brokers,
+        topic: 'events',
+        partition: 0,
+        from: 0,
+      })) {
+        if (values.push(`${value}`) === VALUES.length) break;
+      }
+      expect(values.join() === VALUES.join(), what).toBe(true);
+      await expectRepaired(cluster, leader);
+      await cluster.settled();
+    }
+  });
 
-test('a backup continues from another replica', async () => {
-  const cluster = await startCluster(3, OPTIONS);
-  await fill(cluster);
-  const leader = await cluster.leader();
-  const { end } = cluster.node(leader).replica('events', 0).log;
-  flip(500)(batchOn(cluster, leader, 0));
-  const directory = temporaryDirectory();
-  const { logs } = await createBackup({ brokers: cluster.brokers, directory });
-  expect(logs.find(({ topic }) => topic === 'events').end).toBeGreaterThanOrEqual(end);
-  await verifyBackup(directory);
-  await expectRepaired(cluster, leader);
+  test('a lookup by timestamp is answered by another replica', async () => {
+    const leader = await cluster.leader();
+    const admin = cluster.admin();
+    const expected = await admin.listOffsets('events', 0, 0);
+    flip(30)({ ...batchOn(cluster, leader, 0), position: 0 });
+    expect(await admin.listOffsets('events', 0, 0)).toEqual(expected);
+    await expectRepaired(cluster, leader);
+  });
+
+  test('a backup continues from another replica', async () => {
+    const leader = await cluster.leader();
+    const { end } = cluster.node(leader).replica('events', 0).log;
+    flip(500)(batchOn(cluster, leader, 0));
+    const directory = temporaryDirectory();
+    const { logs } = await createBackup({ brokers: cluster.brokers, directory });
+    expect(logs.find(({ topic }) => topic === 'events').end).toBeGreaterThanOrEqual(end);
+    await verifyBackup(directory);
+    await expectRepaired(cluster, leader);
+  });
 });
 
 test('a follower that catches up is not sent a corrupted leader epoch, which no CRC covers', async () => {

@@ -12,11 +12,11 @@ const MIB = 1024 * 1024;
 const TOPICS = [{ name: 'events', partitions: 1, segmentBytes: MIB }];
 const VALUE = '.'.repeat(50_000);
 
-/** Starts a cluster with three segments of records on every replica. */
-async function filled(start = simulateCluster): Promise<TestCluster> {
+/** Starts a cluster with this many batches on every replica. A segment holds 20. */
+async function filled(length: number, start = simulateCluster): Promise<TestCluster> {
   const cluster = await start(3, { topics: TOPICS });
   const client = await cluster.client(await cluster.leader());
-  await Promise.all(Array.from({ length: 46 }, (_, i) => client.produce(batchOf(`${i}${VALUE}`))));
+  await Promise.all(Array.from({ length }, (_, i) => client.produce(batchOf(`${i}${VALUE}`))));
   await cluster.settled();
   return cluster;
 }
@@ -66,7 +66,7 @@ async function allMended(cluster: TestCluster): Promise<void> {
 }
 
 test('replicas corrupted at different offsets are all repaired, although none may lead meanwhile', async () => {
-  const cluster = await filled();
+  const cluster = await filled(46);
   const before = bytesOf(cluster.replicas()[0]!.log);
   await cluster.stopAll();
   flip(logFiles(cluster, 1)[0]!, 5);
@@ -116,7 +116,7 @@ test('independently compacted replicas, corrupted at different offsets, repair e
 });
 
 test('the only electable replica leads only after it is repaired', async () => {
-  const cluster = await filled();
+  const cluster = await filled(6);
   // One follower misses the last record, so it cannot be elected.
   const behind = (await cluster.leader()) === 1 ? 3 : 1;
   await cluster.stopNode(behind);
@@ -141,11 +141,11 @@ test('the only electable replica leads only after it is repaired', async () => {
 });
 
 test('a leader that finds corruption hands over and is repaired, while consumers keep reading', async () => {
-  const cluster = await filled(startCluster);
+  const cluster = await filled(23, startCluster);
   const leader = await cluster.leader();
   const { log } = cluster.node(leader).replica('events', 0);
   const values = await (await cluster.client(leader)).readAll();
-  flip(logFiles(cluster, leader)[1]!, 7);
+  flip(logFiles(cluster, leader)[0]!, 7);
   await log.verify();
   await until('another node leads', () => {
     const next = cluster.nodes.find((node) => node.replica('events', 0).mayRead);
@@ -156,7 +156,7 @@ test('a leader that finds corruption hands over and is repaired, while consumers
 });
 
 test('a leader that sends batches with a bad CRC is notified, and another leader serves the follower', async () => {
-  const cluster = await filled(startCluster);
+  const cluster = await filled(1, startCluster);
   const follower = (await cluster.leader()) === 1 ? 2 : 1;
   await cluster.stopNode(follower);
   const leader = await cluster.leader();
@@ -166,7 +166,7 @@ test('a leader that sends batches with a bad CRC is notified, and another leader
   // Skip read verification, as for a batch that was just appended.
   const unchecked = vi.spyOn(ReadCheck.prototype, 'keepIntact').mockImplementation(() => {});
   onTestFinished(() => unchecked.mockRestore());
-  flip(logFiles(cluster, leader).at(-1)!, countOf(cluster, leader) - 2);
+  flipAt(logFiles(cluster, leader), cluster.node(leader).replica('events', 0).log.end - 2);
   await cluster.startNode(follower);
   await until('the leader was told', () => cluster.events.some(({ event }) => event === 'bad-batches'));
   await allMended(cluster);
@@ -175,11 +175,3 @@ test('a leader that sends batches with a bad CRC is notified, and another leader
     details: { peer: follower, rottenHere: true },
   });
 });
-
-/** Counts the batches in a node's last segment file. */
-function countOf(cluster: TestCluster, id: number): number {
-  const bytes = readFileSync(logFiles(cluster, id).at(-1)!);
-  let count = 0;
-  for (let at = 0; at + 61 < bytes.length && bytes[at + 16] === 2; at += batchSizeAt(bytes, at)) count++;
-  return count;
-}

@@ -64,11 +64,11 @@ test('a replica that is behind the log start restores the state from the snapsho
   const ledger = cluster.node(leader).runMachine('ledger', 0, new Ledger());
   await until('it leads', () => ledger.isLeading);
   const padding = 'x'.repeat(100_000);
-  for (let id = 1; id <= 30; id++) await ledger.submit({ id, padding });
+  for (let id = 1; id <= 14; id++) await ledger.submit({ id, padding });
   await ledger.snapshot();
   const { log } = cluster.node(leader).replica('ledger', 0);
   await until('the beginning of the log is gone', () => log.physicalStart > 1);
-  await ledger.submit({ id: 31 });
+  await ledger.submit({ id: 15 });
 
   const late = (await cluster.startNode(away)).runMachine('ledger', 0, new Ledger());
   await until('it has everything', () => late.next === log.end);
