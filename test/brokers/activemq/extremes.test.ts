@@ -1,5 +1,5 @@
 /** Seeded requests with extreme counts, repeats and compression. Each is answered, within the listener's budget of memory and work. */
-import { deflateSync } from 'node:zlib';
+import { constants, deflateSync } from 'node:zlib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Pacer } from '../../../src/main.js';
 import { sized } from '../../size.js';
@@ -9,6 +9,7 @@ import { sharedBroker } from './shared-broker.js';
 
 const MIB = 2 ** 20;
 const broker = sharedBroker();
+const pack = (bytes: Buffer): Buffer => deflateSync(bytes, { strategy: constants.Z_RLE });
 const int = (value: number): Buffer => Buffer.from(value.toString(16).padStart(8, '0'), 'hex');
 
 /** Tracks the most work that the engine is given in one turn of the event loop. */
@@ -43,7 +44,7 @@ function requestsOf(seed: number) {
   const properties = () => ({
     ...Object.fromEntries(repeats(900, (i) => [`n${i}`, 1])),
     p: 'a'.repeat(count(4000)),
-    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(1000) }]),
+    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(sized(100, 1000)) }]),
   });
   return { ...random, selector, properties };
 }
@@ -93,8 +94,8 @@ test.each(seeds(1))('extreme OpenWire requests are handled in paced steps, seed 
     const body = compressible(32 * MIB);
     const length = int(Math.min(body.length, pick([1, 4 * MIB, 32 * MIB])));
     const { deflate, ...fields } = pick([
-      { destination: names(2), deflate: () => Buffer.concat([length, deflateSync(body)]) },
-      { destination: names(2), deflate: () => deflateSync(Buffer.concat([length, body])), type: 'TextMessage' },
+      { destination: names(2), deflate: () => Buffer.concat([length, pack(body)]) },
+      { destination: names(2), deflate: () => pack(Buffer.concat([length, body])), type: 'TextMessage' },
     ]);
     return { ...fields, content: deflate(), compressed: true };
   };

@@ -1,4 +1,4 @@
-import { deflateSync } from 'node:zlib';
+import { constants, deflateSync } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { destinationOf, matches, partsOf, queueNameOf } from '../../../src/brokers/activemq/jms/destinations.js';
@@ -140,7 +140,7 @@ test('a compressed body ends at its stated length, and cannot inflate without li
     ...MESSAGE,
     type: 'BytesMessage',
     compressed: true,
-    content: Buffer.concat([new DataWriter().int32(length).take(), deflateSync(bytes)]),
+    content: Buffer.concat([new DataWriter().int32(length).take(), deflateSync(bytes, { strategy: constants.Z_RLE })]),
   });
   expect(toJms(compressed(2, Buffer.from('abcd'))).body).toEqual(Buffer.from('ab'));
   expect(() => toJms(compressed(5, Buffer.from('abcd')))).toThrow('5 bytes expected');

@@ -1,51 +1,33 @@
 /** OpenWire on one node. Scenarios that also run against ActiveMQ are in test/clients/activemq. */
 import fc from 'fast-check';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Client } from '../../../src/brokers/activemq/jms/client.js';
 import { routerOf } from '../../../src/brokers/activemq/jms/router.js';
 import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
-import { Node } from '../../../src/main.js';
-import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
+import { openQueues } from '../../../src/queue/main.js';
 import { until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
-import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
 import { frameOf, OpenWireClient, queue, textOf, topic } from './openwire-client.js';
+import { sharedBroker } from './shared-broker.js';
 
-const dataDirectory = sharedDirectory();
 const events = [];
 /** The rights of logged-in users, as `operation type name`. Anonymous clients have all rights. */
 const rights = new Set();
-let node: Node;
-let engine: QueueEngine;
-
-beforeAll(async () => {
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'test',
-    dataDirectory,
-    listen: { host: '127.0.0.1', port: 0 },
-    formatIfMissing: true,
-    store: { journalFileBytes: 2 ** 20 },
-    machines: queueMachines({ sessionTimeoutMs: 120_000 }),
-    authorize: ({ names, operation, resource }) =>
-      names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
-    onEvent: (event) => events.push(event),
-  });
-  engine = await openQueues(node, { shards: 2 });
+const broker = sharedBroker({
+  authorize: ({ names, operation, resource }) =>
+    names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
+  onEvent: (event) => events.push(event),
 });
-afterAll(() => node.close());
+const { stats, contents, openWire: connect } = broker;
 
 async function serve(options = {}) {
-  const { port, close } = await listenOpenWire(node, options);
+  const { port, close } = await listenOpenWire(broker.node, options);
   onTestFinished(close);
   return { port, connect: (info?) => OpenWireClient.connect(port, info) };
 }
-
-const stats = (name: string) => engine.stats(engine.topology.queue(name));
-const contents = async (name: string) =>
-  (await engine.peek(engine.topology.queue(name), 100)).map(({ message }) => message.body.toString());
 
 async function fill(client: OpenWireClient, name: string, texts: string): Promise<void> {
   await Promise.all([...texts].map((text) => client.send(queue(name), text)));
@@ -54,9 +36,9 @@ async function fill(client: OpenWireClient, name: string, texts: string): Promis
 test('queues, durable subscriptions and scheduled messages survive a restart; temporary queues do not', async () => {
   const directory = temporaryDirectory();
   const start = async () => {
-    const broker = await startOpenWire({ dataDirectory: directory });
-    onTestFinished(() => broker.close());
-    return broker;
+    const embedded = await startOpenWire({ dataDirectory: directory });
+    onTestFinished(() => embedded.close());
+    return embedded;
   };
   const first = await start();
   let client = await OpenWireClient.connect(first.port, { id: 'ID:same', clientId: 'app', faultTolerant: true });
@@ -81,13 +63,13 @@ test('queues, durable subscriptions and scheduled messages survive a restart; te
 });
 
 test('sends keep their order while their queue is being created', async () => {
-  const client = await (await serve()).connect();
+  const client = await connect();
   await fill(client, 'fresh', 'abcdef');
   expect(await contents('fresh')).toEqual([...'abcdef']);
 });
 
 test('a consumer gets its prefetch, plus one message for each that it reports as delivered', async () => {
-  const client = await (await serve()).connect();
+  const client = await connect();
   await fill(client, 'window', 'abcdefgh');
   const consumer = await client.consume(queue('window'), { prefetchSize: 2 });
   const seen = await consumer.take(2);
@@ -99,7 +81,6 @@ test('a consumer gets its prefetch, plus one message for each that it reports as
 });
 
 test('the next exclusive consumer first gets the messages that the previous one left unacknowledged', async () => {
-  const { connect } = await serve();
   const [first, second] = [await connect(), await connect()];
   await fill(first, 'exclusive', 'abc');
   await (await first.consume(queue('exclusive'), { exclusive: true, prefetchSize: 2 })).take(2);
@@ -110,7 +91,6 @@ test('the next exclusive consumer first gets the messages that the previous one 
 });
 
 test('messages released by a closing consumer reach the others in order', async () => {
-  const { connect } = await serve();
   const [first, second] = [await connect(), await connect()];
   await fill(first, 'given back', 'abcd');
   await (await first.consume(queue('given back'), { prefetchSize: 2 })).take(2);
@@ -121,7 +101,7 @@ test('messages released by a closing consumer reach the others in order', async 
 });
 
 test('a range acknowledgement with a wrong count settles no message between its ends, and fails its transaction', async () => {
-  const client = await (await serve()).connect();
+  const client = await connect();
   await fill(client, 'range', 'abcde');
   const consumer = await client.consume(queue('range'));
   const [a, , c, , e] = await consumer.take(5);
@@ -135,7 +115,6 @@ test('a range acknowledgement with a wrong count settles no message between its 
 });
 
 test('a failover client replaces its old socket, has resent messages deduplicated, and can acknowledge by old message ids', async () => {
-  const { connect } = await serve();
   const info = { id: 'ID:roaming', faultTolerant: true };
   const old = await connect(info);
   await old.send(queue('roaming'), 'a', { sequence: 1 });
@@ -156,7 +135,7 @@ test('a failover client replaces its old socket, has resent messages deduplicate
 });
 
 test('a refused asynchronous send makes its transaction fail', async () => {
-  const client = await (await serve()).connect();
+  const client = await connect();
   const { transactionId, commit } = await client.begin();
   client.write(client.message(queue('atomic'), 'good', { transactionId }));
   client.write(client.message(queue('atomic'), 'bad', { transactionId, properties: { AMQ_SCHEDULED_DELAY: -1 } }));
@@ -166,15 +145,15 @@ test('a refused asynchronous send makes its transaction fail', async () => {
 });
 
 test("a dead letter carries its cause and origin, unless another protocol's settings send it elsewhere", async () => {
-  const client = await (await serve()).connect();
-  await engine.declare('own-rules', { deadLetter: { queue: 'own-dead' } });
+  const client = await connect();
+  await broker.engine.declare('own-rules', { deadLetter: { queue: 'own-dead' } });
   for (const name of ['poisoned', 'own-rules']) {
     await client.send(queue(name), name);
     const consumer = await client.consume(queue(name));
     const poisonCause = { className: 'Error', message: 'no' };
     await consumer.ack(await consumer.take(1), { ackType: AckType.Poison, poisonCause });
   }
-  expect(await engine.peek(engine.topology.queue('ActiveMQ.DLQ'), 9)).toMatchObject([
+  expect(await broker.engine.peek(broker.engine.topology.queue('ActiveMQ.DLQ'), 9)).toMatchObject([
     { message: { deadLetterQueue: 'poisoned', properties: { dlqDeliveryFailureCause: 'Error: no' } } },
   ]);
   const [letter] = await (await client.consume(queue('own-dead'))).take(1);
@@ -182,15 +161,15 @@ test("a dead letter carries its cause and origin, unless another protocol's sett
 });
 
 test('a message from the queue engine is delivered with its id, and can be acknowledged', async () => {
-  const client = await (await serve()).connect();
-  const declared = (await engine.declare('foreign', { maxLength: 2, overflow: 'reject' })).queue;
-  await engine.publish([declared], {
+  const client = await connect();
+  const declared = (await broker.engine.declare('foreign', { maxLength: 2, overflow: 'reject' })).queue;
+  await broker.engine.publish([declared], {
     body: Buffer.from('é'),
     id: 'order-7',
     contentType: 'text/csv',
     properties: { n: 2 ** 40 },
   });
-  await engine.publish([declared], { body: Buffer.from('raw') });
+  await broker.engine.publish([declared], { body: Buffer.from('raw') });
   await expect(client.send(queue('foreign'), 'third')).rejects.toThrow(
     'ResourceAllocationException: queue://foreign is full',
   );
@@ -207,7 +186,7 @@ test('users must log in, and have only their rights', async () => {
   const { connect } = await serve({ users: { ann: 'secret', bob: 'secret' } });
   await expect(connect()).rejects.toThrow('SecurityException: User name [null] or password is invalid');
   await expect(connect({ userName: 'ann', password: 'wrong' })).rejects.toThrow('SecurityException');
-  const root = await (await serve()).connect();
+  const root = await broker.openWire();
   await fill(root, 'acl.open', 'a');
   await fill(root, 'acl.secret', 's');
   const granted = ['produce queue acl.new', 'consume queue acl.*', 'consume queue acl.open', 'produce exchange acl.t'];
@@ -236,7 +215,7 @@ test('users must log in, and have only their rights', async () => {
 test('a consumer is closed when its right is revoked, and its subscription keeps the message', async () => {
   let isAllowed = true;
   const transport = {
-    environment: node.environment,
+    environment: broker.node.environment,
     access: { allows: () => isAllowed, denied: () => {} },
     mayDeliver: true,
     pause: () => {},
@@ -246,7 +225,7 @@ test('a consumer is closed when its right is revoked, and its subscription keeps
     quota: { admit: () => {} },
   };
   const seen = [];
-  const client = new Client(await routerOf(node), transport, {
+  const client = new Client(await routerOf(broker.node), transport, {
     clientId: 'c',
     onLost: (error) => seen.push(error.kind),
   });
@@ -254,14 +233,13 @@ test('a consumer is closed when its right is revoked, and its subscription keeps
   const onMessage = () => seen.push('message');
   await client.subscribe({ destination: topic('withdrawn.>'), durableName: 's', prefetch: 1, onMessage });
   isAllowed = false;
-  await (await (await serve()).connect()).send(topic('withdrawn.a'), 'kept');
+  await (await connect()).send(topic('withdrawn.a'), 'kept');
   await until('the consumer is told', () => seen.length > 0);
   await client.close();
   expect([seen[0], await contents('@jms:durable/c/s')]).toEqual(['Security', ['kept']]);
 });
 
 test('only the connection that owns a temporary queue can consume or delete it', async () => {
-  const { connect } = await serve();
   const [owner, other] = [await connect(), await connect()];
   const destination = { type: 'temp-queue', name: 'mine' };
   await owner.request({ type: 'DestinationInfo', destination });
@@ -273,15 +251,15 @@ test('only the connection that owns a temporary queue can consume or delete it',
     );
   }
   await owner.consume(topic('passing'));
-  const ownerId = engine.topology.queue('@jms:temp-queue/mine').owner;
-  const owned = () => [...engine.topology.queues()].filter((each) => each.owner === ownerId);
+  const ownerId = broker.engine.topology.queue('@jms:temp-queue/mine').owner;
+  const owned = () => [...broker.engine.topology.queues()].filter((each) => each.owner === ownerId);
   expect(owned()).toHaveLength(2);
   await owner.close();
   expect(owned()).toEqual([]);
 });
 
 test('oversized and unsupported commands are refused, and the connection stays open', async () => {
-  const client = await (await serve()).connect();
+  const client = await connect();
   const to = queue('limits');
   const xa = { type: 'XATransactionId', formatId: 1 };
   const repeated = { AMQ_SCHEDULED_DELAY: 1, AMQ_SCHEDULED_REPEAT: 1000 };
@@ -327,7 +305,6 @@ test('a silent client is sent keep-alives, and then closed', async () => {
 });
 
 test('no sequence of commands breaks the broker or loses a message that was not acknowledged', async () => {
-  const { connect } = await serve();
   await fill(await connect(), 'fuzz.kept', 'abc');
   const maybe = (arbitrary) => fc.option(arbitrary, { nil: undefined, freq: 8 });
   const small = fc.integer({ min: -1, max: 2 });
@@ -375,7 +352,7 @@ test('no sequence of commands breaks the broker or loses a message that was not 
     return consumers + unacknowledged === 0;
   });
   let kept = '';
-  for await (const { message } of engine.browse(engine.topology.queue('fuzz.kept'))) kept += message.body;
+  for await (const { message } of broker.engine.browse(broker.engine.topology.queue('fuzz.kept'))) kept += message.body;
   expect(kept).toBe('abc');
   expect(events.filter(({ level }) => level === 'error')).toEqual([]);
 });

@@ -1,15 +1,13 @@
 /** One node with both listeners, for all tests of a file. */
-import { afterAll, beforeAll, onTestFinished } from 'vitest';
+import { beforeAll, onTestFinished } from 'vitest';
 import { listenOpenWire, listenStomp } from '../../../src/exports/activemq.js';
-import { BROKER_SAFETY_LEVEL, Node } from '../../../src/main.js';
+import { BROKER_SAFETY_LEVEL, type Node, type NodeOptions } from '../../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
 import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
-import { until } from '../../cluster/harness.js';
-import { sharedDirectory } from '../../temporary-directory.js';
+import { TestCluster, until } from '../../cluster/harness.js';
 import { OpenWireClient } from './openwire-client.js';
 
-export function sharedBroker() {
-  const dataDirectory = sharedDirectory();
+export function sharedBroker(options: Partial<NodeOptions> = {}) {
   const ports = { openwire: 0, stomp: 0 };
   const broker = {
     node: undefined as unknown as Node,
@@ -29,18 +27,19 @@ export function sharedBroker() {
     },
   };
   beforeAll(async () => {
-    const node = await Node.start({
-      ...{ nodeId: 1, clusterId: 'test', dataDirectory, listen: { host: '127.0.0.1', port: 0 }, formatIfMissing: true },
-      store: { journalFileBytes: 2 ** 20 },
+    const cluster = await TestCluster.start(1, {
+      ...{ topics: [], heartbeatMs: 1000, electionMs: 5000, store: { journalFileBytes: 2 ** 20 } },
       machines: queueMachines({ sessionTimeoutMs: 120_000 }),
       onEvent: ({ level, event }) => void (level !== 'info' && broker.events.push(event)),
+      ...options,
     });
+    const node = cluster.node(1);
     broker.node = node;
     broker.engine = await openQueues(node, { shards: 2 });
     ports.openwire = (await listenOpenWire(node, { frameTimeoutMs: 120_000 })).port;
     ports.stomp = (await listenStomp(node, { frameTimeoutMs: 120_000 })).port;
     await until('all features are on', () => node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL);
+    return () => cluster.close();
   });
-  afterAll(() => broker.node.close());
   return broker;
 }

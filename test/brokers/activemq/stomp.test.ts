@@ -3,36 +3,24 @@
  * test/clients/activemq.
  */
 import amqp from 'amqplib';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { decodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
-import { listenOpenWire, listenStomp, startStomp } from '../../../src/exports/activemq.js';
+import { listenStomp, startStomp } from '../../../src/exports/activemq.js';
 import { listenAmqp } from '../../../src/exports/amqp.js';
-import { Node } from '../../../src/main.js';
-import { MAX_BODY_BYTES, openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
+import { MAX_BODY_BYTES } from '../../../src/queue/main.js';
 import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
 import { sized } from '../../size.js';
-import { sharedDirectory } from '../../temporary-directory.js';
-import { OpenWireClient, queue as queueOf } from './openwire-client.js';
+import { queue as queueOf } from './openwire-client.js';
+import { sharedBroker } from './shared-broker.js';
 
-const dataDirectory = sharedDirectory();
-let node: Node;
-let engine: QueueEngine;
-
-beforeAll(async () => {
-  node = await Node.start({
-    ...{ nodeId: 1, clusterId: 'test', dataDirectory, listen: { host: '127.0.0.1', port: 0 }, formatIfMissing: true },
-    store: { journalFileBytes: 2 ** 20 },
-    machines: queueMachines({ sessionTimeoutMs: 120_000 }),
-    // Anonymous clients have all rights.
-    authorize: ({ names, resource }) => names.length === 0 || resource?.name === 'permitted',
-  });
-  engine = await openQueues(node, { shards: 1 });
+// Anonymous clients have all rights.
+const broker = sharedBroker({
+  authorize: ({ names, resource }) => names.length === 0 || resource?.name === 'permitted',
 });
-afterAll(() => node.close());
 
 async function serve(listen: typeof listenStomp, options = {}): Promise<number> {
-  const listener = await listen(node, { authenticationTimeoutMs: 120_000, frameTimeoutMs: 120_000, ...options });
+  const listener = await listen(broker.node, { authenticationTimeoutMs: 120_000, frameTimeoutMs: 120_000, ...options });
   onTestFinished(() => listener.close());
   return listener.port;
 }
@@ -43,12 +31,10 @@ async function open(port: number, headers = {}): Promise<RawStomp> {
   return client;
 }
 
-const statsOf = (name: string) => engine.stats(engine.topology.queue(name)!);
-
 test('startStomp starts a broker that accepts a connection', async () => {
-  const broker = await startStomp();
-  onTestFinished(() => broker.close());
-  expect((await open(broker.port)).connected.headers).toMatchObject({ version: '1.2', server: 'Varve' });
+  const embedded = await startStomp();
+  onTestFinished(() => embedded.close());
+  expect((await open(embedded.port)).connected.headers).toMatchObject({ version: '1.2', server: 'Varve' });
 });
 
 test('users log in, and have only their rights', async () => {
@@ -71,7 +57,7 @@ test('users log in, and have only their rights', async () => {
 });
 
 test('pipelined frames are stored and answered in order, up to the DISCONNECT', async () => {
-  const client = await open(await serve(listenStomp));
+  const client = await broker.stomp();
   const destination = 'pipelined';
   // Text frames have no content-length, and those above 64 KiB are read by another code path.
   const texts = ['a', 'b'.repeat(65_480), 'c'.repeat(300_000), 'd', 'e'.repeat(70_000), 'f'.repeat(70_000)];
@@ -90,8 +76,7 @@ test('pipelined frames are stored and answered in order, up to the DISCONNECT', 
     answers.push(`${frame.command[0]}${frame.headers['receipt-id']}`);
   }
   expect(answers.join(' ')).toBe('R0 R1 R2 R3 R4 R5 Erefused Rbegun Rbye');
-  const stored = await engine.peek(engine.topology.queue(destination)!, 100);
-  expect(stored.map(({ message }) => `${message.body}`).join() === [...texts, 'g', 'h'].join()).toBe(true);
+  expect((await broker.contents(destination)).join() === [...texts, 'g', 'h'].join()).toBe(true);
 });
 
 test('an unterminated text frame is refused at the size limit, and its memory is released', async () => {
@@ -103,22 +88,22 @@ test('an unterminated text frame is refused at the size limit, and its memory is
   expect((await (await open(port)).ask('SEND', { destination: 'endless' }, 'x'.repeat(100_000))).command).toBe(
     'RECEIPT',
   );
-  expect((await statsOf('endless')).ready).toBe(1);
+  expect((await broker.stats('endless')).ready).toBe(1);
 });
 
 test('a transaction with a refused frame cannot commit', async () => {
-  const client = await open(await serve(listenStomp));
+  const client = await broker.stomp();
   await client.ask('BEGIN', { transaction: 't' });
   await client.ask('SEND', { destination: 'spoiled', transaction: 't' });
   expect((await client.ask('SEND', { destination: 'spoiled', transaction: 't', priority: 'high' })).command).toBe(
     'ERROR',
   );
   expect((await client.ask('COMMIT', { transaction: 't' })).headers.message).toContain('rolled back');
-  expect((await statsOf('spoiled')).ready).toBe(0);
+  expect((await broker.stats('spoiled')).ready).toBe(0);
 });
 
 test('with automatic acknowledgement, each message is either delivered or stays queued when a client unsubscribes', async () => {
-  const client = await open(await serve(listenStomp));
+  const client = await broker.stomp();
   for (let i = 0; i < 200; i++) client.send('SEND', { destination: 'auto' }, `${i}`);
   expect((await client.ask('SUBSCRIBE', { id: 1, destination: 'auto', 'activemq.prefetchSize': 7 })).command).toBe(
     'RECEIPT',
@@ -131,13 +116,13 @@ test('with automatic acknowledgement, each message is either delivered or stays 
   ) {
     bodies.push(frame.body);
   }
-  for (const { message } of await engine.peek(engine.topology.queue('auto')!, 200)) bodies.push(`${message.body}`);
+  bodies.push(...(await broker.contents('auto')));
   expect(bodies).toEqual(Array.from({ length: 200 }, (_, i) => `${i}`));
 });
 
 test.each(['1.0', '1.1', '1.2'])('in %s, well-formed frames with random headers are all answered', async (version) => {
   const random = new Prng(Number(process.env.PROPERTY_SEED ?? 1));
-  const client = await open(await serve(listenStomp), { 'accept-version': version });
+  const client = await broker.stomp({ 'accept-version': version });
   const places = [
     `r${version}`,
     '/topic/r.>',
@@ -194,7 +179,7 @@ interface Peer {
 }
 
 async function stompPeer(): Promise<Peer> {
-  const client = await open(await serve(listenStomp));
+  const client = await broker.stomp();
   return {
     send(queue, { isText, body, colour, correlationId, replyTo }) {
       const headers = {
@@ -246,7 +231,7 @@ async function amqpPeer(): Promise<Peer> {
 }
 
 async function openWirePeer(): Promise<Peer> {
-  const client = await OpenWireClient.connect(await serve(listenOpenWire));
+  const client = await broker.openWire();
   // Java's modified UTF-8 encodes a character beyond 16 bits as its two surrogates.
   const [standard, java] = ['f09f9880', 'eda0bdedb880'];
   const swap = (bytes: Buffer, from: string, to: string) => Buffer.from(bytes.toString('hex').replace(from, to), 'hex');

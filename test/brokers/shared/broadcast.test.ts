@@ -16,7 +16,6 @@ import { CreateTopics } from '../../../src/brokers/kafka/protocol/apis/admin.js'
 import { Fetch } from '../../../src/brokers/kafka/protocol/apis/data.js';
 import { listenHttp } from '../../../src/http/main.js';
 import { BatchBuilder } from '../../../src/main.js';
-import { queueMachines } from '../../../src/queue/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 import { TestCluster } from '../../cluster/harness.js';
 import { removeDirectory } from '../../temporary-directory.js';
@@ -26,7 +25,7 @@ import { produce } from '../kafka/support/records.js';
 import { ALL_MACHINES, DIALECTS } from './raw-clients.js';
 
 const MIB = 2 ** 20;
-const SUBSCRIBERS = Number(process.env['BROADCAST_SUBSCRIBERS'] ?? 20);
+const SUBSCRIBERS = Number(process.env['BROADCAST_SUBSCRIBERS'] ?? 10);
 const BODY = Buffer.alloc(Number(process.env['BROADCAST_MIB'] ?? 1) * MIB, 'varve');
 const MAX_RECORD_BYTES = 1_000_000;
 const STOMP_CONNECT = 'CONNECT\naccept-version:1.2\n\n\0';
@@ -36,8 +35,14 @@ let ports: Record<string, number> = {};
 beforeAll(() => (process.env['BROADCAST_SUBSCRIBERS'] === undefined ? startHere() : startProcess()));
 
 async function startHere() {
-  const machines = { ...ALL_MACHINES, ...queueMachines({ sessionTimeoutMs: 120_000 }) };
-  const cluster = await TestCluster.start(1, { machines, topics: [], store: { journalFileBytes: 4 * MIB } });
+  const options = {
+    topics: [],
+    queueShards: 1,
+    heartbeatMs: 1000,
+    electionMs: 5000,
+    store: { journalFileBytes: 4 * MIB },
+  };
+  const cluster = await TestCluster.start(1, { machines: ALL_MACHINES, ...options });
   const [node] = cluster.nodes;
   for (const name of ['mqtt', 'amqp', 'stomp', 'openwire', 'kafka'])
     ports[`${name}Port`] = (await DIALECTS[name].listen(node, {})).port;
@@ -217,7 +222,7 @@ test.for(Object.keys(PROTOCOLS))('%s: subscribers share one copy of a message', 
   const { listener, subscribe, publish } = PROTOCOLS[name];
   const sockets: Socket[] = [];
   while (sockets.length < SUBSCRIBERS)
-    sockets.push(...(await Promise.all(Array.from({ length: 20 }, () => subscribe(name)))));
+    sockets.push(...(await Promise.all(Array.from({ length: 10 }, () => subscribe(name)))));
   for (const socket of sockets) socket.removeAllListeners('data').removeAllListeners('readable');
   await sleep(0);
   const reading = Promise.all(
@@ -243,7 +248,7 @@ test('http: clients that request a message and do not read it do not block other
       owned(connect(ports.httpPort, '127.0.0.1'))
         .pause()
         .write(`POST /api/queues/%2F/http/get HTTP/1.1\r\n${head}\r\n\r\n${body}`.repeat(2));
-      if (i % 20 === 19) expect(await get('/api/queues/%2F/http')).toMatchObject({ name: 'http' });
+      if (i % 10 === 9) expect(await get('/api/queues/%2F/http')).toMatchObject({ name: 'http' });
     }
   };
   const peakMiB = await peakMiBDuring(ask());

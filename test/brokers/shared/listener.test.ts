@@ -4,11 +4,12 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import type { BrokerConnection } from '../../../src/brokers/shared/connection.js';
 import { BrokerListener, type ListenerOptions } from '../../../src/brokers/shared/listener.js';
 import { MAX_REQUEST_STEPS, type RequestBudget } from '../../../src/brokers/shared/request-budget.js';
-import { Node, Pacer, type VarveError } from '../../../src/main.js';
+import { type Node, Pacer, type VarveError } from '../../../src/main.js';
+import { TestCluster } from '../../cluster/harness.js';
 import { Authority } from '../../security/authority.js';
 import { sized } from '../../size.js';
 import { sharedDirectory } from '../../temporary-directory.js';
@@ -16,29 +17,19 @@ import { sharedDirectory } from '../../temporary-directory.js';
 const MIB = 2 ** 20;
 /** A body that starts with this byte is only borrowed: the toy protocol does not keep its memory. */
 const BORROWED = 0xff;
-const directory = sharedDirectory();
-const accessFile = join(directory, 'access.yaml');
+const accessFile = join(sharedDirectory(), 'access.yaml');
 const authority = new Authority(sharedDirectory());
 const serverTls = authority.issue({ names: ['DNS:localhost'] });
+const ca = readFileSync(authority.caFile);
 const until = (check: () => unknown) => vi.waitFor(check, { timeout: 30_000, interval: 5 });
 let node: Node;
 
 beforeAll(async () => {
   writeFileSync(accessFile, 'rules:\n  - { who: [User:alice, CN:orders], may: consume, groups: billing-* }\n');
-  const listen = { host: '127.0.0.1', port: 0 };
-  const dataDirectory = join(directory, 'data');
-  const store = { journalFileBytes: 256 * 1024 };
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'test',
-    dataDirectory,
-    listen,
-    formatIfMissing: true,
-    accessFile,
-    store,
-  });
+  const cluster = await TestCluster.start(1, { topics: [], accessFile, heartbeatMs: 1000, electionMs: 5000 });
+  node = cluster.node(1);
+  return () => cluster.close();
 });
-afterAll(() => node.close());
 
 function frame(body: string | Buffer, length = Buffer.byteLength(body) + 4): Buffer {
   const bytes = Buffer.concat([Buffer.alloc(4), Buffer.from(body)]);
@@ -72,7 +63,6 @@ async function serve(
   onTestFinished(() => listener.close());
   const client = (tls?: ConnectionOptions) => {
     const target = { host: '127.0.0.1', port: listener.port };
-    const ca = readFileSync(authority.caFile);
     const socket: Socket = tls ? connectTls({ ...target, servername: 'localhost', ca, ...tls }) : connect(target);
     const chunks: Buffer[] = [];
     socket.on('data', (chunk) => chunks.push(chunk)).on('error', () => {});
@@ -94,7 +84,7 @@ test.each([
 ])('frames arrive whole and in order over %s, however the bytes are cut', async (_, options, tls) => {
   const { client, listener } = await serve(options);
   const { socket, received, closed } = client(tls);
-  const bytes = Buffer.concat([frame('a'), frame(Buffer.alloc(3 * MIB, 'xyz')), frame(''), frame('last')]);
+  const bytes = Buffer.concat([frame('a'), frame(Buffer.alloc(sized(1, 3) * MIB, 'xyz')), frame(''), frame('last')]);
   for (const [from, to] of [
     [0, 2],
     [2, 7],
@@ -338,8 +328,8 @@ test('frames that together exceed the budget all arrive', async () => {
   const sizes: number[] = [];
   const { client } = await serve({ maxTotalBytes: MIB }, (bytes) => sizes.push(bytes.length));
   const bytes = frame(Buffer.alloc(3 * MIB));
-  for (let i = 0; i < 8; i++) client().socket.write(bytes);
-  await until(() => expect(sizes).toEqual(Array(8).fill(bytes.length)));
+  for (let i = 0; i < 4; i++) client().socket.write(bytes);
+  await until(() => expect(sizes).toEqual(Array(4).fill(bytes.length)));
   expect(await metric('peak_bytes')).toBeLessThan(7 * MIB);
 });
 

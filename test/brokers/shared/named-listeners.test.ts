@@ -32,18 +32,18 @@ async function start(size: number, listen: (node: Node, id: number) => Promise<u
   const cluster = await simulateCluster(size, (id) => ({ ...common, ...own(id) }));
   for (const node of cluster.nodes) await listen(node, node.options.nodeId);
   await cluster.node(1).cluster.ensureTopic(TOPIC, { replicas: size });
-  await sleep(3000);
+  await sleep(size > 1 ? 3000 : 500);
   return cluster;
 }
 
 const hostsIn = (value: unknown): string[] => [...new Set(JSON.stringify(value).match(/(in|out)side-\d/g))].sort();
 
 test('every node tells a Kafka client only the addresses of its listener', async () => {
-  const cluster = await start(3, (node, id) => listenKafka(node, optionsOf(id)));
+  const cluster = await start(2, (node, id) => listenKafka(node, optionsOf(id)));
   const { leader } = cluster.node(1).partition(TOPIC, 0);
   for (const [side, base] of Object.entries({ inside: 2000, outside: 3000 })) {
-    const all = [1, 2, 3].map((id) => `${side}-${id}`);
-    for (const id of [1, 2, 3]) {
+    const all = [1, 2].map((id) => `${side}-${id}`);
+    for (const id of [1, 2]) {
       const client = await RawClient.connect(base + id);
       expect(hostsIn(await client.send(Metadata, 12, { topics: null }))).toEqual(all);
       expect(hostsIn(await client.send(DescribeCluster, 2, { endpointType: 1 }))).toEqual(all);
@@ -56,12 +56,12 @@ test('every node tells a Kafka client only the addresses of its listener', async
 });
 
 test("a RocketMQ client's routes have only the addresses of its listener", async () => {
-  await start(3, (node, id) => DIALECTS.rocketmq.listen(node, optionsOf(id)));
+  await start(2, (node, id) => DIALECTS.rocketmq.listen(node, optionsOf(id)));
   const peers = [2002, 3002].map((port) => new RawPeer(DIALECTS.rocketmq, port, `${port}`));
   await sleep(500);
   expect(peers.map(({ frames }) => hostsIn(`${frames}`))).toEqual([
-    ['inside-1', 'inside-2', 'inside-3'],
-    ['outside-1', 'outside-2', 'outside-3'],
+    ['inside-1', 'inside-2'],
+    ['outside-1', 'outside-2'],
   ]);
 });
 

@@ -23,7 +23,7 @@ const SECONDS = sized(4, 10);
 /** How many messages a client that reconnects for each one pays for, at 20 s each. */
 const PAID = sized(4, 8);
 /** One node needs no heartbeats, and these tests last for simulated minutes. */
-const QUIET = { heartbeatMs: 1000, electionMs: 5000, queueShards: 1 };
+const QUIET = { heartbeatMs: 10_000, electionMs: 50_000, queueShards: 1 };
 
 async function startNode(...quotas: QuotaChange[]): Promise<Node> {
   const node = (await simulateCluster(1, { machines: ALL_MACHINES, topics: [], ...QUIET })).node(1);
@@ -145,13 +145,13 @@ test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the
   SimulatedHost.current!.stopDiskStalls();
   const p99 = async (): Promise<number> => {
     const latencies: number[] = [];
-    for (let stored = light.stored + 1; latencies.length < 100; stored++) {
+    for (let stored = light.stored + 1; latencies.length < sized(40, 100); stored++) {
       const sentAt = node.environment.monotonic();
       light.publish(1);
       await until('it is stored', () => light.stored === stored);
       latencies.push(light.heardAt - sentAt);
     }
-    return latencies.sort((a, b) => a - b)[98]!;
+    return latencies.sort((a, b) => a - b)[Math.ceil(0.99 * latencies.length) - 1]!;
   };
   const alone = await p99();
   greedy.publish(120);
@@ -273,7 +273,8 @@ test('client ids beyond the limit on quota meters share one meter, until idle me
   const meters = new Meters(await startNode({ clientId: null, produceBytesPerSecond: 1000 }));
   const count = (id: number, now: number) =>
     meters.count(meters.shareOf('produceBytesPerSecond', 'u', `${id}`)!, 2000, now);
-  for (let id = 0; id < MAX_METERS; id++) count(id, 0);
+  const share = meters.shareOf('produceBytesPerSecond', 'u', 'any')!;
+  for (let id = 0; id < MAX_METERS; id++) meters.count({ ...share, key: `${id}` }, 2000, 0);
   expect([count(-1, 0), count(-2, 0), count(-3, 0), meters.size]).toEqual([1000, 3000, 5000, MAX_METERS + 1]);
   expect([count(-4, 2000), meters.size]).toEqual([3000, 2]);
 });

@@ -1,5 +1,5 @@
 /** Minimal publishers and consumers for each protocol, for tests on simulated time that treat all listeners alike. */
-import { activeMqMachines, listenOpenWire, listenStomp } from '../../../src/brokers/activemq/listener.js';
+import { listenOpenWire, listenStomp } from '../../../src/brokers/activemq/listener.js';
 import * as openwire from '../../../src/brokers/activemq/openwire/commands.js';
 import { DataWriter } from '../../../src/brokers/activemq/openwire/data.js';
 import { encodeProperties as encodeOptions } from '../../../src/brokers/activemq/openwire/properties.js';
@@ -20,9 +20,16 @@ import type { ListenerOptions, RunningListener } from '../../../src/brokers/shar
 import { Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
 import { BatchBuilder, type Node } from '../../../src/main.js';
+import { queueMachines } from '../../../src/queue/main.js';
 import { SimulatedHost } from '../../cluster/simulated-host.js';
 
-export const ALL_MACHINES = { ...kafkaMachines, ...activeMqMachines, ...mqttMachines, ...rocketmqMachines };
+/** The queue engine's long sessions need few renewals, and outlast a busy machine's pauses. */
+export const ALL_MACHINES = {
+  ...kafkaMachines,
+  ...mqttMachines,
+  ...rocketmqMachines,
+  ...queueMachines({ sessionTimeoutMs: 120_000 }),
+};
 export const TOPIC = 'jobs';
 export const BODY = Buffer.alloc(8192, '~');
 

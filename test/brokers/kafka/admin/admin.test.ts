@@ -2,7 +2,9 @@ import { beforeAll, describe, expect, test } from 'vitest';
 import { partitionOf } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
 import * as apis from '../../../../src/brokers/kafka/protocol/apis/admin.js';
 import {
+  ApiVersions,
   DescribeCluster,
+  DescribeQuorum,
   DescribeTopicPartitions,
   Metadata,
 } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
@@ -21,7 +23,7 @@ const timeoutMs = 60_000;
 const kafka = useKafka({
   nodes: 3,
   // The long election timeout keeps a busy machine from moving leaders.
-  node: { heartbeatMs: 250, electionMs: 5000 },
+  node: { electionMs: 5000 },
   kafka: { autoCreateTopics: true },
   families: [
     {
@@ -202,15 +204,18 @@ describe('configs', () => {
   });
 
   test('new topics inherit the cluster-wide broker defaults, and a deleted topic config reverts to them', async () => {
-    await create('before');
+    await create('before', { replicationFactor: 1 });
     const defaults = { 'compression.type': 'zstd', 'log.retention.ms': '3600000' };
     expect(await alter(BROKER, '', [SET, 'log.retention.ms', '1'], [SET, 'compression.type', 'zip'])).toBe(
       'INVALID_CONFIG',
     );
     expect(await alter(BROKER, '', ...Object.entries(defaults).map((pair) => [SET, ...pair]))).toBe('NONE');
     expect([await overrides(BROKER, ''), await overrides(BROKER, '2')]).toEqual([defaults, defaults]);
-    await create('after');
-    await create('own', { configs: pairs({ 'compression.type': 'producer', 'retention.ms': '5' }) });
+    await create('after', { replicationFactor: 1 });
+    await create('own', {
+      replicationFactor: 1,
+      configs: pairs({ 'compression.type': 'producer', 'retention.ms': '5' }),
+    });
     await client.send(Metadata, 12, { topics: [{ name: 'automatic' }], allowAutoTopicCreation: true });
     const settingsOf = (name: string) => [viewOf(name).settings.compression, viewOf(name).settings.retentionMs];
     for (const name of ['before', 'after']) await alter(TOPIC, name, [SET, 'segment.ms', '60000']);
@@ -308,6 +313,24 @@ test('every request is refused to a client without rights', async () => {
 });
 
 describe('the cluster', () => {
+  test('Kafka tools recognize the cluster as a KRaft cluster', async () => {
+    const { controller } = kafka.node(1).cluster.view;
+    const client = await kafka.connect(controller);
+    const { finalizedFeatures } = await client.send(ApiVersions, 3, {
+      clientSoftwareName: 'a',
+      clientSoftwareVersion: '1',
+    });
+    expect(finalizedFeatures).toContainEqual({ name: 'metadata.version', minVersionLevel: 25, maxVersionLevel: 25 });
+    const ask = (topicName: string) => client.send(DescribeQuorum, 2, { topics: [{ topicName, partitions: [{}] }] });
+    const [quorum] = (await ask('__cluster_metadata')).topics[0].partitions;
+    expect(quorum).toMatchObject({ errorCode: 0, leaderId: controller, observers: [] });
+    expect(quorum.currentVoters.map(({ replicaId }) => replicaId).sort()).toEqual([1, 2, 3]);
+    expect(
+      quorum.currentVoters.filter(({ logEndOffset }) => logEndOffset >= quorum.highWatermark).length,
+    ).toBeGreaterThan(1);
+    expect((await ask('other')).errorCode).toBe(Errors.UNKNOWN_TOPIC_OR_PARTITION);
+  });
+
   test('brokers, pages of partitions and log directories are described', async () => {
     const { brokers } = await client.send(DescribeCluster, 2, {});
     expect(brokers.map(({ brokerId, port }) => [brokerId, port])).toEqual(kafka.ids.map((id) => [id, kafka.port(id)]));

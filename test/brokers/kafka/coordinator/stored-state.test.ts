@@ -18,6 +18,7 @@ import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { decodeResponse, encodeRequest } from '../../../../src/brokers/kafka/protocol/frames.js';
 import { adminOf } from '../../../backup/clients.js';
 import { membersOf } from '../groups/members.js';
+import type { RawClient } from '../support/client.js';
 import { until, useKafka } from '../support/cluster.js';
 
 const NOT_UTF8_BYTES = 11_000;
@@ -28,12 +29,12 @@ const PLACEHOLDER = '?'.repeat(NOT_UTF8_BYTES);
 
 function useCoordinators(options = {}) {
   const kafka = useKafka({ kafka: options });
+  let client: RawClient;
   const send = async (api, version, body = {}) => {
-    const client = await kafka.connect();
     const frame = Buffer.concat(encodeRequest(api, { version, correlationId: 1, clientId: null }, body));
     const at = frame.indexOf(PLACEHOLDER);
     client.socket.write(at < 0 ? frame : frame.fill(0xff, at, at + NOT_UTF8_BYTES));
-    return decodeResponse(api, version, await client.nextFrame().finally(() => client.close()));
+    return decodeResponse(api, version, await client.nextFrame());
   };
   const commit = async (groupId, committedMetadata = '') => {
     const topics = [{ name: 't', partitions: [{ committedOffset: 1, committedMetadata }] }];
@@ -43,6 +44,7 @@ function useCoordinators(options = {}) {
     (await send(InitProducerId, 0, { transactionalId, transactionTimeoutMs: 1000 })).errorCode;
   const listed = async () => (await send(apis.ListGroups, 0)).groups.map(({ groupId }) => groupId);
   beforeAll(async () => {
+    client = await kafka.connect();
     await kafka.createTopic({ name: 't' });
     for (const keyType of [0, 1]) await send(apis.FindCoordinator, 1, { key: 'any', keyType });
     await until('all coordinators have loaded', async () => {
@@ -53,8 +55,9 @@ function useCoordinators(options = {}) {
   return { kafka, send, commit, init, listed };
 }
 
+const { kafka, send, commit, init, listed } = useCoordinators();
+
 describe('ids that do not fit a Kafka string', () => {
-  const { kafka, send, commit, init, listed } = useCoordinators();
   /** Stores a group without validating its id, as an earlier release did. */
   const storeGroup = (group) => {
     const topics = [{ topic: 't', topicId: kafka.node().partition('t', 0).topicId, partitions: [[0, 1, -1, '']] }];
@@ -197,25 +200,16 @@ describe('a coordinator that fills up', () => {
   });
 });
 
-describe('the memory alarm', () => {
-  const { kafka, commit, init } = useCoordinators();
-
-  test('makes new groups and transactional ids wait, while existing ones keep working', async () => {
-    const { memory } = kafka.node();
-    expect([await commit('old'), await init('old')]).toEqual([0, 0]);
-    const holders = memory.usage().holders.filter(({ bytes }) => bytes > 0);
-    expect(holders.map(({ name }) => name)).toEqual(expect.arrayContaining(['kafka-groups', 'kafka-transactions']));
-    const release = memory.track('test', () => memory.limitBytes);
-    await until('the alarm begins', () => memory.alarm !== undefined);
-    const wait = Errors.COORDINATOR_LOAD_IN_PROGRESS;
-    expect([await commit('old'), await init('old'), await commit('new'), await init('new')]).toEqual([
-      0,
-      0,
-      wait,
-      wait,
-    ]);
-    release();
-    await until('the alarm ends', () => memory.alarm === undefined);
-    expect([await commit('new'), await init('new')]).toEqual([0, 0]);
-  });
+test('the memory alarm makes new groups and transactional ids wait, while existing ones keep working', async () => {
+  const { memory } = kafka.node();
+  expect([await commit('old'), await init('old')]).toEqual([0, 0]);
+  const holders = memory.usage().holders.filter(({ bytes }) => bytes > 0);
+  expect(holders.map(({ name }) => name)).toEqual(expect.arrayContaining(['kafka-groups', 'kafka-transactions']));
+  const release = memory.track('test', () => memory.limitBytes);
+  await until('the alarm begins', () => memory.alarm !== undefined);
+  const wait = Errors.COORDINATOR_LOAD_IN_PROGRESS;
+  expect([await commit('old'), await init('old'), await commit('new'), await init('new')]).toEqual([0, 0, wait, wait]);
+  release();
+  await until('the alarm ends', () => memory.alarm === undefined);
+  expect([await commit('new'), await init('new')]).toEqual([0, 0]);
 });

@@ -1,13 +1,13 @@
-// What clients are told when leadership moves among three nodes. A long election timeout avoids spurious elections.
+// What clients are told when leadership moves among three nodes.
 import { expect, test } from 'vitest';
 import { Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { ListOffsets, OffsetForLeaderEpoch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import type { RawClient } from '../support/client.js';
-import { until, simulateKafka } from '../support/cluster.js';
+import { simulateKafka, until } from '../support/cluster.js';
 import { batchOf, fetchFrom, produce } from '../support/records.js';
 
-const kafka = simulateKafka({ nodes: 3, node: { electionMs: 3000 } });
+const kafka = simulateKafka({ nodes: 3 });
 
 async function endOfEpoch(client: RawClient, topic: string, leaderEpoch: number) {
   const { topics } = await client.send(OffsetForLeaderEpoch, 4, { topics: [{ topic, partitions: [{ leaderEpoch }] }] });

@@ -1,12 +1,11 @@
-// Three nodes in three racks. The long election timeout keeps a busy machine from moving leaders.
+// Three nodes in three racks.
 import { expect, test, vi } from 'vitest';
-import { ApiVersions, DescribeQuorum } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
-import { until, simulateKafka } from '../support/cluster.js';
+import { simulateKafka, until } from '../support/cluster.js';
 import { batchOf, fetchFrom, produce } from '../support/records.js';
 
 const racks = ['a', 'b', 'c'];
-const kafka = simulateKafka({ nodes: 3, racks, node: { electionMs: 3000 } });
+const kafka = simulateKafka({ nodes: 3, racks });
 
 test('a consumer is redirected to the follower in its rack, which serves it but not other consumers', async () => {
   const { name } = await kafka.createTopic();
@@ -42,22 +41,4 @@ test('a consumer is redirected to the follower in its rack, which serves it but 
   expect((await fetchFrom(follower, name, 0, { rackId, currentLeaderEpoch })).errorCode).toBe(
     Errors.UNKNOWN_LEADER_EPOCH,
   );
-});
-
-test('Kafka tools recognize the cluster as a KRaft cluster', async () => {
-  const { controller } = kafka.node(1).cluster.view;
-  const client = await kafka.connect(controller);
-  const { finalizedFeatures } = await client.send(ApiVersions, 3, {
-    clientSoftwareName: 'a',
-    clientSoftwareVersion: '1',
-  });
-  expect(finalizedFeatures).toContainEqual({ name: 'metadata.version', minVersionLevel: 25, maxVersionLevel: 25 });
-  const ask = (topicName: string) => client.send(DescribeQuorum, 2, { topics: [{ topicName, partitions: [{}] }] });
-  const [quorum] = (await ask('__cluster_metadata')).topics[0].partitions;
-  expect(quorum).toMatchObject({ errorCode: 0, leaderId: controller, observers: [] });
-  expect(quorum.currentVoters.map(({ replicaId }) => replicaId).sort()).toEqual([1, 2, 3]);
-  expect(
-    quorum.currentVoters.filter(({ logEndOffset }) => logEndOffset >= quorum.highWatermark).length,
-  ).toBeGreaterThan(1);
-  expect((await ask('other')).errorCode).toBe(Errors.UNKNOWN_TOPIC_OR_PARTITION);
 });

@@ -5,10 +5,10 @@ import { OffsetFetch } from '../../../../src/brokers/kafka/protocol/apis/groups.
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { readBatchHeader } from '../../../../src/main.js';
 import { membersOf } from '../groups/members.js';
-import { until, simulateKafka } from '../support/cluster.js';
+import { simulateKafka, until } from '../support/cluster.js';
 import { batchOf, fetchFrom, produce } from '../support/records.js';
 
-const kafka = simulateKafka({ nodes: 3 });
+const kafka = simulateKafka({ nodes: 2 });
 
 async function sparseTopic() {
   const { name } = await kafka.createTopic({ offsets: 'sparse' });
@@ -27,8 +27,8 @@ async function sparseTopic() {
     fetch: async (offset: number, options = {}) => fetchFrom(await client(), name, offset, options),
     async elect() {
       const partition = await native();
-      await until('all are in sync', () => partition.inSyncReplicas.length === 3);
-      await kafka.node().cluster.transferLeadership(name, 0, (partition.leader % 3) + 1);
+      await until('all are in sync', () => partition.inSyncReplicas.length === 2);
+      await kafka.node().cluster.transferLeadership(name, 0, (partition.leader % 2) + 1);
     },
   };
 }

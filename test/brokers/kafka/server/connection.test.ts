@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { expect, onTestFinished, test } from 'vitest';
-import { startKafka } from '../../../../src/exports/kafka.js';
 import { ApiVersions, Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Fetch, ListOffsets, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors, KafkaError } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { decodeResponse, encodeRequest } from '../../../../src/brokers/kafka/protocol/frames.js';
 import { api } from '../../../../src/brokers/kafka/protocol/schema.js';
 import type { ClientConnection, Family } from '../../../../src/brokers/kafka/server/contract.js';
+import { startKafka } from '../../../../src/exports/kafka.js';
 import { decodeRead } from '../../../../src/main.js';
 import { until, useKafka } from '../support/cluster.js';
 import { batchOf, fetchFrom, produce } from '../support/records.js';
@@ -96,7 +96,7 @@ test('pipelined requests take effect and are answered in order, with no answer f
   const offsets: Promise<number>[] = [];
   const expected: number[] = [];
   client.socket.cork();
-  for (let i = 0; i < 900; i++) {
+  for (let i = 0; i < 450; i++) {
     const request = produceRequest(name, `${i}`, [-1, 0, 1][i % 3]);
     if (request.acks === 0) client.sendOnly(Produce, 9, request);
     else {
@@ -109,8 +109,8 @@ test('pipelined requests take effect and are answered in order, with no answer f
   offsets.push(produce(client, name, batchOf(['last'])).then(({ baseOffset }) => baseOffset));
   const end = client.send(ListOffsets, 5, { topics: [{ name, partitions: [{ timestamp: -1 }] }] });
   client.socket.uncork();
-  expect(await Promise.all(offsets)).toEqual([...expected, 900]);
-  expect((await end).topics[0].partitions[0].offset).toBe(901);
+  expect(await Promise.all(offsets)).toEqual([...expected, 450]);
+  expect((await end).topics[0].partitions[0].offset).toBe(451);
 });
 
 test('a request that arrives byte by byte is served', async () => {

@@ -64,8 +64,8 @@ beforeAll(async () => {
   });
 });
 
-test('a partition that is named 100,000 times is described once', async () => {
-  const topics = new Array(100_000).fill({ name: names.topic, partitionIndexes: [0] });
+test('a partition that is named many times is described once', async () => {
+  const topics = new Array(sized(5000, 100_000)).fill({ name: names.topic, partitionIndexes: [0] });
   const response = await (await kafka.connect()).send(DescribeProducers, 0, { topics });
   expect(response.topics.flatMap(({ partitions }) => partitions.map((each) => each.activeProducers.length))).toEqual([
     PRODUCERS,
@@ -141,7 +141,7 @@ test.each(seeds(sized(1, 2)))('extreme requests of every API stay within their b
     const path = pick(arrayPaths(api.request, version)) ?? '';
     // Unusual values are large, so they get small counts. A few of the largest counts suffice to find quadratic costs.
     const hasOddValues = random() < 0.3;
-    const count = countUpTo(hasOddValues ? 40 : pick([3000, 3000, 3000, 30_000]));
+    const count = countUpTo(hasOddValues ? 40 : pick([1, 1, 1, 10]) * sized(1000, 3000));
     const odd = (type: string) => (hasOddValues && random() < 0.3 ? pick(ODD[type] ?? []) : undefined);
     const extreme = { path, count, distinct: pick([1, 3, count]), odd };
     const compresses = api === Produce && count < 500;

@@ -71,11 +71,21 @@ export class TestKafka {
     this.#directory = fastDirectory();
     this.#ports = await freePorts(2 * this.ids.length);
     await Promise.all(this.ids.map((id) => this.start(id)));
+    if (this.ids.length > 1) await this.#hastenFirstElection();
     await this.whenReady();
     if (this.#options.node?.featureLevel !== undefined) return;
     await until('the latest feature level has begun', () =>
       this.nodes.every(({ cluster }) => cluster.view.featureLevel === FEATURE_LEVEL),
     );
+  }
+
+  /** Runs the Raft clock of node 1 ahead, so that the first controller is elected without waiting for the election timeout. */
+  #hastenFirstElection(): Promise<void> {
+    return until('the first election has begun', () => {
+      const waiting = this.node().replicas.filter(({ term }) => term === 0);
+      for (const replica of waiting) for (let i = 0; i < 10; i++) replica.tick();
+      return waiting.length === 0;
+    });
   }
 
   async close(): Promise<void> {
@@ -95,6 +105,7 @@ export class TestKafka {
       peers,
       formatIfMissing: true,
       balanceAfterMs: 0,
+      heartbeatMs: 200,
       store: { journalFileBytes: 1024 * 1024 },
       onEvent: (event) => this.events.push(event),
       ...(this.#options.racks && { rack: this.#options.racks[id - 1] }),

@@ -29,17 +29,18 @@ async function setUp(cluster: SimulatedCluster) {
   }
   const [, { environment, transport }] = cluster.client();
   const client = new ModelClient('client', environment, transport, new Prng(1));
+  const idle = IDS.map(() => []);
   const send = async <A extends Api>(id: number, api: A, version: number, body: Encodable<A['request']>) => {
-    const connection = await client.connect(id, lengthOf);
+    const connection = idle[id - 1].pop() ?? (await client.connect(id, lengthOf));
     connection.write(Buffer.concat(encodeRequest(api, { version, correlationId: 1, clientId: null }, body)));
     const frame = await connection.next(30_000);
-    connection.close();
+    idle[id - 1].push(connection);
     return decodeResponse(api, version, frame);
   };
   const find = (id: number) => send(id, FindCoordinator, 3, { key: transactionalId, keyType: 1 });
   await cluster.admin().createTopic('orders', { replicas: 3 });
   await find(1);
-  await cluster.sleep(2000);
+  await cluster.sleep(500);
   const stateOf = (topic: string, at: number) => cluster.sim(1).node.cluster.view.topic(topic).partitions[at];
   return { send, find, stateOf };
 }
@@ -88,7 +89,7 @@ test('no response lacks a leader or a coordinator while replicas are reassigned'
     ];
     const asking = IDS.flatMap((id) =>
       requests.map(async (request) => {
-        while (isMoving) errors.add(await request(id));
+        for (; isMoving; await cluster.sleep(1)) errors.add(await request(id));
       }),
     );
     const moveOffLeader = async (topic: string, at: number) => {
@@ -112,7 +113,7 @@ test('an offline partition does not delay Metadata responses', () =>
   simulate(async (cluster, { send, stateOf }) => {
     const { replicas } = stateOf('orders', 0);
     for (const id of replicas.slice(1)) cluster.sim(id).kill();
-    await cluster.sleep(5000);
+    await cluster.sleep(3000);
     const tookMs = await cluster.time(async () => {
       const { topics } = await send(replicas[0], Metadata, 9, { topics: [{ name: 'orders' }] });
       expect(topics[0].partitions).toMatchObject([{ errorCode: Errors.LEADER_NOT_AVAILABLE }]);

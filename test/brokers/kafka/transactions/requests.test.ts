@@ -41,7 +41,7 @@ const interference: Family = {
 
 const kafka = useKafka({
   nodes: 3,
-  node: { heartbeatMs: 250, electionMs: 5000 },
+  node: { electionMs: 5000 },
   kafka: { transactionMaxTimeoutMs: 600_000 },
   families: [interference],
 });

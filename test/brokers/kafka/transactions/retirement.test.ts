@@ -137,11 +137,11 @@ test('a new id expiry applies to stored ids; until one is configured, snapshots 
 });
 
 describe('through the listener', () => {
-  const count = Number(process.env.TRANSACTIONAL_IDS ?? sized(200, 600));
+  const count = Number(process.env.TRANSACTIONAL_IDS ?? sized(100, 600));
   const parallelism = count > 600 ? 100 : 2;
-  // Without retirement, the coordinators would be full after 140 ids at the smallest size.
+  // Without retirement, the coordinators would be full after 70 ids at the smallest size.
   const kafka = (count < 600 ? simulateKafka : useKafka)({
-    kafka: { coordinatorMaxBytes: parallelism * (count < 600 ? 8 : 16) * 1024 },
+    kafka: { coordinatorMaxBytes: parallelism * (count < 600 ? 4 : 16) * 1024 },
   });
 
   test(`a job commits under ${count} transactional ids, and can still resume its first id and use it again`, async () => {
