@@ -43,7 +43,8 @@ test('every hook refuses a callback that is not a function, and does not registe
       await expect(node.addedMetrics()).resolves.toBeInstanceOf(Array);
       expect(node.committedOffsets()).toEqual([]);
     },
-    { machines: { ...queueMachines(), ...shareMachines } },
+    { machines: { ...queueMachines(), ...shareMachines }, queueShards: 1 },
+    { size: 1 },
   ));
 
 test.each(['onEvent', 'authorize'])('a node whose %s is not a function does not start', async (name) => {

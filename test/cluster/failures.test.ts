@@ -78,7 +78,7 @@ describe('a node whose disk', () => {
     ).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
   });
 
-  test('is full refuses producers while it leads, and hands over to another', async () => {
+  test('is full refuses producers while it leads and hands over; as a follower, it drops appends until there is space', async () => {
     const cluster = await simulateCluster(3);
     const leader = await cluster.leader();
     await cluster.settled();
@@ -90,6 +90,17 @@ describe('a node whose disk', () => {
     const next = await cluster.client(await cluster.leader());
     await next.produce(batchOf('taken'));
     expect(await next.readAll()).toEqual(['taken']);
+
+    await cluster.settled();
+    const { log } = replica;
+    const { end } = log;
+    const mend = fail(log, 'appendReplicated', full);
+    for (let i = 0; i < 10; i++) await next.produce(batchOf(`${i}`));
+    await until('the follower was offered some', () => cluster.events.some(({ event }) => event === 'append-refused'));
+    expect(log.end).toBe(end);
+    mend();
+    await cluster.settled();
+    expect(log.end).toBe(end + 10);
   });
 
   test('is full refuses producers if it is the only replica, and accepts them again when there is space', async () => {
@@ -100,23 +111,6 @@ describe('a node whose disk', () => {
     mend();
     await client.produce(batchOf('taken'));
     expect(await client.readAll()).toEqual(['taken']);
-  });
-
-  test('is full drops appends as a follower, and catches up when there is space', async () => {
-    const cluster = await simulateCluster(3);
-    const leader = await cluster.leader();
-    const client = await cluster.client(leader);
-    const follower = [1, 2, 3].find((id) => id !== leader)!;
-    const { log } = cluster.node(follower).replica('events', 0);
-    await cluster.settled();
-    const { end } = log;
-    const mend = fail(log, 'appendReplicated', full);
-    for (let i = 0; i < 10; i++) await client.produce(batchOf(`${i}`));
-    await until('the follower was offered some', () => cluster.events.some(({ event }) => event === 'append-refused'));
-    expect(log.end).toBe(end);
-    mend();
-    await cluster.settled();
-    expect(log.end).toBe(end + 10);
   });
 
   test('is full when it is elected retries its first append later', async () => {

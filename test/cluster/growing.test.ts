@@ -80,13 +80,13 @@ test('three nodes grow to five under load and end up balanced, with no loss and 
     const partitions = sized(4, 14);
     await admin.createTopic('orders', { partitions });
     const load = new Load(cluster);
-    await load.addTopic('orders', partitions, 100);
+    await load.addTopic('orders', partitions, 200);
     const engine = cluster.engine(1);
     const queues = await Promise.all(
       [...sized('ab', 'abcdef')].map(async (name) => (await engine.declare(name)).queue),
     );
     for (const queue of queues)
-      load.add(queue.name, 100, (body) => engine.publish([queue], { body: Buffer.from(body) }));
+      load.add(queue.name, 200, (body) => engine.publish([queue], { body: Buffer.from(body) }));
     for (const _ of [4, 5]) await cluster.grow(admin);
 
     const interrupt = new AbortController();
@@ -132,7 +132,7 @@ test('a throttled replica copy keeps to its rate, and finishes even if balancing
     expect(replicas()).toContain(4);
     expect(cluster.now - beganAt).toBeGreaterThan(2500);
   };
-  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...NO_QUEUES, rack: 'aabc'[id - 1] }));
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...NO_QUEUES, heartbeatMs: 200, rack: 'aabc'[id - 1] }));
 });
 
 test('balancing skips a partition that is gaining replicas', async () => {

@@ -28,7 +28,7 @@ function settled(topic: string, replicas: number[]) {
   );
 }
 
-test('assigned replicas keep their order, and invalid assignments are refused', async () => {
+test('assigned replicas keep their order, a reassignment moves the records or reorders the replicas, and invalid ones are refused', async () => {
   await admin().createTopic('chosen', {
     assignments: [
       [3, 1],
@@ -44,9 +44,7 @@ test('assigned replicas keep their order, and invalid assignments are refused', 
   for (const assignments of [[], [[]], [[1, 1]], [[4]], [[1], [2]], 'x']) {
     await expect(admin().addPartitions('chosen', 4, { assignments })).rejects.toMatchObject(code('INVALID_ARGUMENT'));
   }
-});
 
-test('a reassignment moves the records to other nodes, and can reorder the replicas', async () => {
   await admin().createTopic('moved', { assignments: [[1]] });
   await (await onLeader(cluster, 'moved')).append(batchOf('kept'));
   await admin().reassign('moved', 0, [3, 2]);

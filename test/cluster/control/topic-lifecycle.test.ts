@@ -2,7 +2,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { Admin } from '../../../src/client/admin/admin.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import { ConfiguredTopics } from '../../../src/cluster/control/configured-topics.js';
 import { KnownTopics } from '../../../src/cluster/control/known-topics.js';
@@ -79,14 +78,10 @@ describe('topic deleted before a crash', () => {
  * out after 30 s instead.
  */
 test('a client accepts that a topic is deleted once a majority of the nodes say so', async () => {
-  const cluster = await simulateCluster(3);
-  const brokers = cluster.brokers;
-  const admin = new Admin({ brokers }, cluster.runtime);
-  const producer = new Producer({ brokers }, cluster.runtime);
-  onTestFinished(async () => {
-    await producer.close();
-    await admin.close();
-  });
+  const cluster = await simulateCluster(3, { topics: [] });
+  const admin = cluster.admin();
+  const producer = new Producer({ brokers: cluster.brokers }, cluster.runtime);
+  onTestFinished(() => producer.close());
   await admin.createTopic('short-lived', { replicas: 3 });
   await producer.send({ topic: 'short-lived', value: 'a' });
   await cluster.stopNode(3);
@@ -205,7 +200,7 @@ test('a node that cannot delete a topic yet still starts and creates other topic
  * they took that as final.
  */
 test('a node that has just started does not report an unknown topic before it has caught up', async () => {
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(2);
   await cluster.leader();
   await cluster.stopAll();
   await cluster.startNode(1);

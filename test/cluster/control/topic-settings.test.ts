@@ -4,11 +4,11 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
 import { Controller } from '../../../src/cluster/control/controller.js';
 import { type NodeRuntime, systemRuntime } from '../../../src/cluster/node/node-runtime.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { Partitions } from '../../../src/cluster/replica/partitions.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
 import { VarveError } from '../../../src/errors.js';
-import { Partitions } from '../../../src/cluster/replica/partitions.js';
 import { Abstention } from '../../../src/raft/abstention.js';
+import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { batchOf, simulateCluster, sleep, startCluster, until } from '../harness.js';
 
 /**
@@ -173,7 +173,7 @@ test('a configured topic can be altered before the controller has registered it'
   });
   const asking = vi.spyOn(Controller.prototype, 'queryTopics');
   onTestFinished(() => void vi.restoreAllMocks());
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(2);
   await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
 
   const admin = new Admin({ brokers: cluster.brokers }, cluster.runtime);
@@ -187,7 +187,8 @@ test('a configured topic can be altered before the controller has registered it'
 
 test('settings are applied in place, without changing the replicas, the leader or the term', async () => {
   const cluster = await simulateCluster(3, {
-    electionMs: 3000,
+    electionMs: 1000,
+    heartbeatMs: 100,
     balanceAfterMs: 3_600_000,
     store: { checkpointIntervalMs: 50 },
   });

@@ -90,7 +90,7 @@ describe('cluster without space', () => {
  * had been moved away to free space.
  */
 test('a node without space for a new topic drops the replicas that were moved away, and starts', async () => {
-  const cluster = await simulateCluster(3);
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   const admin = cluster.admin();
   await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
   const { openLog } = Store.prototype;

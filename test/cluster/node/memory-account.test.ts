@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { memoryLimitFor } from '../../../src/memory-limit.js';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const MIB = 2 ** 20;
-const OPTIONS = { memoryLimitBytes: 100 * MIB };
+const OPTIONS = { ...NO_QUEUES, topics: [], memoryLimitBytes: 100 * MIB };
 
 test('the default limit follows the smaller of heap and container', () => {
   expect(memoryLimitFor(256 * MIB, Infinity)).toBe(112 * MIB);
@@ -11,7 +11,7 @@ test('the default limit follows the smaller of heap and container', () => {
   expect(memoryLimitFor(32 * MIB, Infinity)).toBe(4 * MIB);
 });
 
-test('one node near its limit raises the alarm on all nodes, without flapping', async () => {
+test('one node near its limit raises the alarm on all nodes without flapping, until it goes silent', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const { node } = cluster.sim(1);
     const changes: (string | undefined)[] = [];
@@ -29,17 +29,12 @@ test('one node near its limit raises the alarm on all nodes, without flapping', 
       expect.stringContaining('node 3 is low on memory (81.0 of 100.0 MiB: sessions 81.0)'),
       undefined,
     ]);
-  };
-  await SimulatedCluster.run(1, scenario, OPTIONS);
-});
 
-test('the other nodes clear the memory alarm of a node that has gone silent', async () => {
-  const scenario = async (cluster: SimulatedCluster) => {
-    cluster.sim(3).node.memory.track('sessions', () => 90 * MIB);
+    mib = 90;
     await cluster.until(() => cluster.sim(1).node.memory.alarm);
     cluster.isolate(3);
     await cluster.sleep(6000);
     expect(cluster.nodes.map(({ node }) => node.memory.alarm !== undefined)).toEqual([false, false, true]);
   };
-  await SimulatedCluster.run(2, scenario, OPTIONS);
+  await SimulatedCluster.run(1, scenario, OPTIONS);
 });

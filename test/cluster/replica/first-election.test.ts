@@ -1,13 +1,15 @@
 import { expect, test } from 'vitest';
-import { SimulatedCluster } from '../simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
-test.each(['dense', 'sparse'] as const)('a new topic with %s offsets elects its leader without a timeout', (offsets) =>
-  SimulatedCluster.run(1, async (cluster) => {
+test('a new topic with dense or sparse offsets elects its leader without a timeout', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();
-    const ms = await cluster.time(async () => {
-      await admin.createTopic('new', { offsets });
-      await admin.waitForLeader('new', 0);
-    });
-    expect(ms).toBeLessThan(cluster.sim(1).node.options.electionMs / 2);
-  }),
-);
+    for (const offsets of ['dense', 'sparse'] as const) {
+      const ms = await cluster.time(() =>
+        admin.createTopic(offsets, { offsets }).then(() => admin.waitForLeader(offsets, 0)),
+      );
+      expect(ms, offsets).toBeLessThan(cluster.sim(1).node.options.electionMs / 2);
+    }
+  };
+  await SimulatedCluster.run(1, scenario, NO_QUEUES);
+});

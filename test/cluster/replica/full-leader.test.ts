@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { queueMachines } from '../../../src/queue/main.js';
 import { SimulatedCluster } from '../simulated-cluster.js';
 
 const sink = () => ({ apply: () => 'applied', snapshot: () => null, restore() {} });
@@ -30,5 +29,5 @@ test("a state machine's leader hands over when its disk is full, also after it g
       expect(cluster.sim(2).node).toBeDefined();
       expect(Math.max(...waits)).toBeLessThan(3000);
     },
-    { machines: { ...queueMachines(), sink }, queueShards: 1 },
+    { machines: { sink }, topics: [] },
   ));

@@ -7,6 +7,7 @@ import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { type Environment, systemEnvironment } from '../../../src/environment.js';
 import { producedBatch } from '../../../torture/images/produced-batch.js';
 import { FAST_LINK } from '../../../torture/sim/sim-network.js';
+import { sized } from '../../size.js';
 import { batchOf, simulateCluster, until } from '../harness.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
@@ -113,22 +114,18 @@ describe('a planned stop', () => {
     await expect(handOverAll({ replicas: [candidate] }, systemEnvironment, 20)).resolves.toBeUndefined();
   });
 
-  test('tells the other nodes not to transfer leadership to the stopping node', async () => {
-    const cluster = await simulateCluster(3);
-    await cluster.leader();
-    await cluster.settled();
-    const peerDown = vi.spyOn(LeaderBalance.prototype, 'peerDown');
-    onTestFinished(() => peerDown.mockRestore());
-    await cluster.node(2).handOver();
-    await until('both have heard it', () => peerDown.mock.calls.length >= 2);
-    expect(peerDown.mock.calls).toEqual([[2], [2]]);
-  });
-
-  test('ends a leadership transfer to the stopping node before the election timeout', async () => {
-    const cluster = await simulateCluster(3, { electionMs: 2000 });
+  test('tells the other nodes not to transfer leadership to the stopping node, and ends such a transfer before the election timeout', async () => {
+    const cluster = await simulateCluster(3, { electionMs: 2000, heartbeatMs: 200 });
     const leader = await cluster.leader();
     await cluster.settled();
     const transferee = (leader % 3) + 1;
+    const peerDown = vi.spyOn(LeaderBalance.prototype, 'peerDown');
+    onTestFinished(() => peerDown.mockRestore());
+    const other = 6 - leader - transferee;
+    await cluster.node(other).handOver();
+    await until('both have heard it', () => peerDown.mock.calls.length >= 2);
+    expect(peerDown.mock.calls).toEqual([[other], [other]]);
+
     const transfer = cluster.node(leader).replica('events', 0).transferLeadership(transferee);
     void cluster.stopNode(transferee);
     await expect(transfer).rejects.toThrow(`node ${transferee} stopped before it took over`);
@@ -171,26 +168,29 @@ test('a leader without a confirmed majority does not reject batches based on its
 });
 
 // A partition's first leader appends the membership after its first commit, but Raft refuses that during a transfer.
-test.for([1, 2, 3])('the first leader of a partition can be asked at once to hand over (seed %i)', async (seed) => {
-  await SimulatedCluster.run(
-    seed,
-    async (cluster) => {
-      const replicas = () =>
-        cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');
-      const leader = () => replicas().find(({ isLeader }) => isLeader);
-      const created = cluster.admin().createTopic('new');
-      while (leader() === undefined) await cluster.sleep(FAST_LINK.minMs * 2);
-      expect(leader().mayRead).toBe(false);
-      const next = (leader().leader % 3) + 1;
-      await leader().transferLeadership(next);
-      await created;
-      await cluster.until(() => replicas().every(({ log }) => log.configurations.length > 0));
-      expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
-      expect(replicas().map((replica) => replica.leader)).toEqual([next, next, next]);
-    },
-    NO_QUEUES,
-  );
-});
+test.for(sized([1], [1, 2, 3]))(
+  'the first leader of a partition can be asked at once to hand over (seed %i)',
+  async (seed) => {
+    await SimulatedCluster.run(
+      seed,
+      async (cluster) => {
+        const replicas = () =>
+          cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');
+        const leader = () => replicas().find(({ isLeader }) => isLeader);
+        const created = cluster.admin().createTopic('new');
+        while (leader() === undefined) await cluster.sleep(FAST_LINK.minMs * 2);
+        expect(leader().mayRead).toBe(false);
+        const next = (leader().leader % 3) + 1;
+        await leader().transferLeadership(next);
+        await created;
+        await cluster.until(() => replicas().every(({ log }) => log.configurations.length > 0));
+        expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+        expect(replicas().map((replica) => replica.leader)).toEqual([next, next, next]);
+      },
+      NO_QUEUES,
+    );
+  },
+);
 
 /**
  * New ACLs apply at once, also to open connections. Regression: a long poll was authorized only on arrival, so it still returned

@@ -24,28 +24,22 @@ test('leadership is transferred to each node in turn, and no acknowledged record
   expect(await client.readAll()).toEqual(sent);
 });
 
-test('a leader without a majority does not report the log end offset', async () => {
+test('a leader adds nothing to its log while it hands over, and does not report the log end offset without a majority', async () => {
   const cluster = await simulateCluster(3);
   const leader = await cluster.leader();
   const client = await cluster.client(leader);
   await client.produce(batchOf('a'));
   const end = (): Promise<unknown> => client.connection.request(FrameType.ListOffsets, ['events', 0, -1]);
-  await expect(end()).resolves.toMatchObject({ header: [cluster.node(leader).replica('events', 0).highWatermark, -1] });
-  await Promise.all([1, 2, 3].filter((id) => id !== leader).map((id) => cluster.stopNode(id)));
-  await expect(end()).rejects.toMatchObject({ code: 'NOT_LEADER' });
-});
-
-test('a leader that is handing over adds nothing to its log', async () => {
-  const cluster = await simulateCluster(3);
-  const leader = await cluster.leader();
   const replica = cluster.node(leader).replica('events', 0);
-  const client = await cluster.client(leader);
-  await client.produce(batchOf('a'));
   const target = (leader % 3) + 1;
   await cluster.stopNode(target);
   const handedOver = replica.transferLeadership(target);
   expect(() => replica.deleteBefore(replica.highWatermark)).toThrow(/leadership transfer is in progress/);
   await handedOver.catch(() => {});
+
+  await expect(end()).resolves.toMatchObject({ header: [replica.highWatermark, -1] });
+  await cluster.stopNode(6 - leader - target);
+  await expect(end()).rejects.toMatchObject({ code: 'NOT_LEADER' });
 });
 
 test('a restarted node regains its preferred partitions after a while', async () => {

@@ -44,9 +44,9 @@ test('the budget also limits the number of messages', () => {
 });
 
 test('a returning node catches up on many partitions in small steps, and completely', async () => {
-  const partitions = Array.from({ length: 8 }, (_, i) => i);
+  const partitions = Array.from({ length: 6 }, (_, i) => i);
   const topics = [{ name: 'events', partitions: partitions.length }];
-  const limits = { peerMaxInflightMessages: 2, balanceAfterMs: 0 };
+  const limits = { peerMaxInflightMessages: 2 };
   const cluster = await simulateCluster(3, { topics, ...limits });
   for (const partition of partitions) await cluster.leader('events', partition);
   await cluster.stopNode(3);

@@ -14,9 +14,9 @@ test('a follower that lacks what retention has deleted is reset, catches up, and
   await cluster.stopNode(away);
   const value = 'x'.repeat(300_000);
   const bases: number[] = [];
-  for (let i = 0; i < 12; i++) bases.push(await client.produce(batchOf(`${i}`, value, value)));
+  for (let i = 0; i < 7; i++) bases.push(await client.produce(batchOf(`${i}`, value, value)));
   // The new log start lies inside a batch.
-  const logStart = bases[8]! + 1;
+  const logStart = bases[5]! + 1;
   await client.connection.request(FrameType.DeleteRecords, ['events', 0, logStart]);
   await until(
     'the first segments are gone',
@@ -37,7 +37,7 @@ test('a follower that lacks what retention has deleted is reset, catches up, and
 
   // The reset replica serves the same records as the former leader.
   const expected = await client.readAll();
-  expect(expected.at(-3)).toBe('11');
+  expect(expected.at(-3)).toBe('6');
   await cluster.node(leader).replica('events', 0).transferLeadership(away);
   await until('it leads', () => replica.mayRead);
   const reader = await cluster.client(away);

@@ -26,5 +26,5 @@ test('during the memory alarm, a new consumer group waits and an existing one co
       release();
       await Promise.all(consuming);
     },
-    NO_QUEUES,
+    { ...NO_QUEUES, heartbeatMs: 200 },
   ));

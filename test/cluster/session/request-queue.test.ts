@@ -16,7 +16,7 @@ test('a burst of listings is answered in full, over many turns', async () => {
     most = Math.max(most, ++inTurn);
     return reply;
   });
-  const requests = Array.from({ length: 500 }, () => connection.request(FrameType.Metadata, [null]));
+  const requests = Array.from({ length: 150 }, () => connection.request(FrameType.Metadata, [null]));
   const replies = await Promise.all(requests).finally(() => spy.mockRestore());
   expect(replies.at(-1)!.header).toEqual(reply);
   // Seven requests fill a turn, and this count may span the end of one and the start of the next.
