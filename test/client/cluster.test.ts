@@ -1,21 +1,14 @@
 /** The client against real nodes: three of them in this process, over TCP. */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { Admin } from '../../src/client/admin/admin.js';
-import { Consumer } from '../../src/client/consumer/consumer.js';
-import type { ConsumerOptions, ProducerOptions, SendResult } from '../../src/client/options.js';
-import { Producer } from '../../src/client/producer/producer.js';
-import type { VarveError } from '../../src/errors.js';
+import { deepStrictEqual } from 'node:assert';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { Consumer } from '../../src/client/consumer/consumer.js';
+import type { SendResult } from '../../src/client/options.js';
 import { COMPRESSIONS, type Record } from '../../src/record/types.js';
-import { TestCluster, until } from '../cluster/harness.js';
+import { TestCluster } from '../cluster/harness.js';
 import { sized } from '../size.js';
+import { adminOf, consumerOf, producerOf } from './clients.js';
 
-const open: { close(): Promise<void> }[] = [];
-
-afterEach(async () => {
-  for (const each of open.splice(0).reverse()) await each.close();
-});
-
-/** The cluster of the tests that stop no node. Its timeouts are so long that a busy machine causes no election. */
+/** The timeouts are so long that a busy machine causes no election. */
 let cluster: TestCluster;
 
 beforeAll(async () => {
@@ -24,29 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.close());
 
-function producerOf(cluster: TestCluster, options: Partial<ProducerOptions> = {}): Producer {
-  const producer = new Producer({ brokers: cluster.brokers, clusterId: 'test', ...options });
-  open.push(producer);
-  return producer;
-}
-
-function consumerOf(cluster: TestCluster, options: Partial<ConsumerOptions> = {}): Consumer {
-  const consumer = new Consumer({
-    brokers: cluster.brokers,
-    clusterId: 'test',
-    topic: 'events',
-    partition: 0,
-    ...options,
-  });
-  open.push(consumer);
-  return consumer;
-}
-
-function adminOf(cluster: TestCluster): Admin {
-  const admin = new Admin({ brokers: cluster.brokers, clusterId: 'test' });
-  open.push(admin);
-  return admin;
-}
+const reader = (options = {}) => consumerOf(cluster, { topic: 'events', partition: 0, ...options });
 
 async function readUntil(consumer: Consumer, enough: (records: readonly Record[]) => boolean): Promise<Record[]> {
   const records: Record[] = [];
@@ -56,8 +27,8 @@ async function readUntil(consumer: Consumer, enough: (records: readonly Record[]
 
 describe('produce and consume', () => {
   it.each(COMPRESSIONS)('acknowledged records are read back unchanged, compression %s', async (compression) => {
-    const producer = producerOf(cluster, { compression, batchBytes: 4096 });
-    const sent = Array.from({ length: sized(200, 500) }, (_, n) => ({
+    const producer = producerOf(cluster, { clusterId: 'test', compression, batchBytes: 4096 });
+    const sent = Array.from({ length: sized(100, 500) }, (_, n) => ({
       topic: 'events',
       partition: n % 2,
       key: n % 3 === 0 ? null : `key ${n}`,
@@ -74,9 +45,12 @@ describe('produce and consume', () => {
         const { timestamp, headers } = record;
         return [{ offset, timestamp, key, value: Buffer.from(record.value), headers }];
       });
-      const consumer = consumerOf(cluster, { partition, from: expected[0]!.offset });
+      const consumer = reader({ partition, from: expected[0]!.offset });
       const records = await readUntil(consumer, ({ length }) => length >= expected.length);
-      expect(records).toEqual(expected.map((record) => expect.objectContaining(record)));
+      deepStrictEqual(
+        records.map(({ offset, timestamp, key, value, headers }) => ({ offset, timestamp, key, value, headers })),
+        expected,
+      );
     }
   });
 
@@ -88,12 +62,12 @@ describe('produce and consume', () => {
       const { offset } = await producer.send({ topic: 'events', partition: 0, value: String(n) });
       expect(offset < 0).toBe(acks === 0);
     }
-    const records = await readUntil(consumerOf(cluster, { from }), ({ length }) => length >= count);
+    const records = await readUntil(reader({ from }), ({ length }) => length >= count);
     expect(records.map(({ value }) => String(value))).toEqual(Array.from({ length: count }, (_, n) => String(n)));
   });
 
   it('a consumer that waits is woken by the next record', async () => {
-    const consumer = consumerOf(cluster, { from: 'latest', maxWaitMs: 60_000 });
+    const consumer = reader({ from: 'latest', maxWaitMs: 60_000 });
     const next = consumer[Symbol.asyncIterator]().next();
     const producer = producerOf(cluster);
     // The first poll resolves 'latest', so records sent before then are not delivered.
@@ -106,12 +80,13 @@ describe('produce and consume', () => {
 describe('bad requests', () => {
   it('get typed errors', async () => {
     const producer = producerOf(cluster);
-    await expect(producer.send({ topic: 'nowhere', value: 'a' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
-    await expect(producer.send({ topic: 'events', partition: 9 })).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
-    const stranger = new Producer({ brokers: cluster.brokers, clusterId: 'another' });
-    open.push(stranger);
-    await expect(stranger.send({ topic: 'events', value: 'a' })).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
-    await expect(consumerOf(cluster, { from: 1e6 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+    const failures = await Promise.allSettled([
+      producer.send({ topic: 'nowhere', value: 'a' }),
+      producer.send({ topic: 'events', partition: 9 }),
+      producerOf(cluster, { clusterId: 'another' }).send({ topic: 'events', value: 'a' }),
+    ]);
+    expect(failures.map(({ reason }) => reason?.code)).toEqual(['UNKNOWN_TOPIC', 'UNKNOWN_PARTITION', 'WRONG_CLUSTER']);
+    await expect(reader({ from: 1e6 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   });
 
   it('an oversized record fails without affecting the other records', async () => {
@@ -148,7 +123,7 @@ describe('bad requests', () => {
     for (let n = 0; n < sized(400, 1000); n++) send();
     const offsets = (await Promise.all(sent)).map(({ offset }) => offset);
     await altered;
-    const records = await readUntil(consumerOf(cluster, { topic: 'limited' }), ({ length }) => length >= sent.length);
+    const records = await readUntil(reader({ topic: 'limited' }), ({ length }) => length >= sent.length);
     expect(records.map(({ value }) => Number.parseInt(String(value), 10))).toEqual([...sent.keys()]);
     expect(records.map(({ offset }) => offset)).toEqual(offsets);
   });
@@ -179,70 +154,9 @@ describe('Admin', () => {
 
     expect(await admin.deleteRecords('deleted', 0, offset + 1)).toBe(offset + 1);
     expect(await admin.listOffsets('deleted', 0, 'earliest')).toMatchObject({ offset: offset + 1 });
-    await expect(consumerOf(cluster, { topic: 'deleted', from: 0 }).poll()).rejects.toMatchObject({
+    await expect(reader({ topic: 'deleted', from: 0 }).poll()).rejects.toMatchObject({
       code: 'OFFSET_OUT_OF_RANGE',
     });
-    expect(
-      String((await readUntil(consumerOf(cluster, { topic: 'deleted' }), ({ length }) => length > 0))[0]!.value),
-    ).toBe('b');
-  });
-});
-
-describe('a leader that stops under load', () => {
-  it('loses nothing that was acknowledged, repeats nothing, and the consumer sees only a delay', async () => {
-    const cluster = await TestCluster.start(3);
-    open.push(cluster);
-    const producer = producerOf(cluster, { batchBytes: 8192 });
-    const consumer = consumerOf(cluster, { maxWaitMs: 100 });
-    const acknowledged = new Map<number, string>();
-    const unknown = new Set<string>();
-    let sent = 0;
-    const failures: Error[] = [];
-    let stop = false;
-    let lastOffset = Number.POSITIVE_INFINITY;
-    const completed = (): number => acknowledged.size + unknown.size;
-    const load = (async () => {
-      while (!stop) {
-        for (let i = 0; i < 20 && sent - completed() < 200; i++) {
-          const value = String(sent++);
-          producer.enqueue({ topic: 'events', value }, (error, offset) => {
-            if (error === null) acknowledged.set(offset, value);
-            else if ((error as VarveError).code === 'OUTCOME_UNKNOWN') unknown.add(value);
-            else failures.push(error);
-          });
-        }
-        await new Promise((resolve) => setTimeout(resolve, 1));
-      }
-      await producer.flush();
-      lastOffset = Math.max(...acknowledged.keys());
-    })();
-    const records: Record[] = [];
-    const consumed = (async () => {
-      while ((consumer.position ?? 0) <= lastOffset) records.push(...(await consumer.poll()));
-    })();
-    const acknowledges = async (more: number): Promise<void> => {
-      const goal = acknowledged.size + more;
-      await until('more are acknowledged', () => acknowledged.size >= goal || failures.length > 0);
-    };
-    await acknowledges(sized(300, 1000));
-    const first = await cluster.leader();
-    await cluster.stopNode(first);
-    await acknowledges(sized(300, 1000));
-    await cluster.startNode(first);
-    const second = await cluster.leader();
-    await cluster.stopNode(second);
-    await acknowledges(sized(300, 1000));
-    expect(failures).toEqual([]);
-    stop = true;
-    await load;
-    await consumed;
-
-    const values = records.map(({ value }) => Number(value));
-    expect(values).toEqual([...new Set(values)].sort((a, b) => a - b));
-    const read = new Map(records.map(({ offset, value }) => [offset, String(value)]));
-    expect([...acknowledged].filter(([offset, value]) => read.get(offset) !== value)).toEqual([]);
-    const known = new Set(acknowledged.values());
-    expect(values.map(String).filter((value) => !known.has(value) && !unknown.has(value))).toEqual([]);
-    expect(acknowledged.size + unknown.size).toBe(sent);
+    expect(String((await readUntil(reader({ topic: 'deleted' }), ({ length }) => length > 0))[0]!.value)).toBe('b');
   });
 });

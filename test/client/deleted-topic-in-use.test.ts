@@ -1,19 +1,19 @@
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
 import { sized } from '../size.js';
-import { FakeCluster } from './fake-cluster.js';
+import { closing } from './clients.js';
+import { startFake } from './fake-cluster.js';
 
 /** A client that uses many topics, of which the last two, "other" and "last", have gained a leader since its last metadata request. */
 async function outdatedClient(count: number) {
   const names = [...Array.from({ length: count }, (_, i) => `t${i}`), 'deleted', 'other', 'last'];
-  const cluster = await FakeCluster.open(1, Object.fromEntries(names.map((name) => [name, 1])));
-  onTestFinished(() => cluster.close());
-  const client = new ClusterClient(resolveClientOptions({ brokers: cluster.brokers }));
-  onTestFinished(() => client.close());
+  const cluster = await startFake(1, Object.fromEntries(names.map((name) => [name, 1])));
+  const client = closing(new ClusterClient(resolveClientOptions({ brokers: cluster.brokers })));
   const changed = [cluster.partition('other'), cluster.partition('last')];
   for (const partition of changed) partition.moveTo(0);
-  for (const name of names) await client.topic(name);
+  for (let at = 0; at < names.length; at += 500)
+    await Promise.all(names.slice(at, at + 500).map((name) => client.topic(name)));
   expect(client.leaderOf('last', 0)).toBe(0);
   for (const partition of changed) partition.moveTo(1);
   return { cluster, client, names };

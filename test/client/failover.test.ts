@@ -1,16 +1,24 @@
-/** An idempotent producer loses nothing, duplicates nothing and fails no send while real nodes stop. */
+/** An idempotent producer loses nothing, duplicates nothing and fails no send while real nodes stop, and a consumer sees only a delay. */
+import { deepStrictEqual } from 'node:assert';
 import { expect, test } from 'vitest';
-import { Producer } from '../../src/client/producer/producer.js';
 import type { Compression } from '../../src/record/types.js';
-import { eventually, startCluster, until } from '../cluster/harness.js';
+import { sleep, startCluster, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
+import { consumerOf, producerOf } from './clients.js';
 
 test.each(sized<Compression[]>(['lz4'], ['none', 'lz4']))(
-  'every record is stored once and in order though its leader stops twice (compression %s)',
+  'every record is stored and consumed once and in order though its leader stops twice (compression %s)',
   async (compression) => {
     const cluster = await startCluster(3);
-    const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-    const producers = Array.from({ length: 3 }, () => new Producer({ brokers, compression, batchRecords: 10 }));
+    const producers = Array.from({ length: 3 }, () => producerOf(cluster, { compression, batchRecords: 10 }));
+    const consumer = consumerOf(cluster, { topic: 'events', partition: 0 });
+    const consumed = [];
+    const consuming = (async () => {
+      for await (const { offset, value } of consumer) {
+        if (String(value) === 'end') break;
+        consumed.push([offset, String(value)]);
+      }
+    })();
     let stopped = false;
     let acknowledged = 0;
     const sent = await Promise.all([
@@ -18,7 +26,8 @@ test.each(sized<Compression[]>(['lz4'], ['none', 'lz4']))(
         const sends: Promise<number>[] = [];
         for (let n = 0; !stopped || n < sized(200, 500); n++) {
           sends.push(producer.send({ topic: 'events', value: `${p}:${n}` }).then(({ offset }) => offset));
-          if (n % 25 === 24) await sends.at(-1);
+          // The first producer never pauses, so that a leader stops with records in flight.
+          if (n % 25 === 24) await Promise.all([sends.at(-1), p > 0 && sleep(20)]);
           acknowledged++;
         }
         return Promise.all(sends);
@@ -36,15 +45,17 @@ test.each(sized<Compression[]>(['lz4'], ['none', 'lz4']))(
         return [];
       })(),
     ]);
-    await Promise.all(producers.map((producer) => producer.close()));
-
-    let values: string[] = [];
-    await eventually(async () => (values = await (await cluster.client(await cluster.leader())).readAll()));
+    await Promise.all([producers[0]!.send({ topic: 'events', value: 'end' }), consuming]);
     for (const [p, offsets] of sent.slice(0, 3).entries()) {
-      const mine = values.filter((value) => value.startsWith(`${p}:`));
-      expect(mine).toEqual(offsets.map((_, n) => `${p}:${n}`));
-      expect(offsets).toEqual([...offsets].sort((a, b) => a - b));
+      deepStrictEqual(
+        consumed.filter(([, value]) => value.startsWith(`${p}:`)),
+        offsets.map((offset, n) => [offset, `${p}:${n}`]),
+      );
+      deepStrictEqual(
+        offsets,
+        offsets.toSorted((a, b) => a - b),
+      );
     }
-    expect(values).toHaveLength(sent.flat().length);
+    expect(consumed).toHaveLength(sent.flat().length);
   },
 );

@@ -1,7 +1,8 @@
 /**
- * An in-process fake cluster that speaks the client protocol over real sockets and keeps its logs in arrays. It behaves
+ * An in-process fake cluster that speaks the client protocol and keeps its logs in arrays. It behaves
  * like a healthy cluster, unless a test intercepts requests (`intercept`), moves leaders or kills nodes.
  */
+import { systemEnvironment, type Timer } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import {
   baseOffsetAt,
@@ -23,6 +24,8 @@ import type {
   ProduceHeader,
 } from '../../src/rpc/protocol.js';
 import { FrameType } from '../../src/rpc/protocol.js';
+import { SimulatedHost } from '../cluster/simulated-host.js';
+import { closing } from './clients.js';
 
 export interface FakeRequest {
   readonly node: FakeNode;
@@ -102,6 +105,8 @@ export class FakeNode {
 
 export class FakeCluster {
   readonly clusterId = 'fake';
+  readonly runtime = SimulatedHost.current?.runtime;
+  readonly #environment = this.runtime?.environment ?? systemEnvironment;
   readonly nodes: FakeNode[] = [];
   readonly topics = new Map<string, FakePartition[]>();
   /** All requests received, in order. */
@@ -151,6 +156,8 @@ export class FakeCluster {
     const listener = await Listener.open({
       host: '127.0.0.1',
       port: 0,
+      transport: this.runtime?.transport,
+      connection: { environment: this.#environment },
       identity: { clusterId: this.clusterId, nodeId: id, directoryId: '00', incarnation: '00' },
       onConnection: (connection) => {
         node.connections.push(connection);
@@ -250,7 +257,7 @@ export class FakeCluster {
   #fetch(node: FakeNode, connection: Connection, correlationId: number, header: FetchHeader): void {
     const [topic, index, offset, maxBytes, minBytes, maxWaitMs] = header;
     let partition = this.#led(node, topic, index);
-    let timer: NodeJS.Timeout | undefined;
+    let timer: Timer | undefined;
     let answered = false;
     const attempt = (final: boolean): void => {
       if (answered) return;
@@ -283,9 +290,10 @@ export class FakeCluster {
         connection.replyError(correlationId, error as VarveError);
       }
       answered = true;
-      clearTimeout(timer);
+      this.#environment.cancel(timer);
     };
-    timer = setTimeout(() => attempt(true), maxWaitMs).unref();
+    timer = this.#environment.after(maxWaitMs, () => attempt(true));
+    timer.unref();
     attempt(maxWaitMs === 0);
   }
 
@@ -296,4 +304,15 @@ export class FakeCluster {
       throw new VarveError('NOT_LEADER', `node ${node.id} does not lead ${topic}-${index}`);
     return partition;
   }
+}
+
+/** Starts a fake cluster that is closed when the test ends. */
+export async function startFake(...args: Parameters<typeof FakeCluster.open>): Promise<FakeCluster> {
+  return closing(await FakeCluster.open(...args));
+}
+
+/** Like `startFake`, but on simulated time, for tests that wait for a timeout. */
+export function simulateFake(...args: Parameters<typeof FakeCluster.open>): Promise<FakeCluster> {
+  SimulatedHost.start();
+  return startFake(...args);
 }

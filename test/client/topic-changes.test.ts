@@ -5,10 +5,10 @@ import { ClusterClient } from '../../src/client/cluster-client.js';
 import { Accumulator } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
-import { Admin, Consumer, Producer } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { batchOf, startCluster, type TestCluster, until } from '../cluster/harness.js';
-import { FakeCluster, FakePartition } from './fake-cluster.js';
+import { batchOf, eventually, simulateCluster, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { adminOf, consumerOf, producerOf, read } from './clients.js';
+import { FakePartition, simulateFake, startFake } from './fake-cluster.js';
 import { refused, ScriptedTransport } from './scripted-transport.js';
 
 /**
@@ -16,32 +16,20 @@ import { refused, ScriptedTransport } from './scripted-transport.js';
  * old topic id. The commits succeeded and were discarded, so the group's next consumer read everything again.
  */
 test('a consumer that seeks to the start of a deleted topic commits in the recreated one', async () => {
-  const cluster = await startCluster(1, { topics: [] });
-  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-  const [admin, producer] = [new Admin({ brokers }), new Producer({ brokers })];
-  const consumer = new Consumer({ brokers, topic: 'orders', partition: 0, name: 'billing', maxWaitMs: 50 });
-  onTestFinished(async () => {
-    await Promise.all([admin.close(), producer.close(), consumer.close()]);
-  });
-  const read = async (): Promise<string> => {
-    for (;;) {
-      const [record] = await consumer.poll();
-      if (record !== undefined) return String(record.value);
-    }
-  };
+  const cluster = await simulateCluster(1, { topics: [], heartbeatMs: 200, electionMs: 1000 });
+  const [admin, producer] = [cluster.admin(), producerOf(cluster)];
+  const consumer = consumerOf(cluster, { topic: 'orders', partition: 0, name: 'billing' });
   await admin.createTopic('orders');
   await producer.send({ topic: 'orders', value: 'old' });
-  expect(await read()).toBe('old');
+  expect(await read(consumer, 1)).toEqual(['old']);
   await consumer.commit();
 
   await admin.deleteTopic('orders');
-  await expect(read()).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  await expect(read(consumer, 1)).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
   consumer.seek('earliest');
   await admin.createTopic('orders');
-  await expect
-    .poll(() => producer.send({ topic: 'orders', value: 'new' }).then(() => 'ok', String), { timeout: 60_000 })
-    .toBe('ok');
-  expect(await read()).toBe('new');
+  await eventually(() => producer.send({ topic: 'orders', value: 'new' }));
+  expect(await read(consumer, 1)).toEqual(['new']);
   await consumer.commit();
   expect(await admin.committedPositions('billing')).toMatchObject([{ topic: 'orders', partition: 0 }]);
 });
@@ -60,20 +48,10 @@ describe('a delayed request for a deleted topic', () => {
   test('does not reach a recreated topic of the same name', async () => {
     const cluster = await startCluster(1, { topics: [] });
     const before = await create(cluster);
-    const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-    const producer = new Producer({ brokers });
-    const consumer = new Consumer({ brokers, topic: 'orders', partition: 0, from: 'earliest', maxWaitMs: 10 });
-    onTestFinished(async () => {
-      await Promise.all([producer.close(), consumer.close()]);
-    });
-    const read = async (): Promise<string> => {
-      for (;;) {
-        const [record] = await consumer.poll();
-        if (record !== undefined) return String(record.value);
-      }
-    };
+    const producer = producerOf(cluster);
+    const consumer = consumerOf(cluster, { topic: 'orders', partition: 0, from: 'earliest', maxWaitMs: 10 });
     await producer.send({ topic: 'orders', value: 'old' });
-    expect(await read()).toBe('old');
+    expect(await read(consumer, 1)).toEqual(['old']);
 
     await cluster.command({ type: 'delete-topic', topicId: before });
     const topicId = await create(cluster);
@@ -100,9 +78,9 @@ describe('a delayed request for a deleted topic', () => {
       });
     }
 
-    await expect(read()).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+    await expect(read(consumer, 1)).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
     consumer.seek('earliest');
-    expect(await read()).toBe('new');
+    expect(await read(consumer, 1)).toEqual(['new']);
     expect(await produce(topicId)).toBe('');
   });
 
@@ -140,8 +118,7 @@ describe('a delayed request for a deleted topic', () => {
  * an unknown topic. Clients took that as final, so records were refused and consumers stopped.
  */
 test('a leader\'s "unknown topic" is not final while other nodes know the topic', async () => {
-  const cluster = await FakeCluster.open(2);
-  onTestFinished(() => cluster.close());
+  const cluster = await startFake(2);
   const forgotten = new VarveError('UNKNOWN_TOPIC', 'there is no topic "t"');
   cluster.intercept = ({ type, node, connection, correlationId }) => {
     if (type === FrameType.Produce && node.id === 1) {
@@ -154,11 +131,9 @@ test('a leader\'s "unknown topic" is not final while other nodes know the topic'
     cluster.partition().moveTo(1);
     return true;
   };
-  const producer = new Producer({ brokers: cluster.brokers });
-  onTestFinished(() => producer.close());
+  const producer = producerOf(cluster);
   expect(await producer.send({ topic: 't', value: 'a' })).toMatchObject({ offset: 0 });
-  const consumer = new Consumer({ brokers: cluster.brokers, topic: 't', partition: 0 });
-  onTestFinished(() => consumer.close());
+  const consumer = consumerOf(cluster, { topic: 't', partition: 0 });
   expect(await consumer.poll()).toMatchObject([{ offset: 0 }]);
 
   cluster.topics.delete('t');
@@ -170,12 +145,10 @@ test('a leader\'s "unknown topic" is not final while other nodes know the topic'
  * ones.
  */
 test('a producer does not look for partitions of topics that were deleted', async () => {
-  const cluster = await FakeCluster.open(1, { kept: 1, gone: 1 });
-  onTestFinished(() => cluster.close());
+  const cluster = await startFake(1, { kept: 1, gone: 1 });
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   onTestFinished(() => void vi.useRealTimers());
-  const producer = new Producer({ brokers: cluster.brokers });
-  onTestFinished(() => producer.close());
+  const producer = producerOf(cluster);
   for (const topic of ['kept', 'gone']) await producer.send({ topic, value: 'a' });
   cluster.topics.delete('gone');
   await expect(producer.send({ topic: 'gone', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
@@ -207,10 +180,8 @@ test('a producer does not look for partitions of topics that were deleted', asyn
  */
 describe('records for a newly added partition', () => {
   test('a record for a new partition is accepted as soon as the producer knows the partition', async () => {
-    const cluster = await FakeCluster.open(2);
-    onTestFinished(() => cluster.close());
-    const producer = new Producer({ brokers: cluster.brokers });
-    onTestFinished(() => producer.close());
+    const cluster = await startFake(2);
+    const producer = producerOf(cluster);
     await producer.send({ topic: 't', value: 'a' });
     cluster.topics.get('t')!.push(new FakePartition());
     cluster.partition().moveTo(2);
@@ -221,11 +192,8 @@ describe('records for a newly added partition', () => {
   // Regression: records for a new partition were refused for up to five seconds, and consumers trusted the first node that did
   // not know it yet.
   test('clients that use a partition that was just added wait until the nodes know it', async () => {
-    const cluster = await FakeCluster.open(1);
-    onTestFinished(() => cluster.close());
-    const options = { brokers: cluster.brokers };
-    const producer = new Producer(options);
-    onTestFinished(() => producer.close());
+    const cluster = await startFake(1);
+    const producer = producerOf(cluster);
     await producer.send({ topic: 't', value: 'a' });
     const addAtSecondQuestion = (): void => {
       const before = cluster.count(FrameType.Metadata);
@@ -241,16 +209,13 @@ describe('records for a newly added partition', () => {
     expect(await Promise.all(sent)).toMatchObject([{ offset: 0 }, { offset: 1 }]);
 
     addAtSecondQuestion();
-    const admin = new Admin(options);
-    onTestFinished(() => admin.close());
+    const admin = adminOf(cluster);
     expect(await admin.listOffsets('t', 2, 'latest')).toMatchObject({ offset: 0 });
   });
 
   test('a record does not overtake an earlier one that waits for the same new partition', async () => {
-    const cluster = await FakeCluster.open(1);
-    onTestFinished(() => cluster.close());
-    const producer = new Producer({ brokers: cluster.brokers });
-    onTestFinished(() => producer.close());
+    const cluster = await simulateFake(1);
+    const producer = producerOf(cluster);
     await producer.send({ topic: 't', value: 'a' });
     cluster.topics.get('t')!.push(new FakePartition());
     const before = cluster.count(FrameType.Metadata);

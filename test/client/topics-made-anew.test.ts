@@ -1,48 +1,25 @@
 /** Clients whose topic is deleted, or recreated under the same name. */
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { Accumulator, type PartResult } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
 import { ProducerState } from '../../src/log/producers/producer-state.js';
-import { Admin, Consumer, type ConsumerOptions, Producer } from '../../src/main.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { stampBatch } from '../../src/record/record-batch.js';
-import { startCluster } from '../cluster/harness.js';
-import { FakeCluster } from './fake-cluster.js';
+import { eventually, simulateCluster } from '../cluster/harness.js';
+import { consumerOf, producerOf, read } from './clients.js';
+import { startFake } from './fake-cluster.js';
 import { appended, refused, ScriptedTransport, turns } from './scripted-transport.js';
 
-interface Clients {
-  readonly admin: Admin;
-  readonly producer: Producer;
-  consumer(options?: Partial<ConsumerOptions>): Consumer;
-}
-
-async function realCluster(): Promise<Clients> {
-  const cluster = await startCluster(1, { topics: [] });
-  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-  const [admin, producer] = [new Admin({ brokers }), new Producer({ brokers })];
-  onTestFinished(async () => {
-    await Promise.all([admin.close(), producer.close()]);
-  });
-  const consumer = (options: Partial<ConsumerOptions> = {}): Consumer => {
-    const made = new Consumer({ brokers, topic: 'orders', name: 'billing', maxWaitMs: 50, ...options });
-    onTestFinished(() => made.close());
-    return made;
-  };
-  return { admin, producer, consumer };
-}
-
-async function read(from: Consumer, count: number): Promise<string[]> {
-  const values: string[] = [];
-  for await (const { value } of from) if (values.push(String(value)) === count) break;
-  return values;
+async function start() {
+  const cluster = await simulateCluster(1, { topics: [], heartbeatMs: 200, electionMs: 1000 });
+  const consumer = () => consumerOf(cluster, { topic: 'orders', name: 'billing' });
+  return { admin: cluster.admin(), producer: producerOf(cluster), consumer };
 }
 
 test('deleting one topic does not affect the others', async () => {
-  const cluster = await FakeCluster.open(2, { kept: 1, gone: 1 });
-  onTestFinished(() => cluster.close());
-  const producer = new Producer({ brokers: cluster.brokers, requestTimeoutMs: 3000 });
-  onTestFinished(() => producer.close());
+  const cluster = await startFake(2, { kept: 1, gone: 1 });
+  const producer = producerOf(cluster, { requestTimeoutMs: 3000 });
   await producer.send({ topic: 'gone', value: '0' });
   await producer.send({ topic: 'kept', value: '0' });
   cluster.topics.delete('gone');
@@ -51,7 +28,7 @@ test('deleting one topic does not affect the others', async () => {
 });
 
 test('a consumer that continues in a recreated topic commits there', async () => {
-  const { admin, producer, consumer } = await realCluster();
+  const { admin, producer, consumer } = await start();
   await admin.createTopic('orders');
   for (const value of ['a0', 'a1', 'a2']) await producer.send({ topic: 'orders', value });
   const first = consumer();
@@ -59,17 +36,8 @@ test('a consumer that continues in a recreated topic commits there', async () =>
   await first.commit();
   await admin.deleteTopic('orders');
   await admin.createTopic('orders');
-  for (const value of ['b0', 'b1', 'b2']) {
-    await expect
-      .poll(() => producer.send({ topic: 'orders', value }).then(() => 'ok', String), { timeout: 60_000 })
-      .toBe('ok');
-  }
-  const told = async (): Promise<string> =>
-    first.poll().then(
-      () => '',
-      ({ code }) => code,
-    );
-  await expect.poll(told, { timeout: 60_000 }).toBe('UNKNOWN_TOPIC');
+  for (const value of ['b0', 'b1', 'b2']) await eventually(() => producer.send({ topic: 'orders', value }));
+  await eventually(async () => expect(await first.poll().catch(({ code }) => code)).toBe('UNKNOWN_TOPIC'));
   first.seek('earliest');
   expect(await read(first, 2)).toEqual(['b0', 'b1']);
   await first.commit();
@@ -79,7 +47,7 @@ test('a consumer that continues in a recreated topic commits there', async () =>
 });
 
 test('a recreated topic may have fewer partitions', async () => {
-  const { admin, producer, consumer } = await realCluster();
+  const { admin, producer, consumer } = await start();
   await admin.createTopic('orders', { partitions: 8 });
   const reader = consumer();
   await reader.poll();
@@ -91,7 +59,7 @@ test('a recreated topic may have fewer partitions', async () => {
     const sent = await Promise.allSettled(keys.map((key) => producer.send({ topic: 'orders', key, value: 'x' })));
     return sent.filter(({ status }) => status === 'rejected').length;
   };
-  await expect.poll(sendAll, { timeout: 60_000, interval: 500 }).toBe(0);
+  await eventually(async () => expect(await sendAll()).toBe(0));
   const polled = async (): Promise<string> => {
     try {
       return (await reader.poll()).length > 0 ? 'read' : '';
@@ -100,7 +68,7 @@ test('a recreated topic may have fewer partitions', async () => {
       return (error as VarveError).code;
     }
   };
-  await expect.poll(polled, { timeout: 60_000 }).toBe('read');
+  await eventually(async () => expect(await polled()).toBe('read'));
 });
 
 /** Sets up an idempotent producer for one topic. The test changes the topic's id. */

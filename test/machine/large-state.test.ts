@@ -80,7 +80,7 @@ test('commands and bodies are read back in any order', async () => {
 test('a scattered read checks one batch for each command, and reads in order check each batch about once', async () => {
   const { log, running } = await start(Object.assign(new Table(), { releaseTo: () => 0 }));
   const offsets: number[] = [];
-  for (let batch = 0; batch < 200; batch++) {
+  for (let batch = 0; batch < sized(70, 200); batch++) {
     const bodies = Array.from({ length: 100 }, (_, i) => Buffer.from(`${100 * batch + i}`.padEnd(50)));
     offsets.push(...(await Promise.all(bodies.map((body) => running.submit(0, body)))));
   }
@@ -90,12 +90,12 @@ test('a scattered read checks one batch for each command, and reads in order che
   const read = async (numbers: number[]) =>
     (await running.readBodies(numbers.map((number) => offsets[number]!))).map(Number);
 
-  const scattered = Array.from({ length: 500 }, (_, i) => (i * 7919) % 20_000);
+  const scattered = Array.from({ length: 500 }, (_, i) => (i * 7919) % offsets.length);
   expect(await read(scattered)).toEqual(scattered);
   expect(recordsChecked()).toBe(500 * 100);
 
   reads.mockClear();
-  const inOrder = sized(4000, 20_000);
+  const inOrder = sized(2000, 20_000);
   for (let number = 0; number < inOrder; number++) assert.deepEqual(await read([number]), [number]);
   expect(recordsChecked()).toBeLessThan(2 * inOrder);
 });

@@ -5,6 +5,7 @@
  *   MACHINE_SEEDS=5000 npx vitest run test/machine/replicas.test.ts    runs more seeds
  *   MACHINE_SEED=17 npx vitest run test/machine/replicas.test.ts       replays one seed
  */
+import assert from 'node:assert/strict';
 import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { MachineState } from '../../src/machine/machine-state.js';
@@ -58,7 +59,7 @@ class Run {
     this.leader.submit(command).then(
       (line) => this.acknowledged.set(id, line),
       // A command may fail if its leader was replaced or crashed.
-      (error: { code: string }) => expect(['OUTCOME_UNKNOWN', 'NOT_LEADER', 'CLOSED']).toContain(error.code),
+      (error: { code: string }) => assert.match(error.code, /^(OUTCOME_UNKNOWN|NOT_LEADER|CLOSED)$/),
     );
   }
 
@@ -135,7 +136,7 @@ async function check(seed: number): Promise<Run['happened']> {
   const expected = run.fold().snapshot();
   for (const [member, { machine, next }] of run.machines.entries()) {
     expect(next, `seed ${seed}: member ${member} has applied everything`).toBe(run.group.committedEnd);
-    expect(machine.snapshot(), `seed ${seed}: state of member ${member}`).toEqual(expected);
+    assert.deepEqual({ seed, member, ...machine.snapshot() }, { seed, member, ...expected });
   }
   const wrong = [...run.acknowledged].filter(([id, line]) => !expected.lines[line - 1]?.startsWith(`${id} `));
   expect(wrong, `seed ${seed}: commands with a wrong answer`).toEqual([]);

@@ -10,6 +10,7 @@ import type { Handshake } from '../../src/rpc/handshake.js';
 import { Listener, type ListenerOptions } from '../../src/rpc/listener.js';
 import { FrameType, MAX_FRAME_BYTES, PROTOCOL_VERSION } from '../../src/rpc/protocol.js';
 import { type Flushable, WriteScheduler } from '../../src/rpc/write-scheduler.js';
+import { SimulatedHost } from '../cluster/simulated-host.js';
 
 const closers: (() => unknown)[] = [];
 afterEach(async () => {
@@ -97,8 +98,7 @@ describe('a connection', () => {
     );
     replies.forEach((reply, i) => {
       expect(reply.header).toEqual([i, 'x']);
-      expect(reply.body.length).toBe(sizes[i]);
-      expect(reply.body.every((byte) => byte === i + 1)).toBe(true);
+      expect(reply.body.equals(Buffer.alloc(sizes[i], i + 1))).toBe(true);
     });
     expect(connection.inFlight).toBe(0);
   });
@@ -215,12 +215,12 @@ describe('a connection', () => {
   });
 
   test('a server stops reading while the client does not read its replies', async () => {
+    const body = Buffer.alloc(1 << 20);
     const listener = await listen({
       connection: { outgoingHighBytes: 1 << 18 },
       onConnection: (connection) => {
         connection.holdWhenBlocked = true;
-        connection.onFrame = (frame) =>
-          connection.reply(frame.type + 1, frame.correlationId, [], [Buffer.alloc(1 << 20)]);
+        connection.onFrame = (frame) => connection.reply(frame.type + 1, frame.correlationId, [], [body]);
       },
     });
     const connection = await open(listener, { connection: { maxInFlight: 10_000 } });
@@ -238,9 +238,10 @@ describe('a connection', () => {
   });
 
   test('an idle connection is closed with a reason', async () => {
-    // Long enough to connect on a busy machine.
-    const listener = await listen({ connection: { idleMs: 500 } });
-    const connection = await open(listener);
+    SimulatedHost.start();
+    const { environment, transport } = SimulatedHost.current!.runtime;
+    const listener = await listen({ transport, connection: { environment, idleMs: 500 } });
+    const connection = await open(listener, { transport, connection: { environment } });
     expect((await closed(connection)).code).toBe('TIMEOUT');
   });
 });

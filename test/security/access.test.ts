@@ -7,6 +7,7 @@ import { Consumer, Producer } from '../../src/main.js';
 import type { Connection } from '../../src/rpc/connection.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, startCluster } from '../cluster/harness.js';
+import { sharedDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
 const RULES = `
@@ -20,6 +21,7 @@ rules:
   - who: CN:alice
     may: admin
 `;
+const authority = new Authority(sharedDirectory());
 const NOT_AUTHORIZED = expect.objectContaining({ code: 'NOT_AUTHORIZED' });
 
 /** A topic creation that cannot succeed. Only authorized clients get its error instead of a denial. */
@@ -57,7 +59,6 @@ async function answers(connection: Connection, topic: string): Promise<Record<st
 }
 
 test('each request is allowed only to the principals that the ACLs name', async () => {
-  const authority = new Authority();
   const accessFile = join(authority.directory, 'access.yaml');
   writeFileSync(accessFile, RULES);
   const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), accessFile }));
@@ -90,7 +91,6 @@ test('each request is allowed only to the principals that the ACLs name', async 
 });
 
 test("an in-process client has the node's identity; a client that may consume can commit", async () => {
-  const authority = new Authority();
   const cluster = await startCluster(1, (id) => ({
     tls: authority.node(id),
     authorize: ({ names, operation, topic }) =>
@@ -112,7 +112,6 @@ test("an in-process client has the node's identity; a client that may consume ca
 });
 
 test('a client that lists all topics sees only those on which it has a right', async () => {
-  const authority = new Authority();
   const cluster = await startCluster(1, (id) => ({
     tls: authority.node(id),
     topics: [{ name: 'open' }, { name: 'closed' }],
@@ -129,7 +128,6 @@ test('a client that lists all topics sees only those on which it has a right', a
 });
 
 test('new ACLs apply to open connections; an invalid file changes nothing', async () => {
-  const authority = new Authority();
   const accessFile = join(authority.directory, 'access.yaml');
   writeFileSync(accessFile, RULES);
   const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), accessFile }));
@@ -167,7 +165,6 @@ test('a hook that returns a promise denies access, and clients without certifica
 });
 
 test("a state machine's log is read only with admin on the cluster, whatever the rules say of its topic", async () => {
-  const authority = new Authority();
   const cluster = await startCluster(1, (id) => ({
     tls: authority.node(id),
     machines: { idle: () => ({ apply: () => null, snapshot: () => null, restore: () => {} }) },

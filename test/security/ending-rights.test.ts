@@ -24,7 +24,12 @@ let node: Node;
 let ports: Record<'amqp' | 'stomp' | 'http', number>;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1, { machines: amqpMachines, virtualTopicAcls: true, enforceAcls: 'off' });
+  cluster = await TestCluster.start(1, {
+    machines: amqpMachines,
+    queueShards: 1,
+    virtualTopicAcls: true,
+    enforceAcls: 'off',
+  });
   node = cluster.node(1);
   await until('feature level 6', () => node.cluster.view.featureLevel >= 6);
   const portOf = async (listen: typeof listenStomp) => (await listen(node, { requireLogin: true })).port;

@@ -3,9 +3,9 @@
  * connection, and nothing else is affected.
  */
 import { expect, test } from 'vitest';
-import { systemRuntime } from '../../src/cluster/node/node-runtime.js';
-import { type ByteStream, type Transport, tcpTransport } from '../../src/rpc/transport.js';
+import type { ByteStream, Transport } from '../../src/rpc/transport.js';
 import { batchOf, eventually, sleep, startCluster, type TestClient, until } from '../cluster/harness.js';
+import { SimulatedHost } from '../cluster/simulated-host.js';
 import { sized } from '../size.js';
 
 /** Flips one bit in some of the writes. */
@@ -13,11 +13,12 @@ class FlippingTransport implements Transport {
   flips = 0;
   isSick = false;
   #state = 4711;
+  readonly #inner = SimulatedHost.current!.startProcess().transport;
 
-  connect: Transport['connect'] = (...how) => this.#sicken(tcpTransport.connect(...how));
+  connect: Transport['connect'] = (...how) => this.#sicken(this.#inner.connect(...how));
 
   listen: Transport['listen'] = (options) =>
-    tcpTransport.listen({ ...options, onStream: (stream) => options.onStream(this.#sicken(stream)) });
+    this.#inner.listen({ ...options, onStream: (stream) => options.onStream(this.#sicken(stream)) });
 
   #below(limit: number): number {
     this.#state = (Math.imul(this.#state, 1103515245) + 12345) & 0x7fffffff;
@@ -38,11 +39,12 @@ class FlippingTransport implements Transport {
 }
 
 test('bit flips between nodes close connections, but lose no record', async () => {
+  SimulatedHost.start();
   const sick = new FlippingTransport();
-  const cluster = await startCluster(3, { heartbeatMs: 50, electionMs: 500 });
+  const timeouts = { heartbeatMs: 200, electionMs: 1000 };
+  const cluster = await startCluster(3, timeouts, (id) => (id === 3 ? { transport: sick } : {}));
+  const node3 = cluster.node(3);
   await cluster.leader();
-  await cluster.stopNode(3);
-  const node3 = await cluster.startNode(3, {}, { ...systemRuntime, transport: sick });
   await cluster.settled();
 
   const isConnected = () => node3.status().peers.every(({ control, data }) => control && data);

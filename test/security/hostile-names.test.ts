@@ -2,20 +2,17 @@
  * A hostile name from a client or a peer must fail only its own request or connection. A reply that quotes the name can
  * be too large for a frame, and a partition called "constructor" exists on every JavaScript array.
  */
-import { afterEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { staticTopicId } from '../../src/cluster/control/topic-id.js';
 import { dial } from '../../src/rpc/dial.js';
 import { FrameType, MAX_HEADER_BYTES } from '../../src/rpc/protocol.js';
-import { batchOf, TestCluster, until } from '../cluster/harness.js';
-
-let cluster: TestCluster;
-afterEach(() => cluster.close());
+import { batchOf, simulateCluster, startCluster, until } from '../cluster/harness.js';
 
 /** This name fits in a request header, but not in a reply header that adds text to it. */
 const LONG_NAME = 'x'.repeat(MAX_HEADER_BYTES - 60);
 
 test('a request for a topic with a huge name gets UNKNOWN_TOPIC, and the node keeps running', async () => {
-  cluster = await TestCluster.start(1);
+  const cluster = await startCluster(1);
   await cluster.leader();
   const client = await cluster.client(1);
   await cluster.knowsTopics(client);
@@ -31,7 +28,7 @@ test('a request for a topic with a huge name gets UNKNOWN_TOPIC, and the node ke
 });
 
 test('a produce request whose response is too large for a frame closes its connection, and the node keeps running', async () => {
-  cluster = await TestCluster.start(1);
+  const cluster = await startCluster(1);
   await cluster.leader();
   const client = await cluster.client(1);
   const bytes = batchOf('a');
@@ -47,13 +44,15 @@ test('a produce request whose response is too large for a frame closes its conne
 });
 
 test("a Raft message with a non-numeric partition closes the sender's connection", async () => {
-  cluster = await TestCluster.start(3, { heartbeatMs: 100, electionMs: 1500 });
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   const leader = await cluster.leader();
   await cluster.stopNode(3);
   const { host, port } = cluster.peers[0]!;
   const { connection } = await dial({
     host,
     port,
+    transport: cluster.runtime!.transport,
+    connection: { environment: cluster.runtime!.environment },
     handshake: {
       kind: 'node',
       channel: 'control',

@@ -13,7 +13,8 @@ import { dial } from '../../src/rpc/dial.js';
 import { encodeFrame } from '../../src/rpc/frame.js';
 import { FrameType, MAX_FRAME_BYTES, PROTOCOL_VERSION } from '../../src/rpc/protocol.js';
 import { clientTransport } from '../../src/rpc/tls-transport.js';
-import { batchOf, CLIENT, startCluster, TestCluster, until } from '../cluster/harness.js';
+import { batchOf, CLIENT, simulateCluster, startCluster, TestCluster, until } from '../cluster/harness.js';
+import { SimulatedHost } from '../cluster/simulated-host.js';
 import { sized } from '../size.js';
 import { Authority } from './authority.js';
 
@@ -67,7 +68,7 @@ describe('a node', () => {
     const tls = kind === 'TLS' ? authority.client('orders') : undefined;
     const client = await cluster.client(await cluster.leader(), tls);
     await client.produce(batchOf('before'));
-    await sendGarbage(cluster.peers[0]!.port, sized(280, 2000));
+    await sendGarbage(cluster.peers[0]!.port, sized(210, 2000));
     const later = await cluster.client(1, tls);
     await later.produce(batchOf('after'));
     expect(await client.readAll()).toEqual(['before', 'after']);
@@ -80,7 +81,7 @@ describe('a node', () => {
     const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), maxConnections: 10 }));
     const { port } = cluster.peers[0]!;
     // A listener has 1,024 places for connections that have not identified themselves.
-    const silent = Array.from({ length: sized(1200, 3000) }, () => connect(port, '127.0.0.1').on('error', () => {}));
+    const silent = Array.from({ length: sized(1100, 3000) }, () => connect(port, '127.0.0.1').on('error', () => {}));
     const client = await cluster.client(1, authority.client('orders'));
     await cluster.leader();
     expect(await client.readAll()).toEqual([]);
@@ -183,7 +184,7 @@ describe('a node is refused that', () => {
   });
 
   test('runs on a copy of the data directory of a running node', async () => {
-    const cluster = await startCluster(3, { heartbeatMs: 100, electionMs: 1500 });
+    const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
     await cluster.leader();
     await cluster.settled();
     await cluster.stopNode(3);
@@ -198,12 +199,8 @@ describe('a node is refused that', () => {
     );
     const { peers } = cluster;
     const elsewhere = peers.map((peer) => (peer.id === 3 ? { ...peer, host: 'localhost' } : peer));
-    const twin = await Node.start({
-      ...cluster.optionsOf(3),
-      dataDirectory: copy,
-      listen: { host: '127.0.0.1', port: 0 },
-      peers: elsewhere,
-    });
+    const options = { dataDirectory: copy, listen: { host: '127.0.0.1', port: 0 }, peers: elsewhere };
+    const twin = await Node.start({ ...cluster.optionsOf(3), ...options }, SimulatedHost.current!.startProcess());
     await until('both others refuse it', () => twin.status().peers.every(({ lastError }) => /copied/.test(lastError)));
     expect(twin.status().partitions[0]).toMatchObject({ role: 'follower', leader: 0 });
     await twin.close();

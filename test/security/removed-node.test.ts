@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { startCluster } from '../cluster/harness.js';
+import { freePorts, startCluster } from '../cluster/harness.js';
 import { Authority } from './authority.js';
 
 test('the certificate of a node that was removed allows nothing more, also over an open connection', async () => {
@@ -13,7 +13,7 @@ test('the certificate of a node that was removed allows nothing more, also over 
   await cluster.leader();
   const [operator, removed] = [await cluster.client(1, authority.node(1)), authority.node(2)];
   const change = async (command: object): Promise<unknown> => operator.connection.request(FrameType.Command, [command]);
-  await change({ type: 'add-node', node: 2, host: '127.0.0.1', port: 1 });
+  await change({ type: 'add-node', node: 2, host: '127.0.0.1', port: (await freePorts(1))[0] });
   const { connection } = await cluster.client(1, removed);
   await connection.request(FrameType.Status, []);
   await change({ type: 'remove-node', node: 2 });

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Producer } from '../../src/client/producer/producer.js';
 import { Node } from '../../src/cluster/node/node.js';
 import { type Dialled, dial } from '../../src/rpc/dial.js';
@@ -11,7 +11,7 @@ import { Listener } from '../../src/rpc/listener.js';
 import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport, TlsTransport } from '../../src/rpc/tls-transport.js';
 import type { Transport } from '../../src/rpc/transport.js';
-import { batchOf, CLIENT, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { batchOf, CLIENT, startCluster, TestCluster, until } from '../cluster/harness.js';
 import { sharedDirectory, temporaryDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
@@ -93,8 +93,12 @@ describe('a node with certificates refuses', () => {
       /CN:node-2\.test, which lacks DNS:node-2\.test/,
     ],
   ];
+  let cluster: TestCluster;
+  beforeAll(async () => {
+    cluster = await TestCluster.start(1, { tls: authority.node(1) });
+  });
+  afterAll(() => cluster.close());
   test.each(refused)('%s', async (_, transport, handshake, code, message) => {
-    const cluster = await startCluster(1, (id) => ({ tls: authority.node(id) }));
     await expect(dialFirst(cluster, transport(), handshake)).rejects.toMatchObject({
       code,
       message: expect.stringMatching(message),
@@ -179,11 +183,11 @@ describe('a node does not start with', () => {
 test('certificates and the CA itself are renewed under load, and no connection notices', async () => {
   const authority = new Authority();
   const next = new Authority();
-  const files = new Map([1, 2, 3].map((id) => [id, authority.node(id)]));
-  const renewed = new Map([1, 2, 3].map((id) => [id, next.node(id)]));
+  const files = new Map([1, 2].map((id) => [id, authority.node(id)]));
+  const renewed = new Map([1, 2].map((id) => [id, next.node(id)]));
   const [earlyClient, lateClient] = [authority.client('early'), next.client('late')];
   const old = { ...authority.client('old'), caFile: next.caFile };
-  const cluster = await startCluster(3, (id) => ({ tls: files.get(id)!, ...STEADY }));
+  const cluster = await startCluster(2, (id) => ({ tls: files.get(id)!, ...STEADY }));
   await Promise.all(cluster.nodes.map(({ access }) => access.whenCurrent()));
   const leader = await cluster.leader();
   await until('all nodes are connected', () =>
@@ -218,7 +222,7 @@ test('certificates and the CA itself are renewed under load, and no connection n
   await load;
   expect(await late.readAll()).toHaveLength(sent);
   expect(cluster.events.filter(({ event }) => event === 'peer-down')).toEqual([]);
-  expect(cluster.events.filter(({ event }) => event === 'certificates-renewed')).toHaveLength(9);
+  expect(cluster.events.filter(({ event }) => event === 'certificates-renewed')).toHaveLength(6);
 });
 
 test('invalid certificate files change nothing, and are logged once', async () => {

@@ -18,7 +18,7 @@ import { RawClient } from '../brokers/kafka/support/client.js';
 import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
 import { GrpcClient } from '../brokers/rocketmq/grpc-client.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { freePorts, sleep, TestCluster, until } from '../cluster/harness.js';
+import { freePorts, TestCluster, until } from '../cluster/harness.js';
 import { Issuer, newKey } from './issuer.js';
 
 const LISTENERS = {
@@ -43,6 +43,7 @@ beforeAll(async () => {
   // With enforcement off, only the token limits its user.
   cluster = await TestCluster.start(1, {
     machines,
+    queueShards: 1,
     enforceAcls: 'off',
     tokens: { issuer: issuer.url, audience: 'varve' },
   });
@@ -110,13 +111,9 @@ const LOGINS: Record<string, (token: string) => Promise<boolean>> = {
   },
   amqp: (token) => succeeds(connectAmqp(token), /ACCESS.REFUSED/),
   mqtt(password) {
-    const connecting = mqtt.connectAsync({
-      host: '127.0.0.1',
-      port: ports.mqtt,
-      username: '',
-      password,
-      reconnectPeriod: 0,
-    });
+    const options = { username: '', password, reconnectPeriod: 0 };
+    // Unless retries are off, the promise never settles if the connection closes before CONNACK.
+    const connecting = mqtt.connectAsync(`mqtt://127.0.0.1:${ports.mqtt}`, options, false);
     onTestFinished(async () => void (await connecting.catch(() => {}))?.end(true));
     return succeeds(connecting, /Bad username or password/);
   },
@@ -154,13 +151,27 @@ function shortLived(claims: object = ops): Promise<string> {
   return issuer.token({ ...claims, exp: Date.now() / 1000 + 0.1 });
 }
 
+// This test comes first: a listener logs each kind of error at most once a second, and refused logins have the same code.
+test('a connection is closed when its token expires', async () => {
+  const token = await shortLived({ ...ops, sub: 'brief' });
+  const dropped = () => {
+    const expiries = cluster.events.filter(({ details }) => details['message'] === 'the token has expired');
+    return [...new Set(expiries.map(({ details }) => details['listener']))];
+  };
+  // The token may expire before the client has received its login response.
+  await Promise.allSettled(CONNECTIONS.map(([, logIn]) => logIn(token)));
+  await until('every listener has closed a connection', () => dropped().length === 6, dropped);
+});
+
+let wrong: Record<string, string>;
+
 test.each(Object.entries(LOGINS))(
   '%s accepts a valid token, and no forged, expired or foreign one',
   async (_, logIn) => {
     const valid = await issuer.token(ops);
     const [header, claims, signature] = valid.split('.');
     const encoded = (value: object) => Buffer.from(JSON.stringify(value)).toString('base64url');
-    const wrong = {
+    wrong ??= {
       otherKey: await issuer.token(ops, await newKey('first')),
       changed: `${header}.${(await issuer.token({ ...ops, sub: 'bob' })).split('.')[1]}.${signature}`,
       unsigned: `${encoded({ alg: 'none' })}.${claims}.`,
@@ -196,22 +207,6 @@ test('a Kafka listener that requires a password offers no OAUTHBEARER, and admit
   await client.send(SaslHandshake, 1, { mechanism: 'PLAIN' });
   const authBytes = Buffer.from('\0root\0eyJa.looks.like-a-token');
   expect((await client.send(SaslAuthenticate, 2, { authBytes })).errorCode).toBe(Errors.NONE);
-});
-
-test('a connection is closed when its token expires', async () => {
-  // A listener logs each kind of error at most once a second, and the tests above were refused with the same code.
-  await sleep(1100);
-  const since = cluster.events.length;
-  const token = await shortLived({ ...ops, sub: 'brief' });
-  const dropped = () => {
-    const expiries = cluster.events
-      .slice(since)
-      .filter(({ details }) => details['message'] === 'the token has expired');
-    return [...new Set(expiries.map(({ details }) => details['listener']))];
-  };
-  // The token may expire before the client has received its login response.
-  await Promise.allSettled(CONNECTIONS.map(([, logIn]) => logIn(token)));
-  await until('every listener has closed a connection', () => dropped().length === 6, dropped);
 });
 
 test("a token's user has only what rules give it or its groups", async () => {

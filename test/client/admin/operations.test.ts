@@ -1,21 +1,14 @@
 /** Admin operations on the replicas of a running cluster. */
 import { renameSync } from 'node:fs';
-import { expect, onTestFinished, test } from 'vitest';
-import { Admin } from '../../../src/client/admin/admin.js';
+import { expect, test } from 'vitest';
+import type { Admin } from '../../../src/client/admin/admin.js';
 import type { MoveProgress } from '../../../src/client/admin/replica-moves.js';
 import type { NodeOptions } from '../../../src/cluster/node-options.js';
-import { batchOf, eventually, freePorts, simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
+import { batchOf, eventually, simulateCluster, type TestCluster, until, withNewNode } from '../../cluster/harness.js';
 
 async function start(overrides: Partial<NodeOptions> = {}): Promise<{ cluster: TestCluster; admin: Admin }> {
   const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000, ...overrides });
-  return { cluster, admin: adminOf(cluster) };
-}
-
-function adminOf(cluster: TestCluster): Admin {
-  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-  const admin = new Admin({ brokers, clusterId: 'test' }, cluster.runtime);
-  onTestFinished(() => admin.close());
-  return admin;
+  return { cluster, admin: cluster.admin() };
 }
 
 test('a node that lost its disk rejoins all its partitions, and its old disk is a non-member', async () => {
@@ -78,22 +71,11 @@ test('when a majority has lost its data directories, every command reports that 
   expect(replaced).toHaveLength(3);
 });
 
-/** Adds a node without restarting the others. */
-async function addNode(cluster: TestCluster, id: number): Promise<void> {
-  const [port] = await freePorts(1);
-  cluster.peers.push({ id, host: '127.0.0.1', port: port! });
-  const admin = adminOf(cluster);
-  await cluster.startNode(id);
-  await admin.addNode(id, { host: '127.0.0.1', port: port! });
-}
-
 test('a node that was not an initial voter replaces the leader', async () => {
   const { cluster } = await start();
   const client = await cluster.client(await cluster.leader());
   await client.produce(batchOf('a'));
-  await addNode(cluster, 4);
-
-  const admin = adminOf(cluster);
+  const admin = await withNewNode(cluster, 4);
   const removed = await cluster.leader();
   const wanted = [1, 2, 3, 4].filter((id) => id !== removed);
   await expect(admin.moveReplicas('events', 0, [...wanted, 5])).rejects.toMatchObject({ code: 'CHANGE_FAILED' });
@@ -124,9 +106,7 @@ test('a replica move continues after the leader that began it is gone', async ()
   const { cluster } = await start();
   const client = await cluster.client(await cluster.leader());
   await client.produce(batchOf('a'));
-  await addNode(cluster, 4);
-
-  const admin = adminOf(cluster);
+  const admin = await withNewNode(cluster, 4);
   const leader = await cluster.leader();
   const [removed, staying] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
   const wanted = [leader, staying, 4].sort((a, b) => a - b);

@@ -1,24 +1,13 @@
 /** Creating and altering topics in a running cluster, while clients produce and consume. */
-import { expect, onTestFinished, test } from 'vitest';
-import { Admin } from '../../../src/client/admin/admin.js';
-import { Consumer } from '../../../src/client/consumer/consumer.js';
-import { Producer } from '../../../src/client/producer/producer.js';
-import { simulateCluster, type TestCluster, until } from '../../cluster/harness.js';
+import { expect, test } from 'vitest';
+import { simulateCluster, until } from '../../cluster/harness.js';
+import { consumerOf, producerOf, read } from '../clients.js';
 
 const FEW_HEARTBEATS = { heartbeatMs: 200, electionMs: 1000 };
 
-function clientsOf(cluster: TestCluster): { brokers: string[]; admin: Admin; producer: Producer } {
-  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
-  const [admin, producer] = [new Admin({ brokers }, cluster.runtime), new Producer({ brokers }, cluster.runtime)];
-  onTestFinished(async () => {
-    await Promise.all([admin.close(), producer.close()]);
-  });
-  return { brokers, admin, producer };
-}
-
 test('a producer that started before its topic was created can write to it', async () => {
   const cluster = await simulateCluster(3, { topics: [], ...FEW_HEARTBEATS });
-  const { brokers, admin, producer } = clientsOf(cluster);
+  const [admin, producer] = [cluster.admin(), producerOf(cluster)];
   await expect(producer.send({ topic: 'orders', value: 'too early' })).rejects.toMatchObject({
     code: 'UNKNOWN_TOPIC',
     message: expect.stringContaining('varve topic create orders'),
@@ -26,18 +15,13 @@ test('a producer that started before its topic was created can write to it', asy
   await admin.createTopic('orders', { partitions: 2, flush: 'async' });
   const sent = producer.send({ topic: 'orders', partition: 1, value: 'a' });
   await expect(sent).resolves.toMatchObject({ partition: 1 });
-  const consumer = new Consumer({ brokers, topic: 'orders', partition: 1 }, cluster.runtime);
-  onTestFinished(() => consumer.close());
-  for await (const record of consumer) {
-    expect(record.value?.toString()).toBe('a');
-    break;
-  }
+  expect(await read(consumerOf(cluster, { topic: 'orders', partition: 1 }), 1)).toEqual(['a']);
   expect(await admin.listTopics()).toMatchObject([{ name: 'orders', partitions: 2, settings: { flush: 'async' } }]);
 });
 
 test('invalid and outdated requests are refused with an error code', async () => {
   const cluster = await simulateCluster(1);
-  const { admin } = clientsOf(cluster);
+  const admin = cluster.admin();
   expect(() => admin.createTopic('../../x')).toThrow(/\.\.\/x/);
   await expect(admin.createTopic('events')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
   await expect(admin.createTopic('x', { replicas: 2 })).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
@@ -55,8 +39,8 @@ test('invalid and outdated requests are refused with an error code', async () =>
 });
 
 test('settings change on every node while records are written, and none is lost', async () => {
-  const cluster = await simulateCluster(3, { topics: [], ...FEW_HEARTBEATS });
-  const { admin, producer } = clientsOf(cluster);
+  const cluster = await simulateCluster(2, { topics: [], ...FEW_HEARTBEATS });
+  const [admin, producer] = [cluster.admin(), producerOf(cluster)];
   await admin.createTopic('orders');
   const sent: Promise<unknown>[] = [];
   let isOver = false;
@@ -79,7 +63,7 @@ test('settings change on every node while records are written, and none is lost'
 
 test('a configured topic can gain partitions, and stays deleted even if the configuration still lists it', async () => {
   const cluster = await simulateCluster(3, FEW_HEARTBEATS);
-  const { admin, producer } = clientsOf(cluster);
+  const [admin, producer] = [cluster.admin(), producerOf(cluster)];
   await until('it is registered', async () => (await admin.listTopics()).length > 0);
   await admin.addPartitions('events', 3);
   await until('it can be written', async () => {

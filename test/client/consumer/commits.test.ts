@@ -1,30 +1,17 @@
 /** Committed offsets on real nodes: durability, fencing, and the automatic commits of `run`. */
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { Admin, Consumer, type ConsumerOptions, Producer, VarveError } from '../../../src/main.js';
+import { expect, test, vi } from 'vitest';
+import { Consumer, Producer, VarveError } from '../../../src/main.js';
 import { POSITIONS_TOPIC } from '../../../src/topic-name.js';
 import { simulateCluster, sleep, type TestCluster } from '../../cluster/harness.js';
+import { consumerOf, read } from '../clients.js';
 
-const brokersOf = ({ peers }: TestCluster): string[] => peers.map(({ host, port }) => `${host}:${port}`);
-
-function consumer(cluster: TestCluster, options: Partial<ConsumerOptions> = {}): Consumer {
-  const made = new Consumer(
-    { brokers: brokersOf(cluster), topic: 'events', name: 'billing', ...options },
-    cluster.runtime,
-  );
-  onTestFinished(() => made.close());
-  return made;
-}
+const consumer = (cluster: TestCluster, options = {}) =>
+  consumerOf(cluster, { topic: 'events', name: 'billing', ...options });
 
 async function send(cluster: TestCluster, values: readonly string[], partition = 0): Promise<void> {
-  const producer = new Producer({ brokers: brokersOf(cluster) }, cluster.runtime);
+  const producer = new Producer({ brokers: cluster.brokers }, cluster.runtime);
   await Promise.all(values.map((value) => producer.send({ topic: 'events', partition, value })));
   await producer.close();
-}
-
-async function read(from: Consumer, count: number): Promise<string[]> {
-  const values: string[] = [];
-  for await (const { value } of from) if (values.push(String(value)) === count) break;
-  return values;
 }
 
 const numbers = (from: number, to: number): string[] => Array.from({ length: to - from }, (_, n) => `${from + n}`);
@@ -101,8 +88,7 @@ test('a consumer that starts with a seek can still commit', async () => {
 
 test("an administrator can read and delete a group's committed offsets", async () => {
   const cluster = await simulateCluster(1);
-  const admin = new Admin({ brokers: brokersOf(cluster) }, cluster.runtime);
-  onTestFinished(() => admin.close());
+  const admin = cluster.admin();
   await send(cluster, numbers(0, 10));
   const first = consumer(cluster);
   await read(first, 3);

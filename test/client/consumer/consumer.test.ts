@@ -1,31 +1,16 @@
-import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Consumer } from '../../../src/client/consumer/consumer.js';
-import type { ConsumerOptions } from '../../../src/client/options.js';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { Consumer } from '../../../src/client/consumer/consumer.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { encodeControlBatch } from '../../../src/record/control-batch.js';
 import { baseOffsetAt } from '../../../src/record/record-batch.js';
 import type { Compression, Record } from '../../../src/record/types.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { FakeCluster, FakePartition, type FakeRequest } from '../fake-cluster.js';
+import { consumerOf } from '../clients.js';
+import { type FakeCluster, FakePartition, type FakeRequest, simulateFake, startFake } from '../fake-cluster.js';
 import { turns } from '../scripted-transport.js';
 
-const open: { close(): unknown }[] = [];
-
-afterEach(async () => {
-  for (const each of open.splice(0).reverse()) await each.close();
-});
-
-async function start(nodes = 1, topics?: { readonly [name: string]: number }): Promise<FakeCluster> {
-  const cluster = await FakeCluster.open(nodes, topics);
-  open.push(cluster);
-  return cluster;
-}
-
-function consumer(cluster: FakeCluster, options: Partial<ConsumerOptions> = {}): Consumer {
-  const made = new Consumer({ brokers: cluster.brokers, topic: 't', partition: 0, maxWaitMs: 20, ...options });
-  open.push(made);
-  return made;
-}
+const consumer = (cluster: FakeCluster, options = {}) =>
+  consumerOf(cluster, { topic: 't', partition: 0, maxWaitMs: 20, ...options });
 
 async function append(
   partition: FakePartition,
@@ -60,7 +45,7 @@ function tamper(cluster: FakeCluster, change: (header: unknown[], body: Buffer) 
 
 describe('poll', () => {
   it('returns records in order from the earliest offset, and an empty array at the end', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a', 'b']);
     await append(cluster.partition(), ['c']);
     const c = consumer(cluster);
@@ -86,7 +71,7 @@ describe('poll', () => {
   it.each(['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const)(
     'reads %s, beginning inside a batch',
     async (compression) => {
-      const cluster = await start();
+      const cluster = await startFake();
       await append(
         cluster.partition(),
         ['a', 'b', 'c', 'd'].map((value) => value.repeat(200)),
@@ -100,7 +85,7 @@ describe('poll', () => {
   );
 
   it('from "latest" returns only records that are produced later', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['old']);
     const c = consumer(cluster, { from: 'latest', maxWaitMs: 60_000 });
     const polled = c.poll();
@@ -110,7 +95,7 @@ describe('poll', () => {
   });
 
   it('skips control batches at the start, in the middle and at the end', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const partition = cluster.partition();
     appendControl(partition);
     await append(partition, ['a']);
@@ -126,7 +111,7 @@ describe('poll', () => {
   });
 
   it('respects maxBytes, and prefetches while the caller processes a response', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     for (let n = 0; n < 4; n++) await append(cluster.partition(), [`${n}`.repeat(1000)]);
     const c = consumer(cluster, { maxBytes: 1100 });
     expect(offsets(await c.poll())).toEqual([0]);
@@ -138,7 +123,7 @@ describe('poll', () => {
   });
 
   it('a second poll while one is running is refused', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const c = consumer(cluster);
     const first = c.poll();
     await expect(c.poll()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
@@ -146,7 +131,7 @@ describe('poll', () => {
   });
 
   it('returns nothing from the old position if seek is called meanwhile', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a', 'b', 'c']);
     const c = consumer(cluster);
     const polled = c.poll();
@@ -158,7 +143,7 @@ describe('poll', () => {
 
 describe('seek', () => {
   it('moves to the first record at a timestamp, or to the log end if all records are older', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const partition = cluster.partition();
     await append(partition, ['a', 'b']);
     cluster.intercept = ({ type, connection, correlationId, header }) => {
@@ -175,7 +160,7 @@ describe('seek', () => {
   });
 
   it('goes to the first record of a leader epoch', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     const partition = cluster.partition();
     await append(partition, ['a', 'b']);
     partition.moveTo(2);
@@ -185,7 +170,7 @@ describe('seek', () => {
   });
 
   it('refuses unassigned partitions and invalid targets', async () => {
-    const c = consumer(await start());
+    const c = consumer(await startFake());
     for (const target of [-1, 0.5, 'first', null, { time: 'now' }, { epoch: -1 }, { offset: 1 }, {}]) {
       expect(() => c.seek(target as number), JSON.stringify(target)).toThrow(
         expect.objectContaining({ code: 'INVALID_ARGUMENT' }),
@@ -199,12 +184,11 @@ describe('seek', () => {
 
 describe('several partitions', () => {
   it('are all read by default, each in order, and none starves the others', async () => {
-    const cluster = await start(1, { t: 3 });
+    const cluster = await startFake(1, { t: 3 });
     for (const partition of [0, 2]) {
       for (let n = 0; n < 3; n++) await append(cluster.partition('t', partition), [`${partition}:${n}`]);
     }
-    const c = new Consumer({ brokers: cluster.brokers, topic: 't', maxBytes: 1, maxWaitMs: 60_000 });
-    open.push(c);
+    const c = consumerOf(cluster, { topic: 't', maxBytes: 1, maxWaitMs: 60_000 });
     const seen: string[] = [];
     while (seen.length < 6) seen.push(...values(await c.poll()));
     for (const partition of [0, 2]) {
@@ -219,9 +203,8 @@ describe('several partitions', () => {
   });
 
   it('that are added while the topic is read are read from their start', async () => {
-    const cluster = await start(1, { t: 1 });
-    const c = new Consumer({ brokers: cluster.brokers, topic: 't', from: 'latest', maxWaitMs: 50 });
-    open.push(c);
+    const cluster = await startFake(1, { t: 1 });
+    const c = consumerOf(cluster, { topic: 't', from: 'latest', maxWaitMs: 50 });
     expect(await c.poll()).toEqual([]);
     const added = new FakePartition();
     await append(added, ['a']);
@@ -235,16 +218,14 @@ describe('several partitions', () => {
   });
 
   it('a poll that finds nothing in any of them gives an empty array', async () => {
-    const cluster = await start(1, { t: 3 });
-    const c = new Consumer({ brokers: cluster.brokers, topic: 't', maxWaitMs: 20 });
-    open.push(c);
+    const cluster = await startFake(1, { t: 3 });
+    const c = consumerOf(cluster, { topic: 't', maxWaitMs: 20 });
     expect(await c.poll()).toEqual([]);
   });
 
   it('can be assigned and unassigned; the remaining ones keep their positions', async () => {
-    const cluster = await start(1, { t: 2, u: 1 });
-    const c = new Consumer({ brokers: cluster.brokers, maxWaitMs: 20 });
-    open.push(c);
+    const cluster = await startFake(1, { t: 2, u: 1 });
+    const c = consumerOf(cluster, { maxWaitMs: 20 });
     await expect(c.poll()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
     const [t0, t1, u0] = [['t', 0] as const, ['t', 1] as const, ['u', 0] as const].map(([topic, partition]) => {
       return { topic, partition };
@@ -262,7 +243,7 @@ describe('several partitions', () => {
 
 describe('iteration', () => {
   it('resumes after the last record when the loop is left and restarted', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a', 'b', 'c']);
     const c = consumer(cluster);
     for await (const { value } of c) {
@@ -274,7 +255,7 @@ describe('iteration', () => {
   });
 
   it('moves to the new position at once when seek is called in the loop', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a', 'b', 'c']);
     const c = consumer(cluster);
     const seen: string[] = [];
@@ -286,7 +267,7 @@ describe('iteration', () => {
   });
 
   it('resolves calls that were not awaited in order, and yields nothing after return()', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a', 'b', 'c', 'd', 'e']);
     const c = consumer(cluster);
     const records = c[Symbol.asyncIterator]();
@@ -297,7 +278,7 @@ describe('iteration', () => {
   });
 
   it('yields records until the consumer is closed', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     for (let n = 0; n < 5; n++) await append(cluster.partition(), [`${n}`]);
     const c = consumer(cluster, { maxWaitMs: 60_000 });
     const seen: string[] = [];
@@ -310,7 +291,7 @@ describe('iteration', () => {
   });
 
   it('ends when the consumer is closed while it waits', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const c = consumer(cluster, { maxWaitMs: 60_000 });
     const ended = (async () => {
       for await (const _ of c) throw new Error('there are no records');
@@ -329,7 +310,7 @@ describe('iteration', () => {
 
 describe('fetchBatches', () => {
   it('gives whole batches as they are stored, control batches included', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const partition = cluster.partition();
     await append(partition, ['a', 'b'], 'lz4');
     appendControl(partition);
@@ -343,7 +324,7 @@ describe('fetchBatches', () => {
 
 describe('a change of leader', () => {
   it('only delays the consumer', async () => {
-    const cluster = await start(3);
+    const cluster = await startFake(3);
     await append(cluster.partition(), ['a']);
     const c = consumer(cluster);
     expect(values(await c.poll())).toEqual(['a']);
@@ -357,7 +338,7 @@ describe('a change of leader', () => {
   });
 
   it('only delays the consumer, also when the old leader says that it is closing', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     const c = consumer(cluster);
     cluster.intercept = ({ type, node, connection, correlationId }) => {
       if (type !== FrameType.Fetch || node.id !== 1) return false;
@@ -370,7 +351,7 @@ describe('a change of leader', () => {
   });
 
   it('is detected when the old leader stops responding', async () => {
-    const cluster = await start(2);
+    const cluster = await simulateFake(2);
     await append(cluster.partition(), ['a']);
     const c = consumer(cluster);
     await c.poll();
@@ -381,23 +362,19 @@ describe('a change of leader', () => {
   });
 
   it('that never completes makes poll fail with TIMEOUT, and a later poll resumes', async () => {
-    const cluster = await start(1);
+    const cluster = await simulateFake(1);
     await append(cluster.partition(), ['a']);
     cluster.partition().moveTo(0);
     const c = consumer(cluster, { requestTimeoutMs: 200 });
     await expect(c.poll()).rejects.toMatchObject({ code: 'TIMEOUT' });
     cluster.partition().moveTo(1);
-    // On a busy machine, a poll may exceed the short timeout although there is a leader.
-    const timedOut = (error) => (error.code === 'TIMEOUT' ? undefined : Promise.reject(error));
-    let records: Awaited<ReturnType<typeof c.poll>> | undefined;
-    while (records === undefined) records = await c.poll().catch(timedOut);
-    expect(values(records)).toEqual(['a']);
+    expect(values(await c.poll())).toEqual(['a']);
   });
 });
 
 describe('a missing offset', () => {
   it('below the log start is OFFSET_OUT_OF_RANGE, and the position stays until seek', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const partition = cluster.partition();
     await append(partition, ['a']);
     await append(partition, ['b']);
@@ -416,12 +393,12 @@ describe('a missing offset', () => {
   });
 
   it('beyond the log end that was never delivered is OFFSET_OUT_OF_RANGE', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await expect(consumer(cluster, { from: 5 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   });
 
   it('beyond the log end that was delivered before is LOG_TRUNCATED, and is never skipped', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     const partition = cluster.partition();
     await append(partition, ['a']);
     await append(partition, ['b']);
@@ -440,7 +417,7 @@ describe('a missing offset', () => {
   });
 
   it('whose record was replaced by another is LOG_TRUNCATED too', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     const partition = cluster.partition();
     await append(partition, ['a']);
     await append(partition, ['b']);
@@ -458,7 +435,7 @@ describe('a missing offset', () => {
   });
 
   it('reported by a deposed leader is checked with the current leader', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     await append(cluster.partition(), ['a']);
     const c = consumer(cluster);
     await c.poll();
@@ -475,7 +452,7 @@ describe('a missing offset', () => {
 
 describe('an invalid response is an error, and none of its records are delivered', () => {
   async function tampered(change: (header: unknown[], body: Buffer) => [unknown[], Buffer]): Promise<Consumer> {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a']);
     await append(cluster.partition(), ['b']);
     tamper(cluster, change);
@@ -506,7 +483,7 @@ describe('an invalid response is an error, and none of its records are delivered
   });
 
   it('a response is split at batch boundaries', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     await append(cluster.partition(), ['a']);
     await append(cluster.partition(), ['b']);
     const { batches } = await consumer(cluster).fetchBatches();

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 import { Consumer, Producer } from '../../../src/main.js';
 import { Connection } from '../../../src/rpc/connection.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { SimulatedCluster } from '../../cluster/simulated-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../../cluster/simulated-cluster.js';
 
 /** Each record takes a response of its own. */
 const VALUE = Buffer.alloc(530_000);
@@ -40,18 +40,23 @@ test.each([
       expect(inFlight).toHaveLength(RECORDS);
       expect(Math.max(...inFlight) > 1 ? 'several fetches' : 'one fetch').toBe(expected);
     },
-    { featureLevel },
+    { featureLevel, queueShards: 1 },
     { size: 1 },
   ).finally(() => vi.restoreAllMocks()),
 );
 
 test('a seek and a leader change with fetches in flight neither skip nor repeat a record', () =>
-  SimulatedCluster.run(1, async (cluster) => {
-    await fill(cluster);
-    const [admin, consumer] = [cluster.admin(), new Consumer(...cluster.client({ topic: 'backlog' }))];
-    await read(consumer, 6);
-    consumer.seek(2);
-    const before = await read(consumer, 5);
-    await admin.transferLeadership('backlog', 0, ((await admin.waitForLeader('backlog', 0)) % 3) + 1);
-    expect([...before, ...(await read(consumer))]).toEqual(from(2));
-  }));
+  SimulatedCluster.run(
+    1,
+    async (cluster) => {
+      await fill(cluster);
+      const [admin, consumer] = [cluster.admin(), new Consumer(...cluster.client({ topic: 'backlog' }))];
+      await read(consumer, 6);
+      consumer.seek(2);
+      const before = await read(consumer, 5);
+      await admin.transferLeadership('backlog', 0, ((await admin.waitForLeader('backlog', 0)) % 2) + 1);
+      expect([...before, ...(await read(consumer))]).toEqual(from(2));
+    },
+    NO_QUEUES,
+    { size: 2 },
+  ));

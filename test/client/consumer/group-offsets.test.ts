@@ -1,18 +1,18 @@
 /** A group's committed offsets after seeks, early restarts and control batches, and the cost of committing. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { PositionState } from '../../../src/controller/position-state.js';
-import { Admin, Consumer, type ConsumerOptions, Producer, type SeekTarget } from '../../../src/main.js';
+import { Admin, type Consumer, Producer, type SeekTarget } from '../../../src/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
+import { consumerOf } from '../clients.js';
 
 let cluster: TestCluster;
-let brokers: string[];
 let admin: Admin;
 let producer: Producer;
 let topics = 0;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1);
-  brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  cluster = await TestCluster.start(1, { topics: [] });
+  const brokers = cluster.brokers;
   admin = new Admin({ brokers });
   producer = new Producer({ brokers });
 });
@@ -29,17 +29,13 @@ async function created(partitions = 1) {
   await admin.createTopic(topic, { partitions });
   // The first leader appends two control batches. Wait for both, so that no record lands between them.
   for (let partition = 0; partition < partitions; partition++) {
-    await expect.poll(async () => (await admin.listOffsets(topic, partition, 'latest')).offset).toBe(2);
+    await until('both are there', async () => (await admin.listOffsets(topic, partition, 'latest')).offset === 2);
   }
   const send = async (values: string[], partition = 0) => {
     const sent = await Promise.all(values.map((value) => producer.send({ topic, partition, value })));
     return sent.map(({ offset }) => offset);
   };
-  const consumer = (options: Partial<ConsumerOptions> = {}) => {
-    const made = new Consumer({ brokers, topic, name: topic, maxWaitMs: 10, ...options });
-    onTestFinished(() => made.close());
-    return made;
-  };
+  const consumer = (options = {}) => consumerOf(cluster, { topic, name: topic, maxWaitMs: 10, ...options });
   const committed = async () => (await admin.committedPositions(topic)).map(({ offset }) => offset);
   const end = async () => (await admin.listOffsets(topic, 0, 'latest')).offset;
   /** Deleting the first offset appends a control batch. */
@@ -152,21 +148,6 @@ test('control batches never advance the committed offset past a record that the 
   expect((await committed())[0]).toBe(second);
 });
 
-test('a commit sends only the partitions that advanced, and a group starts with few requests', async () => {
-  const partitions = 60;
-  const { send, consumer, committed } = await created(partitions);
-  const sent = await Promise.all(Array.from({ length: partitions }, (_, partition) => send(['a'], partition)));
-  const apply = vi.spyOn(PositionState.prototype, 'apply');
-  onTestFinished(() => apply.mockRestore());
-  const stop = new AbortController();
-  let batches = 0;
-  await consumer().run({ signal: stop.signal, eachBatch: () => void (++batches === partitions && stop.abort()) });
-  expect(await committed()).toEqual(sent.map(([offset]) => offset! + 1));
-  const requests = apply.mock.calls.flatMap(([command]) => ('changes' in command ? [command.changes] : []));
-  expect(requests.filter((changes) => changes[0]![4] === -1)).toHaveLength(1);
-  expect(requests.flat().length).toBeLessThan(15 * partitions);
-});
-
 test('a stopped group that had read every record resumes after the control batches beyond it are deleted', async () => {
   const { topic, send, consumer, end, appendControlBatch } = await created();
   const [, last] = await send(['a', 'b']);
@@ -195,4 +176,20 @@ test('a consumer never silently skips a record that was deleted between control 
     await expect(consumer({ from }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   }
   expect(await drain(consumer({ from: unread! + 1 }))).toEqual([]);
+});
+
+// This test comes after the restart, which would reopen all its partitions.
+test('a commit sends only the partitions that advanced, and a group starts with few requests', async () => {
+  const partitions = 60;
+  const { send, consumer, committed } = await created(partitions);
+  const sent = await Promise.all(Array.from({ length: partitions }, (_, partition) => send(['a'], partition)));
+  const apply = vi.spyOn(PositionState.prototype, 'apply');
+  onTestFinished(() => apply.mockRestore());
+  const stop = new AbortController();
+  let batches = 0;
+  await consumer().run({ signal: stop.signal, eachBatch: () => void (++batches === partitions && stop.abort()) });
+  expect(await committed()).toEqual(sent.map(([offset]) => offset! + 1));
+  const requests = apply.mock.calls.flatMap(([command]) => ('changes' in command ? [command.changes] : []));
+  expect(requests.filter((changes) => changes[0]![4] === -1)).toHaveLength(1);
+  expect(requests.flat().length).toBeLessThan(15 * partitions);
 });

@@ -1,12 +1,12 @@
 // Producers without an id, sends from callbacks, and acks=0.
-import { afterEach, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { Accumulator } from '../../../src/client/producer/accumulator.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
 import { VarveError } from '../../../src/errors.js';
 import { Hold } from '../../../src/rpc/connection.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { FakeCluster } from '../fake-cluster.js';
+import { startFake } from '../fake-cluster.js';
 import { appended, refused, ScriptedTransport, turns } from '../scripted-transport.js';
 
 /**
@@ -91,11 +91,8 @@ describe('records sent from a callback', () => {
  * may block. The producer must not wait longer for the write than it would for a response.
  */
 describe('acks 0 with a node that does not read', () => {
-  let cluster: FakeCluster;
-  afterEach(() => cluster.close());
-
   test('under acks 0 every send ends, also when the node reads nothing any more', async () => {
-    cluster = await FakeCluster.open(1);
+    const cluster = await startFake();
     cluster.intercept = ({ type, connection }) => {
       if (type === FrameType.Produce) connection.hold(Hold.Throttled);
       return false;

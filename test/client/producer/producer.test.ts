@@ -1,36 +1,18 @@
 import { createServer, type Server } from 'node:net';
-import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Admin } from '../../../src/client/admin/admin.js';
-import type { ProducerOptions } from '../../../src/client/options.js';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { partitionOfKey } from '../../../src/client/producer/partitioner.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import { VarveError } from '../../../src/errors.js';
 import { decodeBatch } from '../../../src/record/decode.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { FakeCluster, FakePartition, type FakeRequest } from '../fake-cluster.js';
+import { sleep } from '../../cluster/harness.js';
+import { adminOf, closing, producerOf } from '../clients.js';
+import { type FakeCluster, FakePartition, type FakeRequest, simulateFake, startFake } from '../fake-cluster.js';
 import { turns } from '../scripted-transport.js';
-
-const open: { close(): unknown }[] = [];
 
 function fakeIntervals() {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   onTestFinished(() => void vi.useRealTimers());
-}
-
-afterEach(async () => {
-  for (const each of open.splice(0).reverse()) await each.close();
-});
-
-async function start(nodes = 1, topics?: { [name: string]: number }): Promise<FakeCluster> {
-  const cluster = await FakeCluster.open(nodes, topics);
-  open.push(cluster);
-  return cluster;
-}
-
-function producer(cluster: FakeCluster, options: Partial<ProducerOptions> = {}): Producer {
-  const made = new Producer({ brokers: cluster.brokers, ...options });
-  open.push(made);
-  return made;
 }
 
 function valuesOf(partition: FakePartition): string[] {
@@ -51,8 +33,8 @@ function holdNextProduce(cluster: FakeCluster): Promise<FakeRequest> {
 
 describe('send', () => {
   it('keyless records fill one batch per partition in turn, also when none has to wait', async () => {
-    const cluster = await start(1, { t: 3 });
-    const p = producer(cluster, { batchBytes: 1000 });
+    const cluster = await startFake(1, { t: 3 });
+    const p = producerOf(cluster, { batchBytes: 1000 });
     await p.send({ topic: 't', value: 'first' });
     const sent = Array.from({ length: 90 }, (_, i) => p.send({ topic: 't', value: `${i}`.padStart(90, '.') }));
     const counts = [0, 0, 0];
@@ -64,8 +46,8 @@ describe('send', () => {
   });
 
   it('resolves with topic, partition and offset', async () => {
-    const cluster = await start(1, { t: 2 });
-    const p = producer(cluster);
+    const cluster = await startFake(1, { t: 2 });
+    const p = producerOf(cluster);
     const results = await Promise.all([
       p.send({
         topic: 't',
@@ -91,7 +73,7 @@ describe('send', () => {
   });
 
   it('has settled when flush resolves', async () => {
-    const p = producer(await start());
+    const p = producerOf(await startFake());
     await p.send({ topic: 't', value: 'a' });
     const offsets: number[] = [];
     const send = async () => (await p.send({ topic: 't', value: 'b' })).offset;
@@ -101,8 +83,8 @@ describe('send', () => {
   });
 
   it('partitions by key as Kafka does, and keyless records round-robin if configured', async () => {
-    const cluster = await start(1, { t: 5 });
-    const p = producer(cluster, { partitioner: 'round-robin' });
+    const cluster = await startFake(1, { t: 5 });
+    const p = producerOf(cluster, { partitioner: 'round-robin' });
     await p.send({ topic: 't', partition: 0, value: 'warm-up' });
     const keyed = await Promise.all(['21', 'foobar', 'abc'].map((key) => p.send({ topic: 't', key })));
     expect(keyed.map(({ partition }) => partition)).toEqual(
@@ -113,8 +95,8 @@ describe('send', () => {
   });
 
   it('fills a batch with keyless records, then moves to the next partition that has a leader', async () => {
-    const cluster = await start(1, { t: 3 });
-    const p = producer(cluster, { batchRecords: 2, requestTimeoutMs: 60_000 });
+    const cluster = await startFake(1, { t: 3 });
+    const p = producerOf(cluster, { batchRecords: 2, requestTimeoutMs: 60_000 });
     const partitionsOf = async (count: number): Promise<number[]> => {
       const sent = Array.from({ length: count }, (_, n) => p.send({ topic: 't', value: String(n) }));
       return (await Promise.all(sent)).map(({ partition }) => partition);
@@ -132,8 +114,8 @@ describe('send', () => {
 
   it('discovers partitions that are added to the topic', async () => {
     fakeIntervals();
-    const cluster = await start(1, { t: 1 });
-    const p = producer(cluster, { partitioner: 'round-robin' });
+    const cluster = await startFake(1, { t: 1 });
+    const p = producerOf(cluster, { partitioner: 'round-robin' });
     await p.send({ topic: 't', value: 'a' });
     cluster.topics.get('t')!.push(new FakePartition());
     vi.advanceTimersByTime(5000);
@@ -144,8 +126,8 @@ describe('send', () => {
   it('looks for added partitions of all its topics with one request', async () => {
     fakeIntervals();
     const names = Array.from({ length: 20 }, (_, i) => `t${i}`);
-    const cluster = await start(1, Object.fromEntries(names.map((name) => [name, 1])));
-    const p = producer(cluster);
+    const cluster = await startFake(1, Object.fromEntries(names.map((name) => [name, 1])));
+    const p = producerOf(cluster);
     await Promise.all(names.map((topic) => p.send({ topic, value: 'a' })));
     const known = cluster.count(FrameType.Metadata);
     for (const name of names) cluster.topics.get(name)!.push(new FakePartition());
@@ -156,8 +138,8 @@ describe('send', () => {
   });
 
   it('calls a custom partitioner for every record without an explicit partition', async () => {
-    const cluster = await start(1, { t: 3 });
-    const p = producer(cluster, { partitioner: ({ value }, partitions) => Number(value) % partitions });
+    const cluster = await startFake(1, { t: 3 });
+    const p = producerOf(cluster, { partitioner: ({ value }, partitions) => Number(value) % partitions });
     const sent = [{ value: '4' }, { value: '5', key: 'k' }, { value: '4', partition: 0 }];
     const results = await Promise.all(sent.map((record) => p.send({ topic: 't', ...record })));
     expect(results.map(({ partition }) => partition)).toEqual([1, 2, 0]);
@@ -165,10 +147,10 @@ describe('send', () => {
   });
 
   it('passes records and their outcomes to interceptors', async () => {
-    const cluster = await start();
+    const cluster = await simulateFake();
     const seen: unknown[] = [];
     const refusal = new Error('no');
-    const p = producer(cluster, {
+    const p = producerOf(cluster, {
       interceptors: [
         { onSend: (record) => ({ ...record, value: `${record.value}!` }) },
         {
@@ -192,8 +174,8 @@ describe('send', () => {
   });
 
   it('sends the records of one event loop turn in one request', async () => {
-    const cluster = await start(1, { t: 2 });
-    const p = producer(cluster);
+    const cluster = await startFake(1, { t: 2 });
+    const p = producerOf(cluster);
     await Promise.all(
       Array.from({ length: 100 }, (_, n) => p.send({ topic: 't', partition: n % 2, value: String(n) })),
     );
@@ -210,8 +192,8 @@ describe('send', () => {
     ['a value that is no bytes', { topic: 't', value: 7 as unknown as string }, 'INVALID_ARGUMENT'],
     ['no record', null as unknown as { topic: string }, 'INVALID_ARGUMENT'],
   ])('rejects %s with a typed error, before and after the topic is known', async (_, record, code) => {
-    const cluster = await start();
-    const p = producer(cluster);
+    const cluster = await simulateFake();
+    const p = producerOf(cluster);
     await expect(p.send(record)).rejects.toMatchObject({ name: 'VarveError', code });
     await p.send({ topic: 't', value: 'good' });
     await expect(p.send(record)).rejects.toMatchObject({ name: 'VarveError', code });
@@ -219,8 +201,8 @@ describe('send', () => {
   });
 
   it('an unknown topic does not affect sends to other topics', async () => {
-    const cluster = await start(2);
-    const p = producer(cluster);
+    const cluster = await simulateFake(2);
+    const p = producerOf(cluster);
     await p.send({ topic: 't', value: 'a' });
     await expect(p.send({ topic: 'nowhere', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
     cluster.partition().moveTo(2);
@@ -231,8 +213,8 @@ describe('send', () => {
     ['topic', { topic: 'new', partition: 0 }],
     ['partition', { topic: 't', partition: 1 }],
   ])('keeps sending to a new %s although a node with outdated metadata does not know it', async (_, record) => {
-    const cluster = await start(2, { t: 2, new: 1 });
-    const p = producer(cluster);
+    const cluster = await startFake(2, { t: 2, new: 1 });
+    const p = producerOf(cluster);
     await p.send(record);
     cluster.intercept = ({ node, connection, type, correlationId, header }) => {
       if (type !== FrameType.Metadata || node.id === 1) return false;
@@ -253,8 +235,8 @@ describe('send', () => {
   });
 
   it('waits while the buffer is full, and keeps the order', async () => {
-    const cluster = await start();
-    const p = producer(cluster, { batchBytes: 1000, bufferBytes: 2000, maxInFlight: 1 });
+    const cluster = await startFake();
+    const p = producerOf(cluster, { batchBytes: 1000, bufferBytes: 2000, maxInFlight: 1 });
     const held = holdNextProduce(cluster);
     const sends = Array.from({ length: 50 }, (_, n) => p.send({ topic: 't', value: `${n}:${'x'.repeat(300)}` }));
     const request = await held;
@@ -269,8 +251,8 @@ describe('send', () => {
 
 describe('a record without a value', () => {
   it('is stored as null, but refused if it has an unknown field such as "vlaue"', async () => {
-    const cluster = await start();
-    const p = producer(cluster);
+    const cluster = await startFake();
+    const p = producerOf(cluster);
     await expect(p.send({ topic: 't', vlaue: 'a' } as never)).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',
       message: 'invalid record: no value, and an unknown field "vlaue"; did you mean "value"?',
@@ -283,16 +265,16 @@ describe('a record without a value', () => {
 
 describe('enqueue', () => {
   it('refuses a record without a callback, and does not send it', async () => {
-    const cluster = await start(1, { t: 1 });
-    const p = producer(cluster);
+    const cluster = await startFake(1, { t: 1 });
+    const p = producerOf(cluster);
     expect(() => p.enqueue({ topic: 't', value: 'a' }, undefined!)).toThrow(/needs a callback/);
     await p.send({ topic: 't', value: 'b' });
     expect(valuesOf(cluster.partition())).toEqual(['b']);
   });
 
   it('calls back with offset and partition, in order, without promises', async () => {
-    const cluster = await start(1, { t: 3 });
-    const p = producer(cluster, { partitioner: 'round-robin' });
+    const cluster = await startFake(1, { t: 3 });
+    const p = producerOf(cluster, { partitioner: 'round-robin' });
     const calls: unknown[] = [];
     for (let n = 0; n < 4; n++) {
       expect(p.enqueue({ topic: 't', value: String(n) }, (...args) => calls.push(args))).toBe(true);
@@ -307,8 +289,8 @@ describe('enqueue', () => {
   });
 
   it('returns false when the buffer is full, and whenWritable resolves once there is room', async () => {
-    const cluster = await start();
-    const p = producer(cluster, { batchBytes: 1000, bufferBytes: 1000 });
+    const cluster = await startFake();
+    const p = producerOf(cluster, { batchBytes: 1000, bufferBytes: 1000 });
     const held = holdNextProduce(cluster);
     const done: string[] = [];
     const enqueue = (value: string): boolean => p.enqueue({ topic: 't', value }, () => done.push(value));
@@ -326,14 +308,14 @@ describe('acks', () => {
     [1, 1],
     ['all', -1],
   ] as const)('%s is sent as %d', async (acks, sent) => {
-    const cluster = await start();
-    await producer(cluster, { acks }).send({ topic: 't', value: 'a' });
+    const cluster = await startFake();
+    await producerOf(cluster, { acks }).send({ topic: 't', value: 'a' });
     expect(cluster.seen.find(({ type }) => type === FrameType.Produce)!.header[0]).toBe(sent);
   });
 
   it('with acks 0, a send completes with offset -1 once the request is written, without an answer', async () => {
-    const cluster = await start();
-    const p = producer(cluster, { acks: 0 });
+    const cluster = await startFake();
+    const p = producerOf(cluster, { acks: 0 });
     const held = holdNextProduce(cluster);
     expect(await p.send({ topic: 't', value: 'a' })).toEqual({ topic: 't', partition: 0, offset: -1 });
     const { correlationId, header } = await held;
@@ -341,8 +323,8 @@ describe('acks', () => {
   });
 
   it('with acks 0, the producer moves to the new leader after the old one closes the connection', async () => {
-    const cluster = await start(2);
-    const p = producer(cluster, { acks: 0 });
+    const cluster = await startFake(2);
+    const p = producerOf(cluster, { acks: 0 });
     await p.send({ topic: 't', value: 'a' });
     cluster.partition().moveTo(2);
     while (!valuesOf(cluster.partition()).includes('last')) {
@@ -355,8 +337,8 @@ describe('acks', () => {
 
 describe('a change of leader', () => {
   it('is invisible when the old leader refuses', async () => {
-    const cluster = await start(3);
-    const p = producer(cluster);
+    const cluster = await startFake(3);
+    const p = producerOf(cluster);
     await p.send({ topic: 't', value: 'a' });
     cluster.partition().moveTo(3);
     const results = await Promise.all(['b', 'c'].map((value) => p.send({ topic: 't', value })));
@@ -365,8 +347,8 @@ describe('a change of leader', () => {
   });
 
   it.each(['CLOSED', 'DISK_FAILED', 'OVERLOADED'])('is invisible when the old leader refuses with %s', async (code) => {
-    const cluster = await start(2);
-    const p = producer(cluster);
+    const cluster = await startFake(2);
+    const p = producerOf(cluster);
     cluster.intercept = ({ type, node, connection, correlationId }) => {
       if (type !== FrameType.Produce || node.id !== 1) return false;
       connection.reply(FrameType.ProduceReply, correlationId, [[[code, 'not me', -1, -1]]]);
@@ -378,8 +360,8 @@ describe('a change of leader', () => {
   });
 
   it('that leaves a request unanswered costs one attempt, and leaves time for a retry', async () => {
-    const cluster = await start(2);
-    const p = producer(cluster, { requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
+    const cluster = await simulateFake(2);
+    const p = producerOf(cluster, { requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
     cluster.intercept = ({ type }) => {
       if (type !== FrameType.Produce) return false;
       cluster.intercept = undefined;
@@ -390,9 +372,9 @@ describe('a change of leader', () => {
   });
 
   it('is waited for while nobody leads', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     cluster.partition().moveTo(0);
-    const p = producer(cluster);
+    const p = producerOf(cluster);
     const sent = p.send({ topic: 't', value: 'a' });
     while (cluster.count(FrameType.Metadata) < 4) await turns();
     cluster.partition().moveTo(2);
@@ -400,8 +382,8 @@ describe('a change of leader', () => {
   });
 
   it('with a lost connection and no idempotence fails in-flight records with OUTCOME_UNKNOWN, and sends queued ones to the new leader', async () => {
-    const cluster = await start(2);
-    const p = producer(cluster, { maxInFlight: 1, idempotence: false });
+    const cluster = await startFake(2);
+    const p = producerOf(cluster, { maxInFlight: 1, idempotence: false });
     await p.send({ topic: 't', value: 'a' });
     const held = holdNextProduce(cluster);
     const inFlight = p.send({ topic: 't', value: 'b' });
@@ -418,17 +400,17 @@ describe('a change of leader', () => {
   });
 
   it('is detected when the old leader stops responding, also after metadata without a leader', async () => {
-    const cluster = await start(2);
-    const p = producer(cluster, { maxInFlight: 1, idempotence: false });
+    const cluster = await simulateFake(2);
+    const p = producerOf(cluster, { maxInFlight: 1, idempotence: false });
     await p.send({ topic: 't', value: 'a' });
     cluster.intercept = ({ node }) => node.id === 1;
     const stuck = p.send({ topic: 't', value: 'b' });
-    await turns();
+    await sleep(10);
     const queued = p.send({ topic: 't', value: 'c' });
     cluster.partition().moveTo(0);
     await new Promise<void>((resolve) => {
       cluster.intercept = ({ node }) => {
-        if (node.id === 2) setImmediate(resolve);
+        if (node.id === 2) resolve(sleep(1));
         return node.id === 1;
       };
     });
@@ -438,9 +420,9 @@ describe('a change of leader', () => {
   });
 
   it('that never completes ends in TIMEOUT, and the records are not appended', async () => {
-    const cluster = await start(1);
+    const cluster = await simulateFake(1);
     cluster.partition().moveTo(0);
-    const p = producer(cluster, { requestTimeoutMs: 300 });
+    const p = producerOf(cluster, { requestTimeoutMs: 300 });
     await expect(p.send({ topic: 't', value: 'a' })).rejects.toMatchObject({ code: 'TIMEOUT' });
     expect(p.bufferedBytes).toBe(0);
   });
@@ -448,8 +430,8 @@ describe('a change of leader', () => {
 
 describe('answers', () => {
   it('an error for one partition fails only the records of that partition', async () => {
-    const cluster = await start(1, { t: 2 });
-    const p = producer(cluster);
+    const cluster = await startFake(1, { t: 2 });
+    const p = producerOf(cluster);
     cluster.intercept = ({ type, connection, correlationId }) => {
       if (type !== FrameType.Produce) return false;
       connection.reply(FrameType.ProduceReply, correlationId, [
@@ -476,13 +458,13 @@ describe('answers', () => {
     ['an unknown code', [[['SURPRISE', 'x', -1, -1]]]],
     ['a timeout on the server', [[['TIMEOUT', 'x', -1, -1]]]],
   ])('%s means that the outcome is unknown', async (_, reply) => {
-    const cluster = await start();
+    const cluster = await startFake();
     cluster.intercept = ({ type, connection, correlationId }) => {
       if (type !== FrameType.Produce) return false;
       connection.reply(FrameType.ProduceReply, correlationId, reply);
       return true;
     };
-    const sent = producer(cluster, { idempotence: false }).send({ topic: 't', value: 'a' });
+    const sent = producerOf(cluster, { idempotence: false }).send({ topic: 't', value: 'a' });
     await expect(sent).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
   });
 
@@ -492,51 +474,53 @@ describe('answers', () => {
     ['topics that are none', ['fake', [], [['t', 'id', 'sync', 7]]]],
     ['a leader that is no number', ['fake', [], [['t', 'id', 'sync', [['one', 1, []]]]]]],
   ])('metadata that holds %s is a protocol error', async (_, reply) => {
-    const cluster = await start();
+    const cluster = await startFake();
     cluster.intercept = ({ type, connection, correlationId }) => {
       if (type !== FrameType.Metadata) return false;
       connection.reply(FrameType.MetadataReply, correlationId, reply);
       return true;
     };
-    await expect(producer(cluster).send({ topic: 't', value: 'a' })).rejects.toMatchObject({ code: 'PROTOCOL_ERROR' });
+    await expect(producerOf(cluster).send({ topic: 't', value: 'a' })).rejects.toMatchObject({
+      code: 'PROTOCOL_ERROR',
+    });
   });
 });
 
 describe('connecting', () => {
   it('to another cluster is refused', async () => {
-    const cluster = await start();
-    const p = producer(cluster, { clusterId: 'mine' });
+    const cluster = await startFake();
+    const p = producerOf(cluster, { clusterId: 'mine' });
     await expect(p.send({ topic: 't', value: 'a' })).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
   });
 
   it('works when some of the bootstrap addresses are dead or silent', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     const silent = await new Promise<Server>((resolve) => {
       const server = createServer();
       server.listen(0, '127.0.0.1', () => resolve(server));
     });
-    open.push(silent);
-    const dead = await start();
+    closing(silent);
+    const dead = await startFake();
     const [deadAddress] = dead.brokers;
     await dead.close();
     const { port } = silent.address() as { port: number };
-    const p = producer(cluster, { brokers: [deadAddress!, `127.0.0.1:${port}`, ...cluster.brokers] });
+    const p = producerOf(cluster, { brokers: [deadAddress!, `127.0.0.1:${port}`, ...cluster.brokers] });
     expect(await p.send({ topic: 't', value: 'a' })).toMatchObject({ offset: 0 });
   });
 
   it('ends in a TIMEOUT with the cause if no node is reachable', async () => {
-    const dead = await start();
+    const dead = await simulateFake();
     const { brokers } = dead;
     await dead.close();
-    const p = producer(dead, { brokers, requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
+    const p = producerOf(dead, { brokers, requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
     const failure = await p.send({ topic: 't', value: 'a' }).catch((error: unknown) => error);
     expect(failure).toMatchObject({ code: 'TIMEOUT', message: expect.stringContaining('ECONNREFUSED') });
   });
 
   it('opens one connection per leader, in addition to the bootstrap connection', async () => {
-    const cluster = await start(3, { t: 3 });
+    const cluster = await startFake(3, { t: 3 });
     for (const id of [1, 2, 3]) cluster.partition('t', id - 1).leader = id;
-    const p = producer(cluster);
+    const p = producerOf(cluster);
     for (let n = 0; n < 30; n++) await p.send({ topic: 't', value: String(n) });
     expect(cluster.nodes.map(({ connections }) => connections.length).sort()).toEqual([1, 1, 2]);
   });
@@ -544,8 +528,8 @@ describe('connecting', () => {
 
 describe('close', () => {
   it('sends what is buffered first, then refuses everything', async () => {
-    const cluster = await start();
-    const p = producer(cluster, { lingerMs: 60_000 });
+    const cluster = await startFake();
+    const p = producerOf(cluster, { lingerMs: 60_000 });
     const sent = p.send({ topic: 't', value: 'a' });
     await Promise.all([p.close(), p.close()]);
     expect(await sent).toMatchObject({ offset: 0 });
@@ -560,15 +544,9 @@ describe('close', () => {
 });
 
 describe('Admin', () => {
-  function admin(cluster: FakeCluster): Admin {
-    const made = new Admin({ brokers: cluster.brokers, requestTimeoutMs: 10_000 });
-    open.push(made);
-    return made;
-  }
-
   it('lists nodes, topics and leaders', async () => {
-    const cluster = await start(2, { t: 1, u: 2 });
-    const metadata = await admin(cluster).metadata();
+    const cluster = await startFake(2, { t: 1, u: 2 });
+    const metadata = await adminOf(cluster).metadata();
     expect(metadata.clusterId).toBe('fake');
     expect(metadata.nodes.map(({ id, port }) => [id, port])).toEqual(
       cluster.nodes.map(({ id, listener }) => [id, listener.port]),
@@ -580,26 +558,26 @@ describe('Admin', () => {
   });
 
   it('asks the leader for offsets, and the new one after a change', async () => {
-    const cluster = await start(2);
-    const a = admin(cluster);
-    await producer(cluster).send({ topic: 't', value: 'x' });
+    const cluster = await startFake(2);
+    const a = adminOf(cluster);
+    await producerOf(cluster).send({ topic: 't', value: 'x' });
     expect(await a.listOffsets('t', 0, 'latest')).toEqual({ offset: 1, timestamp: -1 });
     cluster.partition().moveTo(2);
     expect(await a.listOffsets('t', 0, 'earliest')).toEqual({ offset: 0, timestamp: -1 });
   });
 
   it('waits until a node answers as the leader', async () => {
-    const cluster = await start(2);
+    const cluster = await startFake(2);
     cluster.partition().moveTo(0);
-    const waiting = admin(cluster).waitForLeader('t', 0);
+    const waiting = adminOf(cluster).waitForLeader('t', 0);
     while (cluster.count(FrameType.Metadata) < 4) await turns();
     cluster.partition().moveTo(2);
     expect(await waiting).toBe(2);
   });
 
   it('deletes records and asks a node for its status', async () => {
-    const cluster = await start(2);
-    const a = admin(cluster);
+    const cluster = await simulateFake(2);
+    const a = adminOf(cluster);
     expect(await a.deleteRecords('t', 0, 0)).toBe(0);
     expect(await a.status(2)).toEqual({ nodeId: 2, partitions: [] });
     await expect(a.status(9)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
@@ -607,9 +585,9 @@ describe('Admin', () => {
   });
 
   it('fails a pending call with CLOSED when it is closed', async () => {
-    const cluster = await start();
+    const cluster = await startFake();
     cluster.partition().moveTo(0);
-    const a = admin(cluster);
+    const a = adminOf(cluster);
     const waiting = a.waitForLeader('t', 0);
     await turns();
     await a.close();

@@ -1,48 +1,48 @@
 /** Records that are not in a batch yet time out like others, and a flush waits only for those sent before it. */
-import { expect, onTestFinished, test } from 'vitest';
-import { Producer } from '../../../src/main.js';
+import { expect, test } from 'vitest';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { FakeCluster } from '../fake-cluster.js';
+import { producerOf } from '../clients.js';
+import { simulateFake, startFake } from '../fake-cluster.js';
 
-const NOBODY = ['127.0.0.1:1'];
 const OVER = /deliveryTimeoutMs/;
+const TIMEOUTS = { deliveryTimeoutMs: 300, requestTimeoutMs: 60_000 };
+
+async function strandedProducer(options = {}) {
+  const cluster = await simulateFake();
+  await cluster.kill(1);
+  return producerOf(cluster, { ...TIMEOUTS, ...options });
+}
 
 test('each record that waits for topic metadata has its own delivery timeout', async () => {
-  const producer = new Producer({ brokers: NOBODY, deliveryTimeoutMs: 300, requestTimeoutMs: 60_000 });
+  const producer = await strandedProducer();
   await expect(producer.send({ topic: 't', value: '0' })).rejects.toThrow(OVER);
 });
 
 test('a producer that reaches no node closes once its records have timed out', async () => {
-  const producer = new Producer({ brokers: NOBODY, deliveryTimeoutMs: 300, requestTimeoutMs: 60_000 });
+  const producer = await strandedProducer();
   const sent = expect(producer.send({ topic: 't', value: '0' })).rejects.toThrow(OVER);
-  const began = performance.now();
+  const began = Date.now();
   await producer.close();
-  expect(performance.now() - began).toBeLessThan(30_000);
+  expect(Date.now() - began).toBeLessThan(30_000);
   await sent;
 });
 
 test('sends that wait for buffer space time out together', async () => {
-  const options = { deliveryTimeoutMs: 300, requestTimeoutMs: 60_000, batchBytes: 1, bufferBytes: 1 };
-  const producer = new Producer({ brokers: NOBODY, ...options });
+  const producer = await strandedProducer({ batchBytes: 1, bufferBytes: 1 });
   const sent = Array.from({ length: 8 }, () => producer.send({ topic: 't', value: '0' }).catch(String));
   await producer.close();
   for (const outcome of await Promise.all(sent)) expect(outcome).toMatch(OVER);
 });
 
 test('a send that waits for a producer id times out', async () => {
-  const cluster = await FakeCluster.open(1, { t: 1 });
-  onTestFinished(() => cluster.close());
+  const cluster = await simulateFake();
   cluster.intercept = ({ type }) => type === FrameType.InitProducerId;
-  const options = { deliveryTimeoutMs: 300, requestTimeoutMs: 60_000 };
-  const producer = new Producer({ brokers: cluster.brokers, ...options });
-  await expect(producer.send({ topic: 't', value: '0' })).rejects.toThrow(OVER);
-  await producer.close();
+  await expect(producerOf(cluster, TIMEOUTS).send({ topic: 't', value: '0' })).rejects.toThrow(OVER);
 });
 
 test('a flush finishes while other callers keep sending into a full buffer', async () => {
-  const cluster = await FakeCluster.open(1, { t: 1 });
-  onTestFinished(() => cluster.close());
-  const producer = new Producer({ brokers: cluster.brokers, batchBytes: 4000, bufferBytes: 4000 });
+  const cluster = await startFake();
+  const producer = producerOf(cluster, { batchBytes: 4000, bufferBytes: 4000 });
   let isOver = false;
   let count = 0;
   const workers = Array.from({ length: 100 }, async () => {
@@ -52,5 +52,4 @@ test('a flush finishes while other callers keep sending into a full buffer', asy
   await producer.flush();
   isOver = true;
   await Promise.all(workers);
-  await producer.close();
 });
