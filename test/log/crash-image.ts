@@ -1,5 +1,6 @@
 /** Copies of a data directory as a crash would leave it. */
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import {
@@ -51,7 +52,8 @@ export function volatileFileOf(directory: string): SharedMemoryFile {
 
 /** As `crashImage`, without the tail witness: what a reboot leaves if the page cache was written back. */
 export function copyFiles(directory: string): string {
-  const copy = `${temporaryDirectory()}/image`;
+  // The copy of a directory in memory is in memory too.
+  const copy = `${temporaryDirectory(directory.startsWith(tmpdir()) ? {} : { onDisk: false })}/image`;
   for (;;) {
     const before = readdirSync(join(directory, 'journal')).join();
     try {

@@ -1,5 +1,9 @@
 /** A closed store that is filled once, and copied for each test of a file. */
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { beforeAll } from 'vitest';
+import { parseJournalFileName } from '../../src/disk/journal-format.js';
+import { CHECKPOINT_FILE, decodeCheckpoint } from '../../src/journal/checkpoint.js';
 import { sharedDirectory } from '../temporary-directory.js';
 import { copyFiles } from './crash-image.js';
 
@@ -9,6 +13,13 @@ import { copyFiles } from './crash-image.js';
  */
 export function storeTemplate(fill: (path: string) => Promise<void>): () => string {
   const path = sharedDirectory();
-  beforeAll(() => fill(path));
+  beforeAll(async () => {
+    await fill(path);
+    // The journal files that the checkpoint covers would be half of each copy.
+    const { journalFile } = decodeCheckpoint(readFileSync(join(path, CHECKPOINT_FILE)), '');
+    for (const name of readdirSync(join(path, 'journal'))) {
+      if (parseJournalFileName(name)! < journalFile) rmSync(join(path, 'journal', name));
+    }
+  });
   return () => copyFiles(path);
 }

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { openStore } from '../../dist/src/store/store.js';
 
 const GIB = 2 ** 30;
-const store = await openStore(process.argv[2], { create: true, journalFileBytes: 2 ** 20, checkpointIntervalMs: 200 });
+const store = await openStore(process.argv[2], { create: true, journalFileBytes: 2 ** 20, checkpointIntervalMs: 50 });
 const logs = [];
 for (let i = 0; i < 8; i++) logs.push(await store.openLog('t', i, { segmentBytes: GIB }));
 const usedBytes = 1024 * Number(/VmSize:\s+(\d+)/.exec(readFileSync('/proc/self/status', 'latin1'))[1]);

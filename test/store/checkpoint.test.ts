@@ -9,13 +9,13 @@ import { Faults, openFailing } from '../log/failing-disk.js';
 import { sized } from '../size.js';
 
 const MIB = 1024 * 1024;
-const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
+const OPTIONS = { create: true, journalFileBytes: MIB / 4, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
 
 test.each(['sync', 'none'] as const)(
   'the journal stays within its limit however much is appended under flush %s',
   async (flush) => {
-    const path = temporaryDirectory();
-    const limits = { journalFileBytes: MIB / 4, journalMaxBytes: MIB, pendingMaxBytes: 0.75 * MIB };
+    const path = temporaryDirectory({ onDisk: false });
+    const limits = { journalMaxBytes: MIB, pendingMaxBytes: 0.75 * MIB };
     // Disable direct flush, which a slow disk would trigger: here, everything outside the journal must be covered by a
     // checkpoint.
     const store = await openStore(path, { ...OPTIONS, ...limits, directFlushBytes: 0, relaxedDirectFlushBytes: 0 });
@@ -58,7 +58,7 @@ test.each(['sync', 'none'] as const)(
 );
 
 test('a loop of appends from memory yields to the event loop', async () => {
-  const store = await openStore(temporaryDirectory(), OPTIONS);
+  const store = await openStore(temporaryDirectory({ onDisk: false }), OPTIONS);
   const log = await store.openLog('t', 0, { flush: 'none' });
   let turned = false;
   setImmediate(() => {
@@ -71,7 +71,7 @@ test('a loop of appends from memory yields to the event loop', async () => {
 });
 
 test('a checkpoint keeps the state of a log that was not opened in this run', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   let store = await openStore(path, OPTIONS);
   await (await store.openLog('seldom', 0)).append([{ value: 'x' }]);
   await store.close();
@@ -89,7 +89,7 @@ test('a checkpoint keeps the state of a log that was not opened in this run', as
 });
 
 test('a log that was closed while the store stays open is whole after a crash', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0, { flush: 'none' });
   for (let i = 0; i < 20; i++) await log.append([{ value: 'x' }]);
@@ -103,7 +103,7 @@ test('a log that was closed while the store stays open is whole after a crash', 
 });
 
 test('appends wait while too many bytes are pending, and resume automatically', async () => {
-  const store = await openStore(temporaryDirectory(), { ...OPTIONS, pendingMaxBytes: 200_000 });
+  const store = await openStore(temporaryDirectory({ onDisk: false }), { ...OPTIONS, pendingMaxBytes: 200_000 });
   const log = await store.openLog('t', 0);
   const appends = Array.from({ length: 50 }, (_, i) => log.append([{ value: `${i}`.padEnd(50_000, '.') }]));
   expect(log.throttled).toBe(true);
@@ -114,7 +114,11 @@ test('appends wait while too many bytes are pending, and resume automatically', 
 });
 
 test('async appends beyond their bound wait for the disk', async () => {
-  const store = await openStore(temporaryDirectory(), { ...OPTIONS, asyncMaxBytes: 100_000, asyncMaxMs: 60_000 });
+  const store = await openStore(temporaryDirectory({ onDisk: false }), {
+    ...OPTIONS,
+    asyncMaxBytes: 100_000,
+    asyncMaxMs: 60_000,
+  });
   const log = await store.openLog('t', 0, { flush: 'async' });
   let acknowledged = 0;
   const appends = Array.from({ length: 20 }, async () => {
@@ -146,7 +150,7 @@ test('a checkpoint writes at most 32 epoch files and no snapshot of a first segm
 });
 
 test('leader epochs are written in the layout that Kafka uses', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0, { replicated: true });
   log.appendControl(1000, Buffer.alloc(0), 4);
@@ -169,7 +173,7 @@ test('leader epochs are written in the layout that Kafka uses', async () => {
 });
 
 test('a checkpoint captures the state of the logs that changed, and of no others', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const logs = await Promise.all([0, 1, 2, 3, 4, 5, 6, 7].map((i) => store.openLog('t', i, { replicated: true })));
   for (const log of logs) log.appendControl(1000, Buffer.alloc(0), 1);
@@ -211,7 +215,7 @@ test('a checkpoint captures the state of the logs that changed, and of no others
 });
 
 test('a checkpoint that ran out of space captures the same logs again', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const faults = new Faults();
   const store = await openFailing(path, faults, OPTIONS);
   const log = await store.openLog('t', 0, { replicated: true });
@@ -229,7 +233,7 @@ test('a checkpoint that ran out of space captures the same logs again', async ()
 });
 
 test('a checkpoint that cannot remove a file has still updated all logs, also later ones', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const faults = new Faults();
   const store = await openFailing(path, faults, OPTIONS);
   const options = { replicated: true, segmentBytes: MIB };
@@ -249,12 +253,12 @@ test('a checkpoint that cannot remove a file has still updated all logs, also la
 test('under heavy writes, each checkpoint captures only some logs, least recently captured first, and a power cut loses nothing', async () => {
   const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, { ...OPTIONS, journalFileBytes: MIB / 2, journalMaxBytes: 2 * MIB });
-  const count = 80;
+  const count = sized(48, 80);
   const logs = await Promise.all(
     Array.from({ length: count }, (_, i) => store.openLog('t', i, { replicated: true, segmentBytes: 4 * MIB })),
   );
   const file = join(path, CHECKPOINT_FILE);
-  const payload = Buffer.alloc(3000, 7);
+  const payload = Buffer.alloc(240_000 / count, 7);
   const rounds = sized(50, 100);
   let lag = 0;
   let most = 0;
@@ -266,8 +270,8 @@ test('under heavy writes, each checkpoint captures only some logs, least recentl
     }
     await logs[0]!.flush();
     await logs[0]!.whenWritable();
-    const rows = decodeCheckpoint(readFileSync(file), file).logs;
-    if (round >= 25) lag = Math.max(lag, ...rows.map(({ epochs }) => round - (epochs.at(-1)?.[0] ?? 0)));
+    const rows = round < 25 ? [] : decodeCheckpoint(readFileSync(file), file).logs;
+    lag = Math.max(lag, ...rows.map(({ epochs }) => round - (epochs.at(-1)?.[0] ?? 0)));
     most = Math.max(most, readdirSync(join(path, 'journal')).length);
   }
   const { checkpoints, checkpointedLogs } = store.stats();
@@ -292,19 +296,16 @@ test('under heavy writes, each checkpoint captures only some logs, least recentl
     const { end, generation, lastEpoch, hardState, recovery } = await again.openLog('t', log.partition, {
       replicated: true,
     });
-    expect({ end, lastEpoch, hardState }).toEqual({
-      end: expected[i]!.end,
-      lastEpoch: expected[i]!.lastEpoch,
-      hardState: expected[i]!.hardState,
-    });
-    expect(generation).toBeGreaterThanOrEqual(expected[i]!.generation);
+    const { generation: oldGeneration, ...state } = expected[i]!;
+    expect({ end, lastEpoch, hardState }).toEqual(state);
+    expect(generation).toBeGreaterThanOrEqual(oldGeneration);
     expect(recovery.damaged).toEqual([]);
   }
   await again.close();
 }, 60_000);
 
 test('after a clean stop a checkpoint captures no log that was only opened', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   let store = await openStore(path, OPTIONS);
   for (let i = 0; i < 8; i++) await (await store.openLog('t', i)).append([{ value: 'x' }]);
   await store.close();

@@ -73,7 +73,7 @@ describe('close on a full disk', () => {
   });
 
   test('closing a store completes all pending work when there is space', async () => {
-    const path = `${temporaryDirectory()}/store`;
+    const path = `${temporaryDirectory({ onDisk: false })}/store`;
     const store = await openStore(path, OPTIONS);
     const log = await store.openLog('t', 0);
     const appends = Array.from({ length: 50 }, () => log.append([{ value: VALUE }]));
@@ -93,7 +93,7 @@ describe('close on a full disk', () => {
  */
 describe('closing a log on a full disk', () => {
   test('closing a log on a full disk uses the reserve, and the store goes on', async () => {
-    const path = `${temporaryDirectory()}/store`;
+    const path = `${temporaryDirectory({ onDisk: false })}/store`;
     mkdirSync(path);
     const faults = new Faults();
     const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
@@ -126,7 +126,7 @@ describe('closing a log on a full disk', () => {
   });
 
   test('a log that cannot be closed on a full disk stays in the store, and can be reopened once there is space', async () => {
-    const path = `${temporaryDirectory()}/store`;
+    const path = `${temporaryDirectory({ onDisk: false })}/store`;
     mkdirSync(path);
     const faults = new Faults();
     const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
@@ -180,7 +180,7 @@ test.each([
 // Regression: creating a log hit a full disk after its directory was made. The retry chose a new topic id and a second directory,
 // so after a restart the partition was ambiguous.
 test('a log whose creation hit a full disk keeps its identity at the next attempt', async () => {
-  const directory = `${temporaryDirectory()}/store`;
+  const directory = `${temporaryDirectory({ onDisk: false })}/store`;
   mkdirSync(directory);
   const faults = new Faults();
   const store = await openFailing(directory, faults, { create: true });
@@ -206,7 +206,7 @@ describe('reserve left by the previous run', () => {
   const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 8 * MIB, reserveBytes: 16 * MIB };
 
   test('a store whose reserve already exists accepts records, however little other space is free', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     await (await openStore(path, OPTIONS)).close();
 
     const disk = withFreeBytes(await openDisk(path), 12 * MIB);
@@ -227,7 +227,7 @@ describe('waiting for space after running out of file descriptors', () => {
   const OPTIONS = { create: true, journalFileBytes: MIB };
 
   test('a wait for space ends when file descriptors are available again', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     await (await openStore(path, OPTIONS)).close();
     const trace = new Trace();
     const disk = withFreeBytes(await openDisk(path, { trace }), 100 * MIB);

@@ -1,7 +1,7 @@
 // A failed write or sync fails the store permanently, but the store recovers from a full disk by itself.
 import { expect, test } from 'vitest';
-import { openStore } from '../../src/store/store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
+import { openStore } from '../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 import { Faults, openFailing } from '../log/failing-disk.js';
 
@@ -9,7 +9,7 @@ const MIB = 1024 * 1024;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 };
 
 test('after a failed sync pending and later appends fail, reads go on, and nothing acknowledged is lost', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const faults = new Faults();
   const store = await openFailing(path, faults, OPTIONS);
   const log = await store.openLog('t', 0);
@@ -39,7 +39,7 @@ test('after a failed sync pending and later appends fail, reads go on, and nothi
 
 test('an append without space for a new segment is refused without effect, and succeeds when space returns', async () => {
   const faults = new Faults();
-  const store = await openFailing(temporaryDirectory(), faults, { ...OPTIONS, reserveBytes: 0 });
+  const store = await openFailing(temporaryDirectory({ onDisk: false }), faults, { ...OPTIONS, reserveBytes: 0 });
   const log = await store.openLog('t', 0, { segmentBytes: MIB });
   for (let i = 0; i < 10; i++) await log.append([{ value: 'x'.repeat(100_000) }]);
   faults.fail('createSegment', '.log', 'DISK_FULL');
@@ -64,7 +64,7 @@ test('an append without space for a new segment is refused without effect, and s
 });
 
 test('a checkpoint that runs out of space is retried later, and no data is at risk meanwhile', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const faults = new Faults();
   const store = await openFailing(path, faults, OPTIONS);
   const log = await store.openLog('t', 0, { segmentBytes: MIB });
@@ -85,7 +85,7 @@ test('a checkpoint that runs out of space is retried later, and no data is at ri
 
 test('a disk failure in a checkpoint fails the store permanently', async () => {
   const faults = new Faults();
-  const store = await openFailing(temporaryDirectory(), faults, OPTIONS);
+  const store = await openFailing(temporaryDirectory({ onDisk: false }), faults, OPTIONS);
   const log = await store.openLog('t', 0);
   await log.append([{ value: 'x' }]);
   faults.fail('replaceFile', 'checkpoint', 'DISK_FAILED');
@@ -95,7 +95,7 @@ test('a disk failure in a checkpoint fails the store permanently', async () => {
 });
 
 test('a store that cannot open unlocks the directory', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   await (await openStore(path, OPTIONS)).close();
   const faults = new Faults();
   faults.fail('replaceFile', 'checkpoint', 'DISK_FAILED');

@@ -1,5 +1,6 @@
-// Fills a file system of 32 MiB completely. Producers get DISK_FULL, everything else keeps working, and appends resume
+// Fills a file system of 16 MiB completely. Producers get DISK_FULL, everything else keeps working, and appends resume
 // once space is freed. No acknowledged record is lost, even if the process dies while the disk is full.
+import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -11,10 +12,16 @@ import { leave, noExt4, noSmallDisk, smallDisk, smallExt4 } from '../disk/small-
 import { crashImage } from '../log/crash-image.js';
 
 const MIB = 1024 * 1024;
-const DISK_BYTES = 32 * MIB;
-const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB };
+const DISK_BYTES = 16 * MIB;
+const OPTIONS = { create: true, journalFileBytes: MIB / 4, journalMaxBytes: MIB };
 /** Without direct flush, every append needs space in the journal. */
-const JOURNALLED = { ...OPTIONS, directFlushBytes: 0, checkpointIntervalMs: 3_600_000 };
+const JOURNALLED = {
+  create: true,
+  journalFileBytes: MIB,
+  journalMaxBytes: 4 * MIB,
+  directFlushBytes: 0,
+  checkpointIntervalMs: 3_600_000,
+};
 const LOG_OPTIONS = { segmentBytes: MIB };
 const VALUE_BYTES = 16 * 1024;
 /** The tests make thousands of syncs on a loop device, whose disk may be busy. */
@@ -46,10 +53,10 @@ async function check(log: Log, upTo: number): Promise<void> {
   while (offset < upTo) {
     const { records, nextOffset } = await log.read(offset);
     for (const record of records) {
-      expect(record.offset).toBe(offset++);
+      assert.equal(record.offset, offset++);
       // Refused appends used up value numbers too, so a record's number may exceed its offset.
-      expect(record.value!.length).toBe(VALUE_BYTES);
-      expect(Number(String(record.value).split(':')[0])).toBeGreaterThanOrEqual(record.offset);
+      assert.equal(record.value!.length, VALUE_BYTES);
+      assert.ok(Number.parseInt(record.value!.toString('latin1', 0, 10), 10) >= record.offset);
     }
     expect(nextOffset).toBe(offset);
   }
@@ -73,7 +80,7 @@ const FILE_SYSTEMS = [
 
 for (const { name, skip, mount } of FILE_SYSTEMS) {
   test.skipIf(skip)(
-    `${name} of 32 MiB, filled to the brim: nothing acknowledged is lost, and it recovers`,
+    `${name} of 16 MiB, filled to the brim: nothing acknowledged is lost, and it recovers`,
     async () => {
       const path = join(await mount(DISK_BYTES), 'store');
       const store = await openStore(path, OPTIONS);
@@ -133,7 +140,7 @@ for (const { name, skip, mount } of FILE_SYSTEMS) {
 test.skipIf(noSmallDisk).each([MIB, 0])(
   'space is freed once no view refers to the deleted records, with a reserve of %i bytes',
   async (reserveBytes) => {
-    const store = await openStore(await smallDisk(16 * MIB), { ...OPTIONS, reserveBytes });
+    const store = await openStore(await smallDisk(8 * MIB), { ...OPTIONS, reserveBytes });
     const log = await store.openLog('t', 0, LOG_OPTIONS);
     await fill(log);
     const looking: Buffer[] = [];
@@ -142,7 +149,7 @@ test.skipIf(noSmallDisk).each([MIB, 0])(
     expect(store.stats().segments.pinnedDeletedBytes).toBeGreaterThan(MIB);
     looking.length = 0;
     // Append more than would have fitted without the freed space.
-    for (let i = 0; i < 200; i++) await appendWhenThereIsSpace(store, log);
+    for (let i = 0; i < 100; i++) await appendWhenThereIsSpace(store, log);
     await store.close();
   },
   DEADLINE_MS,

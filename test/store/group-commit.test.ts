@@ -6,16 +6,17 @@ import { TwinDisk } from '../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../torture/twin/twin-file-system.js';
 import { PromptScheduler } from '../../torture/twin/twin-schedulers.js';
 import { journalRecords, temporaryDirectory } from '../log/crash-image.js';
+import { sized } from '../size.js';
 
 const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000, journalFileBytes: 8 * 1024 * 1024 };
-const PARTITIONS = 512;
+const PARTITIONS = sized(64, 512);
 
-test('128 bytes or 4 KiB pending in each of 512 partitions are made durable by one sync', async () => {
+test(`small batches, or 2 MB in all, pending in ${PARTITIONS} partitions are made durable by one sync`, async () => {
   const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const partitions = Array.from({ length: PARTITIONS }, (_, partition) => partition);
   const logs = await Promise.all(partitions.map((partition) => store.openLog('t', partition, { flush: 'none' })));
-  const batches = [50, 4000].map((bytes) => {
+  const batches = [50, 2_048_000 / PARTITIONS].map((bytes) => {
     const builder = new BatchBuilder();
     builder.append(1, null, Buffer.alloc(bytes, 'x'));
     return Buffer.from(builder.finish());
@@ -34,15 +35,10 @@ test('128 bytes or 4 KiB pending in each of 512 partitions are made durable by o
   const payloads = journalRecords(path).map(({ payload }) => payload);
   await store.close();
   for (const batch of batches) {
-    expect(payloads.filter((payload) => payload.equals(stamped(batch, payload))).length).toBe(PARTITIONS);
+    // The log stamps the header. Only the bytes from the CRC on are the producer's.
+    expect(payloads.filter((payload) => payload.subarray(17).equals(batch.subarray(17))).length).toBe(PARTITIONS);
   }
 }, 120_000);
-
-/** Returns the batch with the header fields that the log stamped. Only the bytes from the CRC on are the producer's. */
-function stamped(batch: Buffer, payload: Buffer): Buffer {
-  if (payload.length !== batch.length) return Buffer.alloc(0);
-  return Buffer.concat([payload.subarray(0, 17), batch.subarray(17)]);
-}
 
 test('concurrent appends share a sync, and a lone append is synced at once', async () => {
   // The simulated journal runs only after all callers have appended, however fast its disk is.

@@ -1,6 +1,6 @@
 // kill -9 of a real process in the middle of appends, checkpoints and segment rolls.
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -11,22 +11,16 @@ import { temporaryDirectory } from '../log/crash-image.js';
 import { sized } from '../size.js';
 
 const CHILD = fileURLToPath(new URL('./kill-child.mjs', import.meta.url));
-/** 300 records take about 2 MB: a segment roll, several journal files and a checkpoint. */
-const RECORDS = sized(300, 2000);
+/** 200 records take 1.2 MB: a segment roll, several journal files and a checkpoint. */
+const RECORDS = sized(200, 2000);
 
 /**
  * Kills the child after `RECORDS` more acknowledged records. @returns the log end at its start, and the acknowledged
  * offset
  */
-async function appendAndKill(
-  path: string,
-  flush: string,
-  env = process.env,
-): Promise<{ start: number; acknowledged: number }> {
-  const child: ChildProcess = spawn(process.execPath, [CHILD, path, flush], {
-    env,
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
+async function appendAndKill(path: string, flush: string, disk: string) {
+  const env = { ...process.env, VARVE_DISK: disk };
+  const child = spawn(process.execPath, [CHILD, path, flush], { env, stdio: ['ignore', 'pipe', 'inherit'] });
   const exited = once(child, 'exit');
   let start = -1;
   let acknowledged = 0;
@@ -45,8 +39,8 @@ async function appendAndKill(
   return { start, acknowledged };
 }
 
-async function checkRecords(log: Log): Promise<void> {
-  for (let offset = 0; offset < log.end; ) {
+async function checkRecords(log: Log, from: number): Promise<void> {
+  for (let offset = from; offset < log.end; ) {
     const { records, nextOffset } = await log.read(offset);
     for (const record of records) {
       const value = String(record.value);
@@ -58,52 +52,29 @@ async function checkRecords(log: Log): Promise<void> {
   }
 }
 
-test.each(['sync', 'async', 'none'] as const)(
-  'kill -9 loses nothing that was acknowledged under flush %s',
-  async (flush) => {
-    const path = temporaryDirectory();
-    for (let round = 0, end = 0; round < sized(flush === 'sync' ? 2 : 1, 3); round++) {
-      const { start, acknowledged } = await appendAndKill(path, flush);
-      expect(start).toBe(end);
-      const store = await openStore(path, { journalFileBytes: 2 ** 20 });
-      const log = await store.openLog('t', 0, { flush });
-      expect(log.recovery).toMatchObject({
-        clean: false,
-        pageCacheSurvived: true,
-        damaged: [],
-        mayHaveForgotten: flush !== 'sync',
-      });
-      expect(log.end).toBeGreaterThanOrEqual(acknowledged);
-      // The recovered log accepts appends, which the next round must find.
-      await log.append([{ value: 'record 0'.padEnd(200, '.') }]);
-      await checkRecords(log);
-      end = log.end;
-      await store.close();
-    }
-  },
-  300_000,
-);
+/** Three kills cover each flush mode and each backend, and six cover each pair of them. */
+const KILLS = Number(process.env['ALTERNATING_KILLS'] ?? sized(3, 12));
+const BACKENDS = ['native', 'portable'] as const;
 
-const alternatingKills = Number(process.env['ALTERNATING_KILLS'] ?? 2);
-
-test('each backend recovers what the other acknowledged before it was killed', async () => {
+test('kill -9 loses nothing that was acknowledged, and each backend recovers what the other wrote', async () => {
   const path = temporaryDirectory();
-  let end = 0;
-  for (let kill = 0; kill < alternatingKills; kill++) {
-    const env = { ...process.env, VARVE_DISK: kill % 2 === 0 ? 'native' : 'portable' };
-    const { start, acknowledged } = await appendAndKill(
-      path,
-      ['sync', 'async', 'none'][Math.floor(kill / 2) % 3]!,
-      env,
-    );
-    expect(start).toBeGreaterThanOrEqual(end);
-    end = acknowledged;
+  for (let kill = 0, end = 0; kill < KILLS; kill++) {
+    const flush = (['sync', 'async', 'none'] as const)[kill % 3]!;
+    const { start, acknowledged } = await appendAndKill(path, flush, BACKENDS[kill % 2]!);
+    expect(start).toBe(end);
+    const store = await openStore(path, { disk: BACKENDS[(kill + 1) % 2], journalFileBytes: 2 ** 19 });
+    const log = await store.openLog('t', 0, { flush });
+    expect(log.recovery, `kill ${kill}, flush ${flush}`).toMatchObject({
+      clean: false,
+      pageCacheSurvived: true,
+      damaged: [],
+      mayHaveForgotten: flush !== 'sync',
+    });
+    expect(log.end).toBeGreaterThanOrEqual(acknowledged);
+    // The recovered log accepts appends, which the next child must find.
+    await log.append([{ value: 'record 0'.padEnd(200, '.') }]);
+    await checkRecords(log, kill === KILLS - 1 ? 0 : start);
+    end = log.end;
+    await store.close();
   }
-  const disk = alternatingKills % 2 === 0 ? 'native' : 'portable';
-  const store = await openStore(path, { disk, journalFileBytes: 2 ** 20 });
-  const log = await store.openLog('t', 0);
-  expect(log.recovery).toMatchObject({ clean: false, damaged: [] });
-  expect(log.end).toBeGreaterThanOrEqual(end);
-  await checkRecords(log);
-  await store.close();
 }, 300_000);

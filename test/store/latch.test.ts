@@ -58,8 +58,8 @@ function wrongSyncs(events: readonly TraceEvent[]): string[] {
 }
 
 /** Fails each sync of the workload in turn, and adds the kind of its file to `failed`. */
-async function failEachSync(failed: Set<string>): Promise<void> {
-  for (let call = 1; ; call++) {
+async function failEachSync(failed: Set<string>, isDone: () => boolean): Promise<void> {
+  for (let call = 1; !isDone(); call++) {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory({ onDisk: false }), { ...OPTIONS, trace });
     trace.fail({ error: 'EIO', call, kinds: ['sync-begin'] });
@@ -85,7 +85,8 @@ async function failEachSync(failed: Set<string>): Promise<void> {
 test('no sync follows a failed one, whichever sync of a workload fails', { timeout: 600_000 }, async () => {
   // Which sync is the Nth depends on how syncs are shared, so one pass may miss a rare kind.
   const failed = new Set<string>();
-  for (let pass = 0; pass < PASSES_MAX && KINDS.some((path) => !failed.has(path)); pass++) await failEachSync(failed);
+  const hasAll = () => KINDS.every((path) => failed.has(path));
+  for (let pass = 0; pass < PASSES_MAX; pass++) await failEachSync(failed, () => pass > 0 && hasAll());
   expect([...failed]).toEqual(expect.arrayContaining([...KINDS]));
 });
 

@@ -17,7 +17,7 @@ import { openStore } from './small-store.js';
 
 /** Regression: a second `close()` of a log resolved before the log was closed, so reopening it right afterwards was refused. */
 test('a second close of a log waits for the first to finish', async () => {
-  const store = await openStore(temporaryDirectory(), { create: true });
+  const store = await openStore(temporaryDirectory({ onDisk: false }), { create: true });
   const log = await store.openLog('events', 0);
   await log.append([{ value: 'a' }]);
   const first = log.close();
@@ -53,7 +53,7 @@ describe('log that was closed meanwhile', () => {
   }
 
   test('a log that is being closed is not rolled any more', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     let now = 1_700_000_000_000;
     let inBetween: (() => void) | undefined;
     const disk = watchedDisk(await openDisk(path), (file) => {
@@ -84,7 +84,7 @@ describe('log that was closed meanwhile', () => {
   });
 
   test('closing a log during a deletion leaves no file reported as missing', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await Store.open({ disk: await openDisk(path), path, bootId: bootId(path) }, OPTIONS);
     const options = { segmentBytes: 2 * MIB };
     const log = await store.openLog('t', 0, options);
@@ -112,14 +112,14 @@ describe('log that was closed meanwhile', () => {
 // and one partition could even be opened as two logs, which made later opens ambiguous.
 describe('logs opened at once', () => {
   test('the logs of a topic that are opened at once share its id', async () => {
-    const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
+    const store = await openStore(`${temporaryDirectory({ onDisk: false })}/store`, { create: true });
     const logs = await Promise.all([0, 1, 2].map((partition) => store.openLog('events', partition)));
     expect(new Set(logs.map((log) => log.topicId)).size).toBe(1);
     await store.close();
   });
 
   test('of two concurrent attempts to open the same log, one is refused, whether or not the log is new', async () => {
-    const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
+    const store = await openStore(`${temporaryDirectory({ onDisk: false })}/store`, { create: true });
     for (let time = 0; time < 2; time++) {
       const attempts = [store.openLog('events', 0, { flush: 'none' }), store.openLog('events', 0, { flush: 'none' })];
       await expect(attempts[1]).rejects.toThrow('is already open');
@@ -144,7 +144,7 @@ describe('segment name reused after a log was closed', () => {
   }
 
   test('the previous checkpoint is usable although a log was closed and a segment name reused', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await open(path);
     const before = await openLog(store);
     for (const value of ['a', 'b', 'c']) replicateRecords(before, value);
@@ -173,7 +173,10 @@ describe('segment name reused after a log was closed', () => {
   });
 
   test('one checkpoint frees the segment names of many logs, so closing them needs no further ones', async () => {
-    const store = await openStore(temporaryDirectory(), { create: true, checkpointIntervalMs: 3_600_000 });
+    const store = await openStore(temporaryDirectory({ onDisk: false }), {
+      create: true,
+      checkpointIntervalMs: 3_600_000,
+    });
     const logs = await Promise.all(
       [0, 1, 2, 3].map((partition) => store.openLog('t', partition, { replicated: true })),
     );
@@ -200,7 +203,7 @@ describe('segment name reused before a checkpoint is corrupted', () => {
   }
 
   test('the previous checkpoint is usable although a segment name was reused', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const { store, log } = await open(path);
     for (const value of ['a', 'b', 'c']) replicateRecords(log, value);
     // The first truncation starts a segment at offset 2, and the second removes it.
@@ -232,7 +235,7 @@ describe('segment name reused before a checkpoint is corrupted', () => {
  * partitions, under which it was recorded as deleted.
  */
 test('a partition that was deleted can be recreated at once, beside the others of its topic', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, { create: true });
   const gone = await store.openLog('events', 0);
   const other = await store.openLog('events', 1);
@@ -262,7 +265,7 @@ describe('a deletion during a checkpoint', () => {
   const LOG = { segmentBytes: 2 * MIB };
 
   test('a deletion that overlaps a checkpoint survives a crash', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     let open: () => void = () => {};
     let gate: Promise<void> | undefined;
     const store = await Store.open(
@@ -313,7 +316,7 @@ describe('a deletion during a checkpoint', () => {
   }
 
   test('closing the store during a deletion leaves no file reported as missing', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await openStore(path, OPTIONS);
     const log = await store.openLog('t', 0, LOG);
     while (log.end < 60) await log.append([{ value: 'x'.repeat(100_000) }]);
@@ -338,7 +341,7 @@ describe('reopening a log after a failure', () => {
   const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000 };
 
   async function storeWithFailedOpening() {
-    const path = `${temporaryDirectory()}/store`;
+    const path = `${temporaryDirectory({ onDisk: false })}/store`;
     mkdirSync(path);
     const faults = new Faults();
     const store = await openFailing(path, faults, OPTIONS);
@@ -375,7 +378,7 @@ describe('reopening a log after a failure', () => {
 });
 
 test('the directory of a deleted log stays while the journal names the log, and is removed without a restart', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const options = { create: true, journalFileBytes: 2 ** 20, checkpointIntervalMs: 3_600_000, directFlushBytes: 0 };
   const store = await openStore(path, options);
   const [kept, doomed] = [await store.openLog('kept', 0), await store.openLog('doomed', 0)];

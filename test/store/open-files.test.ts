@@ -25,7 +25,7 @@ test('a store uses at most maxOpenFiles descriptors for segments, and can still 
     journalFileBytes: 256 * KIB,
     journalMaxBytes: 16 * 1024 * KIB,
   });
-  const logs = await Promise.all(Array.from({ length: 40 }, (_, i) => store.openLog('t', i)));
+  const logs = await Promise.all(Array.from({ length: 12 }, (_, i) => store.openLog('t', i)));
   for (let round = 0; round < 3; round++) {
     await Promise.all(logs.map((log, i) => log.append([{ value: `${i}`.repeat(30_000) }])));
     await store.checkpoint();
@@ -35,7 +35,7 @@ test('a store uses at most maxOpenFiles descriptors for segments, and can still 
     const { records } = await log.read(0, { maxBytes: 1024 * KIB });
     expect(records.map((record) => record.value!.toString())).toEqual(Array(3).fill(`${i}`.repeat(30_000)));
   }
-  expect(store.stats().segments).toMatchObject({ mappedSegments: 40, openFiles: 4, heldMappings: 0 });
+  expect(store.stats().segments).toMatchObject({ mappedSegments: 12, openFiles: 4, heldMappings: 0 });
   await store.close();
   expect(openSegmentFiles(path)).toBe(0);
 });

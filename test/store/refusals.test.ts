@@ -117,8 +117,7 @@ describe('a directory that cannot be made', () => {
 test('formatting again does not modify a crashed directory', async () => {
   const path = temporaryDirectory();
   const owner = { clusterId: 'one', nodeId: 1 };
-  await formatStore(path, owner);
-  const store = await openStore(path);
+  const store = await openStore(path, { ...owner, create: true });
   const log = await store.openLog('events', 0, { flush: 'none' });
   await log.append([{ value: 'x' }]);
   const image = join(temporaryDirectory(), 'image');

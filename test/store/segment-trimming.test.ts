@@ -8,7 +8,7 @@ import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../src/record/record
 import { temporaryDirectory } from '../temporary-directory.js';
 
 async function withLog(path: string, use: (log: Log) => Promise<void>): Promise<void> {
-  const store = await openStore(path, { create: true, journalFileBytes: 2 ** 22, reserveBytes: 0 });
+  const store = await openStore(path, { create: true, journalFileBytes: 2 ** 20, reserveBytes: 0 });
   try {
     await use(await store.openLog('t', 0, { segmentBytes: 2 ** 20, indexIntervalBytes: 4096 }));
   } finally {
@@ -68,7 +68,7 @@ test('an index of base offsets, as release 0.1.0 wrote it, serves every lookup w
 /** A closed directory with a compacted segment at offset 0. */
 async function taggedDirectory() {
   const path = temporaryDirectory();
-  const options = { create: true, journalFileBytes: 2 ** 22, reserveBytes: 0 };
+  const options = { create: true, journalFileBytes: 2 ** 20, reserveBytes: 0 };
   const open = async () => {
     const store = await openStore(path, options);
     return { store, log: await store.openLog('t', 0, { cleanup: 'compact', indexIntervalBytes: 4096 }) };

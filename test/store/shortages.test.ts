@@ -1,7 +1,9 @@
 // The store reports each kind of resource shortage correctly, and recovers from it automatically.
 import { execFile } from 'node:child_process';
 import { existsSync, statfsSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
+import timers from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -9,12 +11,6 @@ import { Trace } from '../../src/disk/trace.js';
 import { openStore } from '../../src/store/store.js';
 import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-
-// The waits for a file descriptor run 50 times as fast.
-vi.mock('node:timers/promises', async (original) => {
-  const timers = await original<typeof import('node:timers/promises')>();
-  return { ...timers, setTimeout: (ms: number) => timers.setTimeout(ms / 50) };
-});
 
 const MIB = 2 ** 20;
 const WAIT = { timeout: 60_000 };
@@ -34,8 +30,16 @@ async function openFilled(path: string, trace?: Trace) {
 }
 
 test('a directory sync waits for a file descriptor however long it takes, but not beyond close()', async () => {
+  // The waits for a file descriptor run 50 times as fast.
+  const sleep = timers.setTimeout;
+  const hurried = vi.spyOn(timers, 'setTimeout').mockImplementation((ms, ...rest) => sleep(ms / 50, ...rest));
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    hurried.mockRestore();
+    syncBuiltinESMExports();
+  });
   const trace = new Trace();
-  const { store, log } = await openFilled(temporaryDirectory(), trace);
+  const { store, log } = await openFilled(temporaryDirectory({ onDisk: false }), trace);
   const starve = () => trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['sync-begin'], path: 't-0' });
   await store.checkpoint();
   starve();
@@ -57,7 +61,7 @@ test('a directory sync waits for a file descriptor however long it takes, but no
 
 test('a journal that lacks a file descriptor reports that shortage, and does not release the disk reserve', async () => {
   const trace = new Trace();
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const { store, log } = await openFilled(path, trace);
   trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'], path: '.wal' });
   const appends: Promise<unknown>[] = [];
@@ -96,7 +100,7 @@ test.skipIf(noSmallDisk)(
 
 test('a process that is out of address space reports that shortage, and continues', async () => {
   const child = fileURLToPath(new URL('address-space-child.mjs', import.meta.url));
-  const { stdout } = await promisify(execFile)(process.execPath, [child, temporaryDirectory()]);
+  const { stdout } = await promisify(execFile)(process.execPath, [child, temporaryDirectory({ onDisk: false })]);
   expect(JSON.parse(stdout)).toEqual({
     refusals: [['DISK_FULL', 'address-space', true]],
     values: Array.from({ length: 8 }, (_, i) => `${i}`),

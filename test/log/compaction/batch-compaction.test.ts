@@ -89,82 +89,61 @@ function expectChain(input: readonly Buffer[], output: readonly Buffer[]): void 
   expect(epochs(output)).toEqual(epochs(input));
 }
 
+/** A compacted batch keeps its offsets, producer and codec, and gets a delete horizon for its tombstones. */
+async function expectHeaders(input: readonly Buffer[], output: readonly Buffer[]): Promise<void> {
+  const headers = new Map(input.map((batch) => [readBatchHeader(batch, 0).baseOffset, readBatchHeader(batch, 0)]));
+  for (const batch of output) {
+    const after = readBatchHeader(batch, 0);
+    const before = headers.get(after.baseOffset)!;
+    if (after.recordCount > 0) {
+      const { codec, producerId, producerEpoch, baseSequence, lastOffsetDelta, isControl } = before;
+      expect(after).toMatchObject({ codec, producerId, producerEpoch, baseSequence, lastOffsetDelta, isControl });
+      const records = after.isControl ? [] : await decodeBatchAsync(batch);
+      const hasTombstone = records.some(({ value }) => value === null);
+      expect(deleteHorizonAt(batch, 0)).toBe(hasTombstone ? NOW + RETENTION_MS : undefined);
+      if (records.length > 0 && producerId < 0)
+        expect(after.maxTimestamp).toBe(Math.max(...records.map(({ timestamp }) => timestamp)));
+    } else if (after.producerId >= 0) {
+      const { producerId, producerEpoch, baseSequence, lastOffsetDelta, maxTimestamp } = before;
+      expect(after).toMatchObject({ producerId, producerEpoch, baseSequence, lastOffsetDelta, maxTimestamp });
+      expect(batch.length).toBe(61);
+    } else {
+      expect(after).toMatchObject({ attributes: 0, baseTimestamp: -1, maxTimestamp: -1, baseSequence: -1 });
+    }
+  }
+}
+
+/** The last five batches of each producer keep their headers, even if all their records are removed. */
+function lastFive(batches: readonly Buffer[]) {
+  const found: { [producer: string]: string[] } = {};
+  for (const batch of batches) {
+    const { producerId, baseSequence, lastOffset } = readBatchHeader(batch, 0);
+    if (producerId < 0) continue;
+    found[producerId] = [...(found[producerId] ?? []), `${baseSequence} to ${lastOffset}`];
+  }
+  return Object.fromEntries(Object.entries(found).map(([id, list]) => [id, list.slice(-5)]));
+}
+
 const plans = fc.array(batchPlan, { minLength: 1, maxLength: 14 });
 
-test('compaction keeps the last record of every key unchanged, and every offset stays in a batch of its epoch', async () => {
+test("compaction keeps offsets, producers' headers and the last record of each key, and tombstones until their horizon", async () => {
   await fc.assert(
     fc.asyncProperty(plans, async (given) => {
       const input = (await makeBatches(given)).map(({ bytes }) => bytes);
-      const output = await compact(input);
-      expectChain(input, output);
-      expect(plain(await recordsOf(output))).toEqual(plain(lastOfKeys(await recordsOf(input), { tombstones: true })));
-    }),
-    { numRuns: sized(60, 150) },
-  );
-});
-
-test('a compacted batch keeps its offsets, producer and codec, and gets a delete horizon for its tombstones', async () => {
-  await fc.assert(
-    fc.asyncProperty(plans, async (given) => {
-      const input = (await makeBatches(given)).map(({ bytes }) => bytes);
-      const headers = new Map(input.map((batch) => [readBatchHeader(batch, 0).baseOffset, readBatchHeader(batch, 0)]));
-      for (const batch of await compact(input)) {
-        const after = readBatchHeader(batch, 0);
-        const before = headers.get(after.baseOffset)!;
-        if (after.recordCount > 0) {
-          const { codec, producerId, producerEpoch, baseSequence, lastOffsetDelta, isControl } = before;
-          expect(after).toMatchObject({ codec, producerId, producerEpoch, baseSequence, lastOffsetDelta, isControl });
-          const records = after.isControl ? [] : await decodeBatchAsync(batch);
-          const hasTombstone = records.some(({ value }) => value === null);
-          expect(deleteHorizonAt(batch, 0)).toBe(hasTombstone ? NOW + RETENTION_MS : undefined);
-          if (records.length > 0 && producerId < 0)
-            expect(after.maxTimestamp).toBe(Math.max(...records.map(({ timestamp }) => timestamp)));
-        } else if (after.producerId >= 0) {
-          const { producerId, producerEpoch, baseSequence, lastOffsetDelta, maxTimestamp } = before;
-          expect(after).toMatchObject({ producerId, producerEpoch, baseSequence, lastOffsetDelta, maxTimestamp });
-          expect(batch.length).toBe(61);
-        } else {
-          expect(after).toMatchObject({ attributes: 0, baseTimestamp: -1, maxTimestamp: -1, baseSequence: -1 });
-        }
-      }
-    }),
-    { numRuns: sized(35, 100) },
-  );
-});
-
-test('the last five batches of each producer keep their headers, even if all their records are removed', async () => {
-  await fc.assert(
-    fc.asyncProperty(plans, async (given) => {
-      const lastFive = (batches: readonly Buffer[]) => {
-        const found: { [producer: string]: string[] } = {};
-        for (const batch of batches) {
-          const { producerId, baseSequence, lastOffset } = readBatchHeader(batch, 0);
-          if (producerId < 0) continue;
-          found[producerId] = [...(found[producerId] ?? []), `${baseSequence} to ${lastOffset}`];
-        }
-        return Object.fromEntries(Object.entries(found).map(([id, list]) => [id, list.slice(-5)]));
-      };
-      const input = (await makeBatches(given)).map(({ bytes }) => bytes);
+      const records = await recordsOf(input);
       const once = await compact(input);
+      expectChain(input, once);
+      expect(plain(await recordsOf(once))).toEqual(plain(lastOfKeys(records, { tombstones: true })));
+      await expectHeaders(input, once);
       expect(lastFive(once)).toEqual(lastFive(input));
-      expect(lastFive(await compact(once))).toEqual(lastFive(input));
-    }),
-    { numRuns: sized(35, 100) },
-  );
-});
 
-test('tombstones stay until their horizon has passed, and are gone after it; a second pass changes nothing else', async () => {
-  await fc.assert(
-    fc.asyncProperty(plans, async (given) => {
-      const input = (await makeBatches(given)).map(({ bytes }) => bytes);
-      const once = await compact(input);
       const before = await compact(once, { now: NOW + RETENTION_MS - 1 });
       expect(Buffer.concat(before).equals(Buffer.concat(once))).toBe(true);
       const after = await compact(once, { now: NOW + RETENTION_MS });
       expectChain(input, after);
-      expect(plain(await recordsOf(after))).toEqual(plain(lastOfKeys(await recordsOf(input), { tombstones: false })));
+      expect(plain(await recordsOf(after))).toEqual(plain(lastOfKeys(records, { tombstones: false })));
     }),
-    { numRuns: sized(35, 100) },
+    { numRuns: sized(35, 150) },
   );
 });
 

@@ -20,7 +20,7 @@ const COUNT = Number(process.env['COMPACTION_RECORDS'] ?? sized(5000, 20_000));
 const KEYS = 1000;
 const PER_BATCH = 200;
 const RETENTION_MS = 3_600_000;
-const STORE = { create: true, checkpointIntervalMs: 3_600_000, journalFileBytes: 4 * MIB } as const;
+const STORE = { create: true, checkpointIntervalMs: 3_600_000, journalFileBytes: MIB / 4, reserveBytes: 0 } as const;
 const LOG = { segmentBytes: MIB, cleanup: 'compact', deleteRetentionMs: RETENTION_MS } as const;
 /** The calls of the disk interface that change something. */
 const CHANGES: ReadonlySet<keyof Disk> = new Set(['writeFile', 'replaceFile', 'replaceFiles', 'rename', 'removeFiles']);

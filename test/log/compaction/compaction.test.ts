@@ -112,12 +112,12 @@ test('a log is compacted automatically after a checkpoint, once half of it is di
   const log = await store.openLog('t', 0, COMPACT);
   const other = await store.openLog('u', 0, { segmentBytes: MIB });
   const model: Model = new Map();
-  await fill(log, model, 4_000);
-  await fill(other, new Map(), 4_000);
+  await fill(log, model, 2_400);
+  await fill(other, new Map(), 2_400);
   await store.checkpoint();
   await expect.poll(() => store.stats().compaction.passes).toBe(1);
-  expect((await recordsOf(log)).length).toBeLessThan(4_000);
-  expect(await recordsOf(other)).toHaveLength(4_000);
+  expect((await recordsOf(log)).length).toBeLessThan(2_400);
+  expect(await recordsOf(other)).toHaveLength(2_400);
   // The log is now below its dirty ratio, so another checkpoint starts no compaction.
   await store.checkpoint();
   expect(store.stats().compaction.passes).toBe(1);
@@ -228,7 +228,7 @@ test('appends, truncations and deletions go on while a log is compacted', async 
     const batch = batchOf([{ key, value }]);
     return log.appendProduced(batch, 0, batch.length, 1).baseOffset;
   };
-  for (let i = 0; i < 800; i++) append(`key ${i % 10}`, `${i} ${'x'.repeat(2800)}`);
+  for (let i = 0; i < 200; i++) append(`key ${i % 10}`, `${i} ${'x'.repeat(11_200)}`);
   await log.flush();
   log.advanceHighWatermark(log.end);
   const compacting = log.compact();
@@ -238,14 +238,14 @@ test('appends, truncations and deletions go on while a log is compacted', async 
     if (i % 2 === 0) log.truncate(cut + 1);
     await new Promise((resolve) => setImmediate(resolve));
   }
-  const deleting = log.deleteBefore(400);
+  const deleting = log.deleteBefore(100);
   expect(['complete', 'interrupted']).toContain((await compacting).end);
   await deleting;
   await log.flush();
   log.advanceHighWatermark(log.end);
   await log.compact();
   const records = await recordsOf(log);
-  expect(records.slice(0, 10).map(({ offset }) => offset)).toEqual(Array.from({ length: 10 }, (_, i) => 790 + i));
+  expect(records.slice(0, 10).map(({ offset }) => offset)).toEqual(Array.from({ length: 10 }, (_, i) => 190 + i));
   expect(String(records.at(-1)!.value)).toBe('49 again');
   expect(records).toHaveLength(11);
   await store.close();
@@ -256,7 +256,7 @@ test('closing the store interrupts a compaction, loses no record, and leaves no 
   const store = await openStore(path, { ...STORE, compactionBytesPerSecond: 1_000_000 });
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
-  await fill(log, model, 4_000);
+  await fill(log, model, 2_400);
   const compacting = log.compact();
   await store.close();
   expect((await compacting).end).toBe('interrupted');
@@ -307,7 +307,7 @@ test('a crash after the swap restores no removed record', async () => {
   const store = await openStore(path, STORE);
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
-  await fill(log, model, 4_000);
+  await fill(log, model, 2_400);
   await log.compact();
   await fill(log, model, 40);
   const image = crashImage(path);

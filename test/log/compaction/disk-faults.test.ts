@@ -139,7 +139,7 @@ describe('compaction on a full disk', () => {
 
   const FILE_SYSTEMS = [
     { name: 'tmpfs', skip: noSmallDisk, mount: () => smallDisk(16 * MIB) },
-    { name: 'ext4', skip: noExt4, mount: () => smallExt4(40 * MIB) },
+    { name: 'ext4', skip: noExt4, mount: () => smallExt4(20 * MIB) },
   ];
 
   for (const { name, skip, mount } of FILE_SYSTEMS) {
@@ -223,7 +223,7 @@ describe('compaction on a full disk', () => {
       let log = await store.openLog('t', 0, { segmentBytes: 12 * MIB });
       // The first removable record (key `twice`) lies beyond the first two chunks that compaction writes.
       for (let i = 0; i < 200; i++) await log.append([{ key: i === 190 ? 'twice' : `key ${i}`, value: value(i) }]);
-      while (log.end < 300) await log.append([{ key: 'twice', value: value(log.end) }]);
+      while (log.end < 205) await log.append([{ key: 'twice', value: value(log.end) }]);
       await log.close();
       log = await store.openLog('t', 0, { segmentBytes: 12 * MIB, cleanup: 'compact' });
       const before = await valuesOf(log);

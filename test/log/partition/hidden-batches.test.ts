@@ -12,7 +12,7 @@ import { openStore } from '../../../src/store/store.js';
 import { crashImage, journalRecords, temporaryDirectory } from '../crash-image.js';
 
 const MIB = 1024 * 1024;
-const STORE = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
+const STORE = { create: true, journalFileBytes: MIB / 4, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
 
 async function open(path = temporaryDirectory(), more = {}) {
   const store = await openStore(path, { ...STORE, ...more });

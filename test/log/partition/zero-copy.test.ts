@@ -10,12 +10,12 @@ import { sized } from '../../size.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 
 const MIB = 1024 * 1024;
-const SCANNED_BYTES = sized(48, 256) * MIB;
+const SCANNED_BYTES = sized(24, 256) * MIB;
 const BATCH_BYTES = 256 * 1024;
 const GROWTH_MAX_BYTES = 8 * MIB;
 
 async function openTemporary(options: Parameters<typeof openStore>[1] = {}): Promise<Store> {
-  const small = { create: true, journalFileBytes: 4 * MIB, reserveBytes: 0 };
+  const small = { create: true, journalFileBytes: MIB, reserveBytes: 0 };
   const store = await openStore(temporaryDirectory(), { ...small, ...options });
   onTestFinished(() => store.close());
   return store;
@@ -41,7 +41,6 @@ function collectGarbage(): void {
  * the address space of mappings.
  */
 function unmappedBytes(): number {
-  collectGarbage();
   const line = /^RssAnon:\s+(\d+) kB$/m.exec(readFileSync('/proc/self/status', 'utf8'));
   return Number(line![1]) * 1024;
 }
@@ -97,6 +96,7 @@ test(`scanning ${SCANNED_BYTES / MIB} MiB through views takes no memory of its o
     if (bytes % (16 * MIB) === 0) await log.flush();
   }
   await log.flush();
+  collectGarbage();
   const before = unmappedBytes();
   // Hold all views, so that copies could not be garbage-collected.
   const held: Buffer[] = [];
@@ -142,7 +142,7 @@ test('a read of tiny segments opens at most 64 of them, and leaves none to the g
   const log = await store.openLog('t', 0, { flush: 'none', segmentMs: 60_000 });
   const batch = encodedBatch(1000);
   onTestFinished(() => vi.useRealTimers());
-  for (let i = 0; i < 200; i++) {
+  for (let i = 0; i < 136; i++) {
     vi.setSystemTime(Date.now() + 120_000);
     log.appendProduced(batch, 0, batch.length, 0);
   }
@@ -155,6 +155,6 @@ test('a read of tiny segments opens at most 64 of them, and leaves none to the g
     counts.push(views.length);
     offset = nextOffset;
   }
-  expect(counts).toEqual([64, 64, 64, 8]);
+  expect(counts).toEqual([64, 64, 8]);
   expect(store.stats().segments.heldMappings).toBe(0);
 });

@@ -10,12 +10,13 @@ import { decodeSnapshot, encodeSnapshot } from '../../../src/log/producers/produ
 import { ProducerState } from '../../../src/log/producers/producer-state.js';
 import { openStore, type Store } from '../../../src/store/store.js';
 import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
+import { sized } from '../../size.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing } from '../failing-disk.js';
 import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
-const STORE = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
+const STORE = { create: true, journalFileBytes: MIB / 4, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
 const FILLER = 400_000;
 
 interface Opened {
@@ -163,21 +164,22 @@ describe('a snapshot', () => {
     }
   });
 
-  test.each([
-    ['is gone', (file: string) => rmSync(file)],
-    ['is empty', (file: string) => writeFileSync(file, '')],
-    ['is cut short', (file: string) => writeFileSync(file, readFileSync(file).subarray(0, 60))],
-    [
-      'has a byte too many',
-      (file: string) => writeFileSync(file, Buffer.concat([readFileSync(file), Buffer.from('x')])),
-    ],
-    ['has another version', (file: string) => flip(file, 1)],
-    ['has another checksum', (file: string) => flip(file, 3)],
-    ['names another producer', (file: string) => flip(file, 17)],
-    ['names another sequence', (file: string) => flip(file, 22)],
-    ['has another trailer', (file: string) => flip(file, readFileSync(file).length - 30)],
-    ['is that of another offset', (file: string) => copyFileSync(filesBeside(file)[0]!, file)],
-  ])('that %s makes opening go further back, to the same state', async (_, damage) => {
+  const DAMAGES = [
+    ['is gone', (file) => rmSync(file)],
+    ['has a byte too many', (file) => writeFileSync(file, Buffer.concat([readFileSync(file), Buffer.from('x')]))],
+    ['names another sequence', (file) => flip(file, 22)],
+    ['is that of another offset', (file) => copyFileSync(filesBeside(file)[0]!, file)],
+    // The round trip above shows that these fail to decode too.
+    ['is empty', (file) => writeFileSync(file, '')],
+    ['is cut short', (file) => writeFileSync(file, readFileSync(file).subarray(0, 60))],
+    ['has another version', (file) => flip(file, 1)],
+    ['has another checksum', (file) => flip(file, 3)],
+    ['names another producer', (file) => flip(file, 17)],
+    ['has another trailer', (file) => flip(file, readFileSync(file).length - 30)],
+  ];
+  const chosen = sized(DAMAGES.slice(0, 4), DAMAGES);
+
+  test.each(chosen)('that %s makes opening go further back, to the same state', async (_, damage) => {
     const newest = closedStore();
     damage(filesOf(newest, '.snapshot')[1]!);
     await expectAnswers(newest);

@@ -24,7 +24,7 @@ import { Faults, openFailing } from '../failing-disk.js';
 import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
-const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
+const OPTIONS = { create: true, journalFileBytes: MIB / 4, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB, replicated: true, topicId: '00112233445566778899aabbccddeeff' };
 const RECORDS = 700;
 const PRODUCER = 7;

@@ -12,7 +12,7 @@ import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { storeTemplate } from '../store-template.js';
 
 const MIB = 1024 * 1024;
-const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
+const OPTIONS = { create: true, journalFileBytes: MIB / 4, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB };
 const RECORD_BYTES = 20_000;
 
@@ -23,10 +23,10 @@ async function append(log: Log, count: number): Promise<void> {
   await Promise.all(all);
 }
 
-/** A closed store whose log t-0 has four sealed segments and an active one. */
+/** A closed store whose log t-0 has three sealed segments and an active one. */
 const closedStore = storeTemplate(async (path) => {
   const { store, log } = await open(path);
-  await append(log, 220);
+  await append(log, 160);
   await store.close();
 });
 
@@ -49,7 +49,7 @@ async function readable(log: Log): Promise<number[]> {
   for (let offset = log.start; offset < log.end; offset++) {
     try {
       const { records } = await log.read(offset, { maxBytes: 1 });
-      assert.equal(Number.parseInt(String(records[0]!.value), 10), offset);
+      assert.equal(Number.parseInt(records[0]!.value!.toString('latin1', 0, 10), 10), offset);
       offsets.push(offset);
     } catch (error) {
       expect(error).toMatchObject({ code: 'CORRUPT_LOG' });
@@ -105,8 +105,7 @@ test.each([
   const size = batchSizeAt(readFileSync(file), 0);
   const base = Number.parseInt(file.split('/').at(-1)!, 10);
   change(file, 20 * size + at);
-  const before = readFileSync(file);
-  let { store, log } = await open(path);
+  const { store, log } = await open(path);
   const { damaged } = await log.verify();
   expect(damaged).toEqual([
     {
@@ -124,22 +123,10 @@ test.each([
   expect(await readable(log)).toEqual(without(log, base + 20));
   // Known damage is not reported again.
   expect((await log.verify()).damaged).toEqual([]);
-  await append(log, 10);
-  await store.checkpoint();
-  const image = crashImage(path);
   await store.close();
-  expect(readFileSync(file).equals(before)).toBe(true);
-
-  for (const again of [path, image]) {
-    ({ store, log } = await open(again));
-    expect(log.recovery.damaged).toEqual(damaged);
-    expect(await readable(log)).toEqual(without(log, base + 20));
-    expect((await log.verify()).damaged).toEqual([]);
-    await store.close();
-  }
 });
 
-test('one verification finds damage in several places', async () => {
+test('one verification finds damage in several places, which stays known after a close or a crash', async () => {
   const path = closedStore();
   const logs = files(path, '.log');
   const size = batchSizeAt(readFileSync(logs[0]!), 0);
@@ -148,13 +135,26 @@ test('one verification finds damage in several places', async () => {
   change(logs[0]!, 3 * size + 70);
   change(logs[0]!, 4 * size + 70);
   change(logs[2]!, 30 * size + 3000);
-  const { store, log } = await open(path);
+  const before = readFileSync(logs[0]!);
+  let { store, log } = await open(path);
   const { damaged } = await log.verify();
   expect(damaged.map(({ position }) => position / size)).toEqual([0, 3, 4, 30]);
   expect(await readable(log)).toEqual(without(log, 0, 3, 4, base + 30));
   const { views, nextOffset } = log.viewsFrom(1, MIB);
   expect([views.length, nextOffset]).toEqual([1, 3]);
+  await append(log, 10);
+  await store.checkpoint();
+  const image = crashImage(path);
   await store.close();
+  expect(readFileSync(logs[0]!).equals(before)).toBe(true);
+
+  for (const again of [path, image]) {
+    ({ store, log } = await open(again));
+    expect(log.recovery.damaged).toEqual(damaged);
+    expect(await readable(log)).toEqual(without(log, 0, 3, 4, base + 30));
+    expect((await log.verify()).damaged).toEqual([]);
+    await store.close();
+  }
 });
 
 test('the seal reveals a segment whose bytes were replaced by those of another log', async () => {

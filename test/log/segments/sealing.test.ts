@@ -7,6 +7,7 @@ import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
 import { Segment } from '../../../src/segment/segment.js';
 import { openStore } from '../../../src/store/store.js';
+import { sized } from '../../size.js';
 import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
 import { replicateRecords } from '../replicated-records.js';
 
@@ -64,17 +65,23 @@ const HISTORIES = [
   ['a crash and a restart', (replica) => crash(replica).then(restart)],
 ];
 
-test.for(HISTORIES)('sealing a segment that rolled after %s reads nothing', async ([, history]) => {
-  const replica = await history(await nearlyFull());
-  await appendTo(replica.log, 41);
-  expect(await seal(replica)).toBe(0);
-});
+test.for(sized([HISTORIES[0], HISTORIES[3]], HISTORIES))(
+  'sealing a segment that rolled after %s reads nothing',
+  async ([, history]) => {
+    const replica = await history(await nearlyFull());
+    await appendTo(replica.log, 41);
+    expect(await seal(replica)).toBe(0);
+  },
+);
 
-test.for(HISTORIES)('sealing after %s and a truncation reads from the last 4 MiB boundary', async ([, history]) => {
-  const replica = await history(await nearlyFull());
-  replica.log.truncate(19);
-  expect(await seal(replica)).toBe(3);
-});
+test.for(sized([HISTORIES[1], HISTORIES[2]], HISTORIES))(
+  'sealing after %s and a truncation reads from the last 4 MiB boundary',
+  async ([, history]) => {
+    const replica = await history(await nearlyFull());
+    replica.log.truncate(19);
+    expect(await seal(replica)).toBe(3);
+  },
+);
 
 test('a segment that rolled just before a crash is read only by recovery, and not again for its seal', async () => {
   const replica = await nearlyFull();

@@ -21,9 +21,9 @@ import { storeTemplate } from '../store-template.js';
 const MIB = 1024 * 1024;
 const OPTIONS = {
   create: true,
-  journalFileBytes: MIB,
+  journalFileBytes: MIB / 4,
   journalMaxBytes: 64 * MIB,
-  reserveBytes: 16 * MIB,
+  reserveBytes: 0,
   checkpointIntervalMs: 3_600_000,
 };
 const LOG_OPTIONS = { segmentBytes: MIB };
@@ -43,8 +43,8 @@ async function append(log: Log, batches: number): Promise<void> {
   await Promise.all(all);
 }
 
-async function expectAllReadable(log: Log): Promise<void> {
-  for (let offset = log.start; offset < log.end; offset += 7) {
+async function expectAllReadable(log: Log, from = log.start, to = log.end): Promise<void> {
+  for (let offset = from; offset < to; offset += 7) {
     const { records } = await log.read(offset, { maxBytes: 1 });
     assert.equal(records[0]?.offset, offset);
     assert.equal(Number.parseInt(String(records[0]!.value), 10), offset);
@@ -193,14 +193,14 @@ test.each(['.index', '.timeindex'])('a missing or corrupted %s file is never tru
   for (const damage of damages) {
     if (damage === undefined) rmSync(file);
     else writeFileSync(file, damage);
-    const store = await openStore(pristine, { ...OPTIONS, reserveBytes: 0 });
+    const store = await openStore(pristine, OPTIONS);
     const log = await store.openLog('t', 0, LOG_OPTIONS);
-    // Read synchronously, without loading anything first.
-    for (let offset = 0; offset < log.end; offset += 31) {
+    // Read synchronously, without loading anything first. The file's segment holds offsets 100 to 199.
+    for (let offset = 93; offset < 210; offset += 31) {
       const { views } = log.viewsFrom(offset, 1);
       expect(views[0]!.readUInt32BE(4)).toBe(offset - (offset % 10));
     }
-    await expectAllReadable(log);
+    await expectAllReadable(log, 98, 210);
     await store.close();
     writeFileSync(file, bytes);
   }

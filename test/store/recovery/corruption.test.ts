@@ -48,12 +48,12 @@ describe('checkpoint corrupted after a crash', () => {
   }
 
   test('the previous checkpoint is usable right after an unclean opening', async () => {
-    const crashed = await appendAll(temporaryDirectory(), 4);
+    const crashed = await appendAll(temporaryDirectory({ onDisk: false }), 4);
     expect(await endOf(rot(await appendAll(crashed, 2)))).toBe(6);
   });
 
   test('the previous checkpoint is usable after a clean opening that reuses journal files', async () => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     await appendAll(path, 40);
     expect(await endOf(rot(await appendAll(path, 40)))).toBe(80);
   });
@@ -93,7 +93,7 @@ describe('corrupted epoch after the durable mark', () => {
    * Returns the kill -9 image of a replicated log in term 3: durable up to offset 2, followed by a batch of `epoch`.
    */
   async function killed(flush: 'sync' | 'async', epoch: number): Promise<string> {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await openStore(path, { create: true });
     const log = await store.openLog('t', 0, { replicated: true, flush });
     await new Promise<void>((resolve) => log.saveHardState({ term: TERM, vote: 1 }, resolve));
@@ -155,7 +155,7 @@ describe('wrong epoch at the log start', () => {
     ['in', 3],
     ['behind', 10],
   ])('a corrupted epoch is detected when the log starts %s its batch', async (_where, start) => {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     let store = await openStore(path, OPTIONS);
     let log = await store.openLog('t', 0, { segmentBytes: MIB });
     for (let i = 0; i < 3; i++) {
@@ -184,7 +184,7 @@ describe('wrong epoch in the active segment', () => {
 
   /** Returns a store that was not closed cleanly, with three durable batches in a segment that `change` modifies. */
   async function damagedStore(change: (bytes: Buffer, second: number) => void): Promise<[path: string, size: number]> {
-    const path = temporaryDirectory();
+    const path = temporaryDirectory({ onDisk: false });
     const store = await openStore(path, OPTIONS);
     const log = await store.openLog('t', 0);
     for (const timestamp of [1000, 2000, 3000]) await log.append([{ value: 'x', timestamp }]);

@@ -24,7 +24,7 @@ test.each(['sync', 'async', 'none'] as const)(
   'a store opens after a crash although a checkpoint fell between appends that share one journal record (flush %s)',
   async (flush) => {
     for (let round = 0; round < 4; round++) {
-      const directory = `${temporaryDirectory()}/store`;
+      const directory = temporaryDirectory({ onDisk: false });
       const store = await openStore(directory, OPTIONS);
       const log = await store.openLog('events', 0, { flush });
       const appends: Promise<unknown>[] = [];

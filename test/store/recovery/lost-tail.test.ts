@@ -11,7 +11,7 @@ import { Faults, openFailing } from '../../log/failing-disk.js';
 
 const TERM = 3;
 const VALUE_BYTES = 16 * 1024;
-const STORE = { create: true, journalFileBytes: 2 ** 19, checkpointIntervalMs: 3_600_000, directMarkMaxMs: 10_000 };
+const STORE = { create: true, journalFileBytes: 2 ** 17, checkpointIntervalMs: 3_600_000, directMarkMaxMs: 10_000 };
 
 /** Opens a replica with a saved term. Its idle checks run only when the test says so. */
 async function replica(flush = 'none', options = {}, path = temporaryDirectory({ onDisk: false })) {

@@ -9,15 +9,15 @@ import { openStore, type Store } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
 import { Faults, openFailing, pathText } from '../../log/failing-disk.js';
 
-const PARTITIONS = Array.from({ length: PARALLEL_SMALL_LOGS + 4 }, (_, partition) => partition);
+const PARTITIONS = [0, 1, 2];
 const OPTIONS = { journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 };
 
 /** Each log has one record that a checkpoint covers, and one that only the journal does. */
-async function directoryAfter(end: 'close' | 'kill'): Promise<string> {
+async function directoryAfter(end: 'close' | 'kill', partitions = PARTITIONS): Promise<string> {
   const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, { ...OPTIONS, create: true });
   onTestFinished(() => store.close());
-  const logs = await Promise.all(PARTITIONS.map((partition) => store.openLog('t', partition)));
+  const logs = await Promise.all(partitions.map((partition) => store.openLog('t', partition)));
   await Promise.all(logs.map((log) => log.append([{ value: 'first' }])));
   await store.checkpoint();
   await Promise.all(logs.map((log) => log.append([{ value: 'second' }])));
@@ -26,9 +26,9 @@ async function directoryAfter(end: 'close' | 'kill'): Promise<string> {
   return path;
 }
 
-async function openLogs(store: Store): Promise<void> {
+async function openLogs(store: Store, partitions = PARTITIONS): Promise<void> {
   onTestFinished(() => store.close());
-  for (const partition of PARTITIONS) expect((await store.openLog('t', partition)).end).toBe(2);
+  for (const partition of partitions) expect((await store.openLog('t', partition)).end).toBe(2);
 }
 
 /** Counts the disk calls of an opening by partition, then by method. */
@@ -56,12 +56,13 @@ test('after a kill, opening a log takes one directory listing, one write and two
 });
 
 test('recovery syncs a segment once, also when there are more logs than files may stay open', async () => {
-  const path = await directoryAfter('kill');
+  const many = [...Array(PARALLEL_SMALL_LOGS + 4).keys()];
+  const path = await directoryAfter('kill', many);
   const trace = new Trace();
   // Allow fewer open files than there are logs, but as many as are recovered concurrently.
-  await openLogs(await openStore(path, { ...OPTIONS, maxOpenFiles: PARALLEL_SMALL_LOGS, trace }));
+  await openLogs(await openStore(path, { ...OPTIONS, maxOpenFiles: PARALLEL_SMALL_LOGS, trace }), many);
   const synced = trace.take().filter((event) => event.kind === 'sync-begin' && event.path.endsWith('.log'));
-  expect(synced).toHaveLength(PARTITIONS.length);
+  expect(synced).toHaveLength(many.length);
 });
 
 test('recovery lists a directory again after renaming a file in it', async () => {

@@ -2,10 +2,10 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { openStore } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { batchSizeAt, stampBatch } from '../../../src/record/record-batch.js';
 import { parsePartitionDirectory } from '../../../src/segment/file-names.js';
+import { openStore } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
 
 const MIB = 1024 * 1024;
@@ -31,7 +31,7 @@ function lengthOf(segment: Buffer): number {
 }
 
 test('after a clean stop, the report shows no work, and the durable mark is at the log end', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0);
   await log.append([{ value: 'a' }]);
@@ -61,7 +61,7 @@ test('after a clean stop, the report shows no work, and the durable mark is at t
 });
 
 test('after a crash, the report shows what was replayed, kept and truncated, and where', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0);
   for (let i = 0; i < 5; i++) await log.append([{ value: `value ${i}` }]);
@@ -107,7 +107,7 @@ test('after a crash, the report shows what was replayed, kept and truncated, and
 });
 
 test('a damaged range is reported with its start and end', async () => {
-  const path = temporaryDirectory();
+  const path = temporaryDirectory({ onDisk: false });
   const store = await openStore(path, OPTIONS);
   const log = await store.openLog('t', 0);
   for (let i = 0; i < 3; i++) await log.append([{ value: `value ${i}` }]);

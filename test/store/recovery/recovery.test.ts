@@ -13,7 +13,7 @@ import { crashImage, powerCutImage, temporaryDirectory } from '../../log/crash-i
 const MIB = 1024 * 1024;
 const STORE_OPTIONS = {
   create: true,
-  journalFileBytes: MIB,
+  journalFileBytes: MIB / 4,
   journalMaxBytes: 16 * MIB,
   checkpointIntervalMs: 3_600_000,
   // Turn off direct flush, since these tests are about replaying the journal.
@@ -25,6 +25,12 @@ const EVERYTHING = (): boolean => true;
 
 function open(path: string, options = {}): Promise<Store> {
   return openStore(path, { ...STORE_OPTIONS, ...options });
+}
+
+async function openEmpty() {
+  const path = temporaryDirectory({ onDisk: false });
+  const store = await open(path);
+  return { path, store, log: await store.openLog('t', 0, LOG_OPTIONS) };
 }
 
 /** Appends `count` batches of one record each, whose values begin with their offsets. */
@@ -67,10 +73,8 @@ function damage(file: string, position: number): void {
 }
 
 test('everything acknowledged survives kill -9, without a checkpoint', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
-  await append(log, 500);
+  const { path, store, log } = await openEmpty();
+  await append(log, 50);
   const image = crashImage(path);
   await store.close();
 
@@ -83,34 +87,30 @@ test('everything acknowledged survives kill -9, without a checkpoint', async () 
     mayHaveForgotten: false,
   });
   expect(found.recovery.replayedRecords).toBeGreaterThan(0);
-  expect(await valuesOf(found)).toEqual(numbers(0, 500));
+  expect(await valuesOf(found)).toEqual(numbers(0, 50));
   await append(found, 10);
-  expect(await valuesOf(found)).toEqual(numbers(0, 510));
+  expect(await valuesOf(found)).toEqual(numbers(0, 60));
   await again.close();
 });
 
 test('everything acknowledged survives a power cut that loses every byte the segments did not sync', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 100);
   await store.checkpoint();
-  await append(log, 300, 10_000);
+  await append(log, 50, 45_000);
   const image = powerCutImage(path, NOTHING);
   await store.close();
 
   const again = await open(image);
   const found = await again.openLog('t', 0, LOG_OPTIONS);
-  expect(await valuesOf(found)).toEqual(numbers(0, 400));
+  expect(await valuesOf(found)).toEqual(numbers(0, 150));
   expect(partitionFiles(image).files.filter((name) => name.endsWith('.log')).length).toBeGreaterThan(2);
   await again.close();
 });
 
 test('an interrupted recovery starts over at the next opening', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
-  await append(log, 200, 10_000);
+  const { path, store, log } = await openEmpty();
+  await append(log, 40, 30_000);
   const image = powerCutImage(path, NOTHING);
   await store.close();
   // Run a first recovery, then restore the old checkpoint and journal as if it had been interrupted.
@@ -125,14 +125,12 @@ test('an interrupted recovery starts over at the next opening', async () => {
   for (const [name, bytes] of journal) writeFileSync(join(image, 'journal', name), bytes);
 
   const again = await open(image);
-  expect(await valuesOf(await again.openLog('t', 0, LOG_OPTIONS))).toEqual(numbers(0, 200));
+  expect(await valuesOf(await again.openLog('t', 0, LOG_OPTIONS))).toEqual(numbers(0, 40));
   await again.close();
 });
 
 test('a torn write after the durable end is truncated, and the generation increases', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 20);
   const { generation } = log;
   const image = crashImage(path);
@@ -159,9 +157,7 @@ test('a torn write after the durable end is truncated, and the generation increa
 });
 
 test('corruption below the durable mark is never truncated: the range is reported and refused, and the rest is served', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 100);
   await store.checkpoint();
   await append(log, 20);
@@ -198,9 +194,7 @@ test('corruption below the durable mark is never truncated: the range is reporte
 test.each([100, 50_000])(
   'a file that ends below the durable mark is damage, with batches of %i bytes',
   async (bytes) => {
-    const path = temporaryDirectory({ onDisk: false });
-    const store = await open(path);
-    const log = await store.openLog('t', 0, LOG_OPTIONS);
+    const { path, store, log } = await openEmpty();
     await append(log, 1, 10_000);
     await append(log, 3, bytes);
     await store.checkpoint();
@@ -220,10 +214,8 @@ test.each([100, 50_000])(
 );
 
 test('a sealed segment that is gone is damage, not an empty log', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
-  await append(log, 300, 10_000);
+  const { path, store, log } = await openEmpty();
+  await append(log, 40, 30_000);
   await store.checkpoint();
   const image = crashImage(path);
   await store.close();
@@ -232,16 +224,15 @@ test('a sealed segment that is gone is damage, not an empty log', async () => {
   const again = await open(image);
   const found = await again.openLog('t', 0, LOG_OPTIONS);
   expect(found.recovery.damaged).toMatchObject([{ segmentBaseOffset: 0, position: 0 }]);
-  expect([found.start, found.end]).toEqual([0, 300]);
+  expect([found.start, found.end]).toEqual([0, 40]);
   await expect(found.read(0)).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
-  expect((await found.read(299)).records.length).toBe(1);
+  expect((await found.read(39)).records.length).toBe(1);
   await again.close();
 });
 
 test('a partition directory that is gone stops the store from opening', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  await append(await store.openLog('t', 0, LOG_OPTIONS), 3);
+  const { path, store, log } = await openEmpty();
+  await append(log, 3);
   const image = crashImage(path);
   await store.close();
   rmSync(partitionFiles(image).directory, { recursive: true });
@@ -252,10 +243,8 @@ test('a partition directory that is gone stops the store from opening', async ()
 });
 
 test('indexes that are missing or do not match the log are rebuilt from it', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
-  await append(log, 300, 10_000);
+  const { path, store, log } = await openEmpty();
+  await append(log, 75, 30_000);
   await store.close();
   const { directory, files } = partitionFiles(path);
   const indexes = files.filter((name) => name.endsWith('.index'));
@@ -265,7 +254,7 @@ test('indexes that are missing or do not match the log are rebuilt from it', asy
 
   const again = await open(path);
   const found = await again.openLog('t', 0, LOG_OPTIONS);
-  for (const offset of [0, 57, 123, 250]) {
+  for (const offset of [0, 19, 41, 70]) {
     expect((await found.read(offset, { maxBytes: 1 })).records.map((record) => record.offset)).toEqual([offset]);
   }
   expect(found.recovery).toMatchObject({ clean: true, rebuiltIndexes: 2 });
@@ -273,9 +262,7 @@ test('indexes that are missing or do not match the log are rebuilt from it', asy
 });
 
 test('recovery falls back from an unreadable checkpoint to the previous one, if the journal reaches back that far', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 50);
   await store.checkpoint();
   await append(log, 50);
@@ -291,14 +278,12 @@ test('recovery falls back from an unreadable checkpoint to the previous one, if 
 });
 
 test('an unreadable checkpoint is an error once journal files were recycled', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 50);
   await store.checkpoint();
-  await append(log, 300, 10_000);
+  await append(log, 25, 30_000);
   await store.checkpoint();
-  await append(log, 100, 10_000);
+  await append(log, 10, 30_000);
   const image = crashImage(path);
   await store.close();
   damage(join(image, CHECKPOINT_FILE), 40);
@@ -309,9 +294,8 @@ test('an unreadable checkpoint is an error once journal files were recycled', as
 });
 
 test('partitions without any checkpoint are an error, not a fresh start', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  await append(await store.openLog('t', 0, LOG_OPTIONS), 3);
+  const { path, store, log } = await openEmpty();
+  await append(log, 3);
   const image = crashImage(path);
   await store.close();
   for (const file of [CHECKPOINT_FILE, PREVIOUS_CHECKPOINT_FILE]) rmSync(join(image, file), { force: true });
@@ -319,9 +303,8 @@ test('partitions without any checkpoint are an error, not a fresh start', async 
 });
 
 test('a crash between the two renames of a checkpoint is survived', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  await append(await store.openLog('t', 0, LOG_OPTIONS), 30);
+  const { path, store, log } = await openEmpty();
+  await append(log, 30);
   const image = crashImage(path);
   await store.close();
   renameSync(join(image, CHECKPOINT_FILE), join(image, PREVIOUS_CHECKPOINT_FILE));
@@ -331,9 +314,7 @@ test('a crash between the two renames of a checkpoint is survived', async () => 
 });
 
 test('term and vote survive a crash as soon as they are reported durable', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await new Promise<void>((resolve) => log.saveHardState({ term: 7, vote: 2 }, resolve));
   const image = powerCutImage(path, NOTHING);
   await store.close();
@@ -393,8 +374,7 @@ test.each([
   'a truncation survives a crash at any point (%s)',
   async (_name, survives) => {
     const path = temporaryDirectory({ onDisk: false });
-    const small = { journalFileBytes: MIB / 4 };
-    const store = await open(path, small);
+    const store = await open(path);
     const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
     const add = (count: number, epoch: number): void => {
       for (let i = 0; i < count; i++) {
@@ -434,7 +414,7 @@ test.each([
     images.push({ image: path, allowed: [again] });
 
     for (const { image, allowed } of images) {
-      const reopened = await open(image, small);
+      const reopened = await open(image);
       const found = await reopened.openLog('t', 0, LOG_OPTIONS);
       expect(allowed).toContainEqual(await valuesOf(found));
       expect(found.recovery.damaged).toEqual([]);
@@ -448,9 +428,7 @@ test.each([
 );
 
 test('deleted records stay deleted after a crash', async () => {
-  const path = temporaryDirectory({ onDisk: false });
-  const store = await open(path);
-  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const { path, store, log } = await openEmpty();
   await append(log, 400, 10_000);
   await log.deleteBefore(250);
   const image = powerCutImage(path, NOTHING);

@@ -11,9 +11,9 @@ import { lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';
 import { sized } from '../../size.js';
 import { CompactedReplica, firstWord } from './compacted-replica.js';
 
-const runs = Number(process.env['COMPACTED_RUNS'] ?? sized(3, 8));
-// Seeds 8 to 10 cover both retentions, damage on all three replicas at once, and a refused repair.
-const firstSeed = Number(process.env['COMPACTED_SEED'] ?? sized(8, 1));
+const runs = Number(process.env['COMPACTED_RUNS'] ?? sized(2, 8));
+// Seeds 9 and 10 cover both retentions, damage on all three replicas at once, and a refused repair.
+const firstSeed = Number(process.env['COMPACTED_SEED'] ?? sized(9, 1));
 const STEPS = 60;
 const KEYS = 12;
 const DAY_MS = 86_400_000;
@@ -133,22 +133,23 @@ function written(keys: readonly string[], isDeleted: (offset: number) => boolean
 
 /** Key `a` is written at offset 0 and deleted at offset 60. Every other record has a unique key. */
 const DELETED_LATER = written(
-  Array.from({ length: 200 }, (_, i) => (i === 0 || i === 60 ? 'a' : `${i}`)),
+  Array.from({ length: 110 }, (_, i) => (i === 0 || i === 60 ? 'a' : `${i}`)),
   (offset) => offset === 60,
 );
 
-async function pair(clock: { now: number; deleteRetentionMs: number }): Promise<[CompactedReplica, CompactedReplica]> {
-  const both = [new CompactedReplica(1, clock), new CompactedReplica(2, clock)] as const;
-  for (const replica of both) {
+async function pair() {
+  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
+  const filled = async (id: number) => {
+    const replica = new CompactedReplica(id, clock);
     await replica.open();
     await replica.append(DELETED_LATER);
-  }
-  return [...both];
+    return replica;
+  };
+  return { clock, filled, rotten: await filled(1), peer: await filled(2) };
 }
 
 test('repair data from a peer is refused if it comes without a tombstone that is needed here', async () => {
-  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
-  const [rotten, peer] = await pair(clock);
+  const { clock, filled, rotten, peer } = await pair();
   await peer.log.compact();
   clock.now += 2000;
   // This pass removes the tombstone, the peer's last trace of the key.
@@ -157,16 +158,12 @@ test('repair data from a peer is refused if it comes without a tombstone that is
   expect(await rotten.mend([peer])).toMatch(/removed tombstones whose keys may still have older records on this node/);
   expect((await rotten.log.read(0, { maxBytes: 1 })).records[0]).toMatchObject({ offset: 0 });
   // An uncompacted peer can do the repair.
-  const other = new CompactedReplica(3, clock);
-  await other.open();
-  await other.append(DELETED_LATER);
-  expect(await rotten.mend([peer, other])).toBe(undefined);
+  expect(await rotten.mend([peer, await filled(3)])).toBe(undefined);
   expect((await rotten.fold()).has('a')).toBe(false);
 });
 
 test('repair data with a deleted record is refused once its local tombstone has been removed', async () => {
-  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
-  const [rotten, peer] = await pair(clock);
+  const { clock, rotten, peer } = await pair();
   await rotten.log.compact();
   clock.now += 2000;
   await rotten.log.compact();
@@ -178,8 +175,7 @@ test('repair data with a deleted record is refused once its local tombstone has 
 });
 
 test('repair data that a peer had not compacted yet is compacted here before tombstones are removed', async () => {
-  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
-  const [rotten, peer] = await pair(clock);
+  const { clock, rotten, peer } = await pair();
   await rotten.log.compact();
   await rotten.checkpoint();
   rotten.damage(0);
@@ -194,8 +190,7 @@ test('repair data that a peer had not compacted yet is compacted here before tom
 });
 
 test('a log whose compaction was blocked by damage is compacted automatically after its repair', async () => {
-  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
-  const [rotten, peer] = await pair(clock);
+  const { rotten, peer } = await pair();
   rotten.damage(1);
   expect(await rotten.log.compact()).toMatchObject({ end: 'damaged' });
   expect(await rotten.mend([peer])).toBe(undefined);

@@ -178,7 +178,8 @@ test('a repair does not join transactional records to a part of the log whose ma
 
 test('replicas that compact independently and catch up from each other agree on what was committed', async () => {
   let restarts = 0;
-  for (let seed = 1; seed <= Number(process.env['MARKER_RUNS'] ?? sized(2, 3)); seed++) {
+  // With seed 2, the late replica has to start over.
+  for (let seed = 2; seed < 2 + Number(process.env['MARKER_RUNS'] ?? sized(1, 3)); seed++) {
     const random = new Prng(seed);
     const history = new History();
     const replicas = [await history.replica(1), await history.replica(2), await history.replica(3)];

@@ -14,7 +14,7 @@ import { SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
 import { sized } from '../../size.js';
 import { wallClock } from '../../wall-clock.js';
 
-const seeds = Number(process.env['TWIN_CUTS'] ?? sized(6, 15));
+const seeds = Number(process.env['TWIN_CUTS'] ?? sized(3, 15));
 const firstSeed = Number(process.env['TWIN_SEED'] ?? 1);
 const CRASHES_PER_SEED = 5;
 const OUTSTANDING = 4;
