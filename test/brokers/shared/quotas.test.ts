@@ -19,7 +19,7 @@ import { ALL_MACHINES, amqpMethod, BODY, DIALECTS, type Dialect, RawPeer, TOPIC 
 /** Ten messages a second. */
 const RATE = 10 * BODY.length;
 /** How long rates are measured. */
-const SECONDS = sized(4, 10);
+const SECONDS = sized(3, 10);
 /** How many messages a client that reconnects for each one pays for, at 20 s each. */
 const PAID = sized(4, 8);
 /** One node needs no heartbeats, and these tests last for simulated minutes. */
@@ -95,25 +95,6 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     if (dialect.heartbeat !== undefined) expect(producer.silenceMs).toBeLessThan(1500);
   });
 
-  test('a producer that opens a connection for each message gets no more than its rate', async () => {
-    // Each message takes 20 s of the quota, longer than a new connection usually waits.
-    const node = await startNode({ clientId: 'app', produceBytesPerSecond: Math.round(BODY.length / 20) });
-    const { port } = await dialect.listen(node, await anyPort());
-    // The message follows the handshake at once. Kafka needs no handshake.
-    const hello = (id: string) => [...(name === 'kafka' ? [] : dialect.hello(id)), dialect.publish(id, 1)];
-    const { monotonic } = node.environment;
-    let stored = 0;
-    for (const end = monotonic() + PAID * 20_000; monotonic() < end; await sleep(500)) {
-      const peer = new RawPeer({ ...dialect, hello }, port, 'app');
-      for (let waits = 0; waits < 60 && peer.stored === 0 && monotonic() < end; waits++) await sleep(500);
-      stored += peer.stored;
-      peer.close();
-    }
-    expect(stored).toBeGreaterThanOrEqual(Math.ceil(0.6 * PAID));
-    // The last message is still owed, and one may have gone ahead of its turn.
-    expect(stored).toBeLessThanOrEqual(PAID + 2);
-  });
-
   test('a connection beyond the quota is refused until another closes, and already open connections count', async () => {
     const node = await startNode();
     const connect = await serve(node, dialect);
@@ -136,6 +117,30 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     expect(await isServed(await connect('e'))).toBe(true);
   });
 });
+
+// Kafka and RocketMQ have their own waits. The other protocols share the listener's.
+test.each(sized(['kafka', 'rocketmq', 'mqtt'], Object.keys(DIALECTS)))(
+  '%s: a producer that opens a connection for each message gets no more than its rate',
+  async (name) => {
+    const dialect = DIALECTS[name];
+    // Each message takes 20 s of the quota, longer than a new connection usually waits.
+    const node = await startNode({ clientId: 'app', produceBytesPerSecond: Math.round(BODY.length / 20) });
+    const { port } = await dialect.listen(node, await anyPort());
+    // The message follows the handshake at once. Kafka needs no handshake.
+    const hello = (id: string) => [...(name === 'kafka' ? [] : dialect.hello(id)), dialect.publish(id, 1)];
+    const { monotonic } = node.environment;
+    let stored = 0;
+    for (const end = monotonic() + PAID * 20_000; monotonic() < end; await sleep(500)) {
+      const peer = new RawPeer({ ...dialect, hello }, port, 'app');
+      for (let waits = 0; waits < 60 && peer.stored === 0 && monotonic() < end; waits++) await sleep(500);
+      stored += peer.stored;
+      peer.close();
+    }
+    expect(stored).toBeGreaterThanOrEqual(Math.ceil(0.6 * PAID));
+    // The last message is still owed, and one may have gone ahead of its turn.
+    expect(stored).toBeLessThanOrEqual(PAID + 2);
+  },
+);
 
 test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the p99 of a light one', async (name) => {
   const node = await startNode({ clientId: 'greedy', produceBytesPerSecond: 4 * RATE });

@@ -6,6 +6,7 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { SaslAuthenticate, SaslHandshake } from '../../../../src/brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import type { KafkaBroker } from '../../../../src/brokers/kafka/server/broker.js';
+import { sized } from '../../../size.js';
 import { sharedDirectory } from '../../../temporary-directory.js';
 import type { RawClient } from '../support/client.js';
 import { until, useKafka } from '../support/cluster.js';
@@ -237,7 +238,9 @@ test('every API refuses users without the right, and their requests change nothi
   for (const { api, versions } of routes()) {
     for (const [, request, code, others, [min, max] = versions] of ROWS.filter(([each]) => each === api.name)) {
       for (let version = Math.max(min, versions[0]); version <= Math.min(max, versions[1]); version++) {
-        for (const [user, expected] of Object.entries({ nobody: code, neighbour: code, ...others })) {
+        const all = { nobody: code, neighbour: code, ...others };
+        const isBound = version === Math.max(min, versions[0]) || version === Math.min(max, versions[1]);
+        for (const [user, expected] of Object.entries(isBound ? all : sized({ neighbour: code }, all))) {
           const response = await clients.get(user)!.send(api, version, request as never);
           const codes = [...new Set(errorCodesIn(response))];
           const text = JSON.stringify(response);

@@ -46,7 +46,7 @@ async function setUp(cluster: SimulatedCluster) {
 }
 
 function simulate(scenario: (cluster: SimulatedCluster, kafka: Awaited<ReturnType<typeof setUp>>) => Promise<void>) {
-  const options = { machines: kafkaMachines, topics: [] };
+  const options = { machines: kafkaMachines, topics: [], heartbeatMs: 50, electionMs: 250 };
   return SimulatedCluster.run(1, async (cluster) => scenario(cluster, await setUp(cluster)), options, { size: 4 });
 }
 
@@ -113,7 +113,7 @@ test('an offline partition does not delay Metadata responses', () =>
   simulate(async (cluster, { send, stateOf }) => {
     const { replicas } = stateOf('orders', 0);
     for (const id of replicas.slice(1)) cluster.sim(id).kill();
-    await cluster.sleep(3000);
+    await cluster.sleep(1500);
     const tookMs = await cluster.time(async () => {
       const { topics } = await send(replicas[0], Metadata, 9, { topics: [{ name: 'orders' }] });
       expect(topics[0].partitions).toMatchObject([{ errorCode: Errors.LEADER_NOT_AVAILABLE }]);

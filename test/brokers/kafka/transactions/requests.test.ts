@@ -1,6 +1,6 @@
 /** Transactions through the listeners of three nodes. */
 import { Kafka, logLevel } from 'kafkajs';
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { partitionOf, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import {
@@ -46,12 +46,6 @@ const kafka = useKafka({
   families: [interference],
 });
 let ids = 0;
-/** Topics that are created in advance, so that their elections run concurrently. */
-let unusedTopics: { name: string }[];
-
-beforeAll(async () => {
-  unusedTopics = await Promise.all(Array.from({ length: 13 }, () => kafka.createTopic()));
-});
 
 async function coordinatorOf(key: string) {
   const client = await kafka.connect(kafka.nodes[0]!.options.nodeId);
@@ -65,8 +59,8 @@ async function coordinatorOf(key: string) {
 }
 
 /** Creates a topic and an initialized transactional producer. */
-async function setUp({ transactionTimeoutMs = 600_000, transactionalId = `txn-${++ids}` } = {}) {
-  const { name } = unusedTopics.pop()!;
+async function setUp({ transactionTimeoutMs = 600_000, transactionalId = `txn-${++ids}`, replicas = 1 } = {}) {
+  const { name } = await kafka.createTopic({ replicas });
   const coordinator = await coordinatorOf(transactionalId);
   const { client } = coordinator;
   const leader = await kafka.connect(await kafka.leaderOf(name));
@@ -136,7 +130,7 @@ test('only the coordinator answers for a transactional id', async () => {
 });
 
 test('a transactional write is refused before its transaction begins and after it ends', async () => {
-  const it = await setUp();
+  const it = await setUp({ replicas: 3 });
   expect([await it.write('early', 0), await it.write('early', 0, 11)]).toEqual([
     Errors.INVALID_TXN_STATE,
     Errors.TRANSACTION_ABORTABLE,
@@ -212,7 +206,7 @@ test('a transaction completes although its topic was deleted, and leaves a new t
   const it = await setUp();
   await it.add();
   await kafka.node().cluster.deleteTopic(it.name);
-  await kafka.createTopic({ name: it.name });
+  await kafka.createTopic({ name: it.name, replicas: 1 });
   await it.end(true);
   await it.completed();
   expect(kafka.node(await kafka.leaderOf(it.name)).partition(it.name, 0).highWatermark).toBe(0);
@@ -284,7 +278,7 @@ test('an operator lists, describes and aborts an open transaction', async () => 
 });
 
 test('kafkajs commits and aborts records together with offsets', async () => {
-  const { name: topic } = unusedTopics.pop()!;
+  const { name: topic } = await kafka.createTopic();
   const client = new Kafka({
     brokers: kafka.bootstrap,
     logLevel: logLevel.NOTHING,
@@ -313,7 +307,7 @@ test('kafkajs commits and aborts records together with offsets', async () => {
 });
 
 test('a new coordinator writes the markers that the old one could not', async () => {
-  const it = await setUp();
+  const it = await setUp({ replicas: 3 });
   await it.add();
   await it.write('decided', 0);
   const { id } = it.coordinator;
