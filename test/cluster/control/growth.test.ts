@@ -67,14 +67,7 @@ test('a cluster grown from one node to three survives the loss of the first', as
   await consumer.close();
   await admin.addPartitions('__shards', 7);
   await eventually(async () =>
-    expect(
-      await adminOf(cluster)
-        .describePartition('__shards', 6)
-        .then(
-          ({ replicas }) => replicas.length,
-          () => 0,
-        ),
-    ).toBe(3),
+    expect((await adminOf(cluster).describePartition('__shards', 6)).replicas).toHaveLength(3),
   );
 });
 

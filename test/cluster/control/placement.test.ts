@@ -157,7 +157,7 @@ test('topics can be created while a node runs a version that is too old for them
  * disk, so a partition with a single replica there could never have a leader.
  */
 test('no new partition is placed on a disk that was replaced', async () => {
-  const cluster = await simulateCluster(3, { topics: [] });
+  const cluster = await simulateCluster(3, { topics: [], heartbeatMs: 80 });
   const admin = cluster.admin();
   await until('all are registered', async () => (await admin.describeCluster()).nodes.length === 3);
   await cluster.stopNode(3);

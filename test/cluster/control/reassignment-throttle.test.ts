@@ -17,14 +17,14 @@ test.each(['leader', 'follower'])("a reassignment keeps to Kafka's %s throttle u
       const [from] = cluster.view.topic('moved').partitions[0].replicas;
       const to = (from % 3) + 1;
       const rate = propertyOf('broker', String(side === 'leader' ? from : to), `${side}.replication.throttled.rate`);
-      await cluster.createTopic(CONFIG_STORE, { machine: 'kafka-groups', properties: { [rate]: '200000' } });
+      await cluster.createTopic(CONFIG_STORE, { machine: 'kafka-groups', properties: { [rate]: '400000' } });
       await cluster.reassign('moved', 0, [to]);
-      await sim.sleep(15_000);
+      await sim.sleep(7500);
       const copied = sim.sim(to).node.replica('moved', 0).log.end;
       expect(copied).toBeGreaterThan(10);
       expect(copied).toBeLessThan(23);
       await cluster.alterTopic(CONFIG_STORE, { properties: { [rate]: null } });
-      await sim.sleep(4000);
+      await sim.sleep(2000);
       expect(cluster.view.reassignments).toEqual([]);
     },
     { machines: kafkaMachines, topics: [], heartbeatMs: 200 },

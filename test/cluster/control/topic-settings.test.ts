@@ -97,7 +97,7 @@ describe('settings changed while a replica is abstaining', () => {
     });
     onTestFinished(() => opening.mockRestore());
 
-    const admin = new Admin({ brokers: cluster.brokers }, cluster.runtime);
+    const admin = cluster.admin();
     await admin.alterTopic('events', { segmentBytes: 2_000_000 });
     const settingsOn = (id: number): number => cluster.node(id).replica('events', 0).log.options.segmentBytes;
     await until('the follower has the new settings', () => isOpen(() => settingsOn(abstaining) === 2_000_000));
@@ -116,7 +116,6 @@ describe('settings changed while a replica is abstaining', () => {
     );
     await until('the leader has the new settings, too', () => isOpen(() => settingsOn(leader) === 2_000_000));
     expect(await (await cluster.client(await cluster.leader())).readAll()).toContain('b');
-    await admin.close();
   });
 
   /** Tolerates the replica being absent while its log is reopened. */
@@ -176,13 +175,12 @@ test('a configured topic can be altered before the controller has registered it'
   const cluster = await simulateCluster(2);
   await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
 
-  const admin = new Admin({ brokers: cluster.brokers }, cluster.runtime);
+  const admin = cluster.admin();
   const altered = admin.alterTopic('events', { retentionMs: 1_000_000 });
   await Promise.race([altered, until('the controller was asked twice', () => asking.mock.calls.length > 1)]);
   isHeldBack = false;
   await altered;
   expect(await admin.listTopics()).toMatchObject([{ name: 'events', settings: { retentionMs: 1_000_000 } }]);
-  await admin.close();
 });
 
 test('settings are applied in place, without changing the replicas, the leader or the term', async () => {

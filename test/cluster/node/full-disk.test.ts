@@ -6,7 +6,7 @@ import { render } from '../../../src/cli/reports/status-report.js';
 import { VarveError } from '../../../src/errors.js';
 import { Store } from '../../../src/store/store.js';
 import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
-import { batchOf, simulateCluster, startCluster, type TestClient, TestCluster, until } from '../harness.js';
+import { batchOf, simulateCluster, startCluster, type TestClient, until } from '../harness.js';
 
 // Regression: with all disks full and their reserves used up, nothing could be deleted, because a deletion needs a few bytes in
 // the logs of a majority and those appends were refused too.
@@ -75,11 +75,18 @@ describe('cluster without space', () => {
         },
       );
     while (await isTaken());
-    const { log } = cluster.node(1).replica('events', 0);
+    const replica = cluster.node(1).replica('events', 0);
+    const { log } = replica;
     const { end } = log;
 
     await admin.alterTopic('events', { retentionMs: 1 });
-    await until('the records are deleted', () => log.start >= end);
+    // Retention is checked every 10 s, so ring the replica's alarm early.
+    let now = replica.host.now();
+    await until('the records are deleted', () => {
+      now += 10_000;
+      replica.expire(now);
+      return log.start >= end;
+    });
     for (let i = 0; i < 10; i++) await until('a record is taken', isTaken);
     expect(cluster.node(1).replica('events', 0).log).toBe(log);
   });
@@ -123,7 +130,7 @@ describe('topic deletion on a full disk', () => {
     const disk = await smallDisk(12 * MIB);
     const dataDirectory = join(disk, 'node');
     const store = { journalFileBytes: MIB, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
-    const cluster = await TestCluster.start(1, { dataDirectory, store });
+    const cluster = await startCluster(1, { dataDirectory, store });
     const [node] = cluster.nodes;
     const topic = { name: 'large', topicId: TOPIC_ID, partitions: 1, replicas: 0, settings: {} };
     await cluster.command({ type: 'create-topic', ...topic });
@@ -148,6 +155,5 @@ describe('topic deletion on a full disk', () => {
         return false;
       }
     });
-    await cluster.close();
   });
 });
