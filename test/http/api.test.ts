@@ -1,32 +1,33 @@
 // The JSON API of one node, with real clients on its other listeners.
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import amqp from 'amqplib';
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import type { RequestOf, ResponseOf, RouteName } from '../../src/http/api/contract.js';
 import { type HttpListener, listenHttp } from '../../src/http/main.js';
-import { Node, type NodeEvent } from '../../src/main.js';
-import { SMALL_STORE } from '../store/small-store.js';
+import type { Node, NodeEvent } from '../../src/main.js';
+import { eventually, TestCluster } from '../cluster/harness.js';
+import { sharedDirectory } from '../temporary-directory.js';
 
 const users = { root: 'secret', nobody: 'secret', writer: 'secret', guesser: 'secret' };
 const PUBLIC = ['GET /healthz', 'GET /readyz', 'GET /v1/session', 'POST /v1/login', 'POST /v1/logout'];
-const folder = mkdtempSync(join(tmpdir(), 'varve-http-'));
+const folder = sharedDirectory();
 const events: NodeEvent[] = [];
+const agent = new Agent({ keepAlive: true });
+let cluster: TestCluster;
 let node: Node;
 let http: HttpListener;
 let rabbit: Awaited<ReturnType<typeof amqp.connect>>;
 
 const utf8 = (data: string) => ({ encoding: 'utf8', data }) as const;
 const basic = (user: string, password = 'secret') => ({ authorization: `Basic ${btoa(`${user}:${password}`)}` });
-const eventually = <T>(check: () => Promise<T>) => vi.waitFor(check, { timeout: 50_000, interval: 50 });
 
-function send(route: string, fields: object, headers: Record<string, string>, agent: Agent | false = false) {
+function send(route: string, fields: object, headers: Record<string, string>, via: Agent | false = false) {
   const [method, pathname] = route.split(' ');
   const path = method === 'GET' ? `${pathname}?${new URLSearchParams(fields as Record<string, string>)}` : pathname;
-  const options = { host: '127.0.0.1', port: http.port, method, path, agent };
+  const options = { host: '127.0.0.1', port: http.port, method, path, agent: via };
   return new Promise<{ status: number; text: string; headers: Record<string, unknown> }>((resolve, reject) => {
     request({ ...options, headers: { 'content-type': 'application/json', ...headers } }, async (response) => {
       const text = Buffer.concat(await response.toArray()).toString();
@@ -38,7 +39,7 @@ function send(route: string, fields: object, headers: Record<string, string>, ag
 }
 
 async function call<Name extends RouteName>(route: Name, fields: RequestOf<Name>): Promise<ResponseOf<Name>> {
-  const { status, text } = await send(route, fields, basic('root'));
+  const { status, text } = await send(route, fields, basic('root'), agent);
   expect(status, text).toBe(200);
   return JSON.parse(text);
 }
@@ -53,17 +54,9 @@ beforeAll(async () => {
     '{ who: "User:writer", may: [admin, produce] }',
   ];
   writeFileSync(accessFile, `rules: [${rules}]`);
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'http',
-    dataDirectory: join(folder, 'data'),
-    store: SMALL_STORE,
-    formatIfMissing: true,
-    listen: { host: '127.0.0.1', port: 0 },
-    machines: amqpMachines,
-    accessFile,
-    onEvent: (event) => events.push(event),
-  });
+  const onEvent = (event) => events.push(event);
+  cluster = await TestCluster.start(1, { topics: [], machines: amqpMachines, queueShards: 2, accessFile, onEvent });
+  node = cluster.node(1);
   const { port } = await listenAmqp(node, { users });
   http = await listenHttp(node, { users });
   rabbit = await amqp.connect(`amqp://root:secret@127.0.0.1:${port}`, {
@@ -76,8 +69,8 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await rabbit?.close().catch(() => {});
-  await node?.close();
-  rmSync(folder, { recursive: true });
+  agent.destroy();
+  await cluster.close();
 });
 
 const [topic, queue] = ['events', 'jobs'];
@@ -215,8 +208,6 @@ test('dead letters are edited and redriven, and those that do not fit the target
 test('every route refuses an unauthenticated client, and shows a user without rights nothing', async () => {
   const routes = http.routes.map(({ method, path }) => `${method} ${path.replace(/:\w+(\{.*?\})?/g, 'x')}`);
   expect(routes).toEqual(expect.arrayContaining([...PUBLIC, ...Object.keys(SAMPLES)]));
-  const agent = new Agent({ keepAlive: true });
-  onTestFinished(() => agent.destroy());
   const isAlias = (route: string) => route.endsWith('/') && routes.includes(route.slice(0, -1));
   for (const route of routes.filter((each) => !PUBLIC.includes(each) && !isAlias(each))) {
     const sample = SAMPLES[route as RouteName] ?? {};

@@ -7,9 +7,11 @@ import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';
 import { listenHttp } from '../../src/http/main.js';
 import { Engine } from '../../src/queue/engine.js';
 import { openQueues } from '../../src/queue/main.js';
+import { hurriedClock } from '../brokers/amqp/hurried.js';
 import { varve } from '../cli/varve.js';
-import { TestCluster } from '../cluster/harness.js';
+import type { TestCluster } from '../cluster/harness.js';
 
+const { start, hurry } = hurriedClock();
 let cluster: TestCluster;
 let ports: { http: number; amqp: number; kafka: number };
 
@@ -22,13 +24,9 @@ const post = async (path: string, fields: object) => {
 const run = async (...args: string[]) => (await varve(...args, '--broker', cluster.brokers.join())).stdout;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(3, {
-    machines: { ...amqpMachines, ...kafkaMachines },
-    queueShards: 3,
-    heartbeatMs: 300,
-    electionMs: 3000,
-  });
-  const amqps = await Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true })));
+  const machines = { ...amqpMachines, ...kafkaMachines };
+  cluster = await start(3, { topics: [{ name: 'events' }], machines, queueShards: 2 });
+  const amqps = await hurry(10_000, Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true }))));
   const kafkas = await Promise.all(cluster.nodes.map((node) => listenKafka(node)));
   ports = { http: (await listenHttp(cluster.node(1))).port, amqp: amqps[1]!.port, kafka: kafkas[2]!.port };
 });

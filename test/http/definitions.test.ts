@@ -16,27 +16,20 @@ import { sized } from '../size.js';
 
 const RUNS = Number(process.env['DEFINITIONS_RUNS'] ?? sized(2, 4));
 let cluster: TestCluster;
-let ports: Record<string, number>;
+const ports: Record<string, number> = {};
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1, { machines: { ...amqpMachines, ...mqttMachines } });
+  cluster = await TestCluster.start(1, { topics: [], queueShards: 2, machines: { ...amqpMachines, ...mqttMachines } });
   await until('feature level 6', () => cluster.node(1).cluster.view.featureLevel >= 6);
-  const listeners = {
-    amqp: listenAmqp,
-    stomp: listenStomp,
-    openwire: listenOpenWire,
-    mqtt: listenMqtt,
-    http: listenHttp,
-  };
-  ports = {};
+  const listeners = { listenAmqp, listenStomp, listenOpenWire, listenMqtt, listenHttp };
   for (const [name, listen] of Object.entries(listeners))
-    ports[name] = (await listen(cluster.node(1), { allowAnonymous: true })).port;
+    ports[name.slice('listen'.length).toLowerCase()] = (await listen(cluster.node(1), { allowAnonymous: true })).port;
   await cluster.node(1).access.change([{ type: 'set-vhost', vhost: { name: 'a/b', defaultQueueType: 'quorum' } }]);
 });
 afterAll(() => cluster.close());
 
 async function http(path: string, body?: object) {
-  const headers = { 'content-type': 'application/json', connection: 'close' };
+  const headers = { 'content-type': 'application/json' };
   const response = await fetch(`http://127.0.0.1:${ports['http']}${path}`, {
     headers,
     ...(body && { method: 'POST', body: JSON.stringify(body) }),

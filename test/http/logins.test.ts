@@ -4,7 +4,7 @@ import { Logins } from '../../src/http/logins.js';
 import { startCluster } from '../cluster/harness.js';
 
 test('when a node has too many sessions, the users with the most lose theirs', async () => {
-  const node = (await startCluster(1)).node(1);
+  const node = (await startCluster(1, { topics: [] })).node(1);
   await node.access.whenCurrent();
   const busy = Array.from({ length: 20 }, (_, i) => `busy-${i}`);
   const logins = new Logins(node, false, Object.fromEntries(['quiet', ...busy].map((name) => [name, 'secret'])));

@@ -1,29 +1,24 @@
 // RabbitMQ's management API on one node. api.test.ts tries each of its routes without a login and without a right.
 import { createHash } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import amqp from 'amqplib';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { listenHttp } from '../../src/http/main.js';
-import { Node, type NodeEvent } from '../../src/main.js';
-import { SMALL_STORE } from '../store/small-store.js';
+import type { Node, NodeEvent } from '../../src/main.js';
+import { hurriedClock } from '../brokers/amqp/hurried.js';
+import { type TestCluster, until } from '../cluster/harness.js';
 
-const folder = mkdtempSync(join(tmpdir(), 'varve-management-'));
+const { start, hurry } = hurriedClock();
 const events: NodeEvent[] = [];
 const ports = { amqp: 0, http: 0 };
+let cluster: TestCluster;
 let node: Node;
 
 async function send(route: string, body?: object, user = 'root') {
   const [method, path] = route.split(' ') as [string, string];
   const response = await fetch(`http://127.0.0.1:${ports.http}/api${path}`, {
     method,
-    headers: {
-      authorization: `Basic ${btoa(`${user}:secret`)}`,
-      'content-type': 'application/json',
-      connection: 'close',
-    },
+    headers: { authorization: `Basic ${btoa(`${user}:secret`)}`, 'content-type': 'application/json' },
     body: body === undefined ? null : JSON.stringify(body),
   });
   const text = await response.text();
@@ -46,30 +41,23 @@ const message = (key: string, payload: string, properties = {}) => ({
 const take = (ackmode: string) => ({ count: 5, ackmode, encoding: 'auto' });
 
 beforeAll(async () => {
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'management',
-    dataDirectory: folder,
-    store: SMALL_STORE,
-    formatIfMissing: true,
-    listen: { host: '127.0.0.1', port: 0 },
-    machines: amqpMachines,
-    onEvent: (event) => events.push(event),
-  });
+  cluster = await start(1, { machines: amqpMachines, onEvent: (event) => events.push(event) });
+  node = cluster.node(1);
   await node.access.change([{ type: 'set-user', name: 'root', password: 'secret', tags: ['administrator'] }]);
   ports.amqp = (await listenAmqp(node, { allowAnonymous: true })).port;
   ports.http = (await listenHttp(node, { allowAnonymous: true })).port;
 });
 
-afterAll(async () => {
-  await node?.close();
-  rmSync(folder, { recursive: true });
-});
+afterAll(() => cluster.close());
 
 test('the memory alarm shows in the nodes, the health checks, the metrics and the overview', async () => {
   const alarms = async () => (await call(200, 'GET /nodes')).map((each) => each.mem_alarm);
   const release = node.memory.track('sessions', () => 0.9 * node.memory.limitBytes);
-  await expect.poll(alarms, { timeout: 20_000 }).toEqual([true]);
+  await hurry(
+    2000,
+    until('the alarm begins', () => node.memory.alarm !== undefined),
+  );
+  await expect.poll(alarms).toEqual([true]);
   for (const check of ['alarms', 'local-alarms']) {
     expect((await call(503, `GET /health/checks/${check}`)).reason).toMatch(/low on memory .*sessions/);
   }
@@ -79,7 +67,11 @@ test('the memory alarm shows in the nodes, the health checks, the metrics and th
   const { advice } = await call(200, 'GET /../v1/overview');
   expect(advice.filter(({ problem }) => /memory/.test(problem))).toMatchObject([{ severity: 'critical' }]);
   release();
-  await expect.poll(alarms, { timeout: 20_000 }).toEqual([false]);
+  await hurry(
+    2000,
+    until('the alarm ends', () => node.memory.alarm === undefined),
+  );
+  await expect.poll(alarms).toEqual([false]);
 });
 
 test('a message is published through a binding, peeked at and consumed', async () => {

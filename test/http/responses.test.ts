@@ -7,7 +7,8 @@ import { expect, onTestFinished, test } from 'vitest';
 import { systemEnvironment } from '../../src/environment.js';
 import { boundedResponses, oneAtATime } from '../../src/http/responses.js';
 
-const LARGE = new Uint8Array(24 * 2 ** 20);
+/** More than the sockets' buffers hold. Its two copies leave too little of the budget for another request's estimate. */
+const LARGE = new Uint8Array(10 * 2 ** 20);
 
 test('a large response waits for memory, which is reclaimed from clients that do not read', async () => {
   let [made, now, step] = [0, 0, 0];
@@ -18,7 +19,7 @@ test('a large response waits for memory, which is reclaimed from clients that do
     every: (_, task) => systemEnvironment.every(10, task),
   };
   const app = new Hono()
-    .use(boundedResponses(environment, 64 * 2 ** 20))
+    .use(boundedResponses(environment, 48 * 2 ** 20))
     .get('/v1/queue/message', (c) => ++made && c.body(LARGE))
     .get('/small', (c) => c.text(`made ${made}`));
   const server = createServer(oneAtATime(getRequestListener(app.fetch, { overrideGlobalObjects: false })));

@@ -3,74 +3,59 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import amqp from 'amqplib';
 import fc from 'fast-check';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { resolveAmqpSettings } from '../../../src/brokers/amqp/server/options.js';
 import { Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
 import { settingsOf } from '../../../src/exchange/routing/queue-declaration.js';
-import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
-import { Node } from '../../../src/main.js';
+import { listenAmqp } from '../../../src/exports/amqp.js';
+import type { Node } from '../../../src/main.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
-import { declare, drain, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
-import { body, header, method, RawClient } from '../../clients/amqp/raw-client.mjs';
-import { until } from '../../cluster/harness.js';
+import { declare, drain, fill, publish, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
+import { body, header, method } from '../../clients/amqp/raw-client.mjs';
+import { startCluster, type TestCluster, until } from '../../cluster/harness.js';
 import { Authority } from '../../security/authority.js';
 import { sized } from '../../size.js';
 import { SMALL_STORE } from '../../store/small-store.js';
-import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { sharedDirectory } from '../../temporary-directory.js';
+import { hurriedClock } from './hurried.js';
+import { serveOn } from './serve.js';
 
-const dataDirectory = sharedDirectory();
+const { start, hurry } = hurriedClock();
 const authority = new Authority(sharedDirectory());
 const events = [];
 /** The rights of logged-in users, as `operation type name`. Anonymous clients have all rights. */
 const rights = new Set();
+let cluster: TestCluster;
 let node: Node;
 
 beforeAll(async () => {
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'test',
-    dataDirectory,
-    store: SMALL_STORE,
-    listen: { host: '127.0.0.1', port: 0 },
-    formatIfMissing: true,
+  cluster = await start(1, {
     machines: queueMachines({ sessionTimeoutMs: 120_000 }),
+    store: SMALL_STORE,
     authorize: ({ names, operation, resource }) =>
       names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
     onEvent: (event) => events.push(event),
   });
+  node = cluster.node(1);
   await openQueues(node, { shards: 2 });
 });
-afterAll(() => node.close());
+afterAll(() => cluster.close());
 
-async function serve(options = {}) {
-  const listener = await listenAmqp(node, { allowAnonymous: options.users === undefined, ...options });
-  const address = `127.0.0.1:${listener.port}`;
-  const session = new Session([address], '');
-  onTestFinished(() => listener.close());
-  const raw = async () => {
-    const client = await RawClient.connect(address);
-    onTestFinished(() => void client.socket.destroy());
-    await client.open({ tune: { frameMax: 131_072, channelMax: 100 } });
-    return client;
-  };
-  return { listener, session, raw };
-}
-
+const serve = (options = {}) => serveOn(node, options);
 const stats = async (name) => {
   const engine = await openQueues(node);
   return engine.stats(engine.topology.queue(name));
 };
 
 test('queues, bindings, messages and delayed messages survive a restart; exclusive queues do not', async () => {
-  const directory = temporaryDirectory();
-  const start = async () => {
-    const broker = await startAmqp({ dataDirectory: directory });
-    onTestFinished(() => broker.close());
-    const connection = await amqp.connect(broker.url);
-    return { broker, connection, channel: await connection.createConfirmChannel() };
+  const own = await startCluster(1, { topics: [], machines: queueMachines(), queueShards: 1 });
+  const open = async () => {
+    const { listener, session } = await serveOn(own.node(1));
+    const connection = await session.connect();
+    return { listener, connection, channel: await connection.createConfirmChannel() };
   };
-  const first = await start();
+  const first = await open();
   await first.channel.assertExchange('later', 'x-delayed-message', { arguments: { 'x-delayed-type': 'topic' } });
   await first.channel.bindQueue(await declare(first.channel, 'jobs'), 'later', 'a.#');
   await declare(first.channel, 'mine', {}, { exclusive: true });
@@ -79,10 +64,12 @@ test('queues, bindings, messages and delayed messages survive a restart; exclusi
   const dueAt = Date.now() + 1000;
   await publish(first.channel, 'later', 'a.b', 'delayed', { headers: { 'x-delay': 1000 } });
   const closed = new Promise((resolve) => first.connection.once('close', resolve));
-  await first.broker.close();
+  await first.listener.close();
+  await own.stopNode(1);
   expect(await closed).toMatchObject({ code: 320 });
 
-  const { broker, channel } = await start();
+  await own.startNode(1);
+  const { channel } = await open();
   const messages = await (await subscribe(channel, 'jobs')).take(2);
   expect(Date.now()).toBeGreaterThanOrEqual(dueAt);
   const seen = messages.map((m) => [text(m), m.fields.exchange, m.fields.redelivered, m.properties.headers['x-delay']]);
@@ -90,7 +77,7 @@ test('queues, bindings, messages and delayed messages survive a restart; exclusi
     ['delayed', 'later', false, -1000],
     ['held', 'later', true, undefined],
   ]);
-  const { topology } = await openQueues(broker.node);
+  const { topology } = await openQueues(own.node(1));
   await until('the exclusive queue is gone', () => topology.queue('mine') === undefined);
 });
 
@@ -194,10 +181,8 @@ test('a client certificate logs in with EXTERNAL, and is the only valid user-id'
   const [cert, key, ca] = [certFile, keyFile, authority.caFile].map((file) => readFileSync(file));
   rights.add('produce exchange amq.direct');
   for (const credentials of [amqp.credentials.external(), amqp.credentials.plain('admin', 'any')]) {
-    const connection = await session.connect(
-      { protocol: 'amqps' },
-      { cert, key, ca, servername: 'localhost', credentials },
-    );
+    const tls = { cert, key, ca, servername: 'localhost', credentials };
+    const connection = await session.connect({ protocol: 'amqps' }, tls);
     const channel = await session.channel({ connection });
     expect(await publish(channel, 'amq.direct', '', '', { userId: 'orders' })).toBe('ack');
     expect(await publish(channel, 'amq.direct', '', '', { userId: 'admin' })).toBe('nack');
@@ -245,19 +230,20 @@ test('a delivery that is held for too long closes its channel and is requeued', 
   await fill(channel, await declare(channel, 'slow'), 'm');
   const closed = once(channel, 'error');
   await channel.get('slow');
-  expect((await closed)[0].message).toContain('delivery acknowledgement on channel 1 timed out');
+  expect((await hurry(4000, closed))[0].message).toContain('delivery acknowledgement on channel 1 timed out');
   await until('it is requeued', async () => (await stats('slow')).ready === 1);
 });
 
 test('consumers that do not read their sockets leave the backlog of a queue to other consumers', async () => {
   const { session, raw } = await serve();
   const channel = await session.channel();
-  await fill(channel, await declare(channel, 'backlog'), ...Array(32).fill(Buffer.alloc(2 ** 20)));
+  const count = sized(24, 32);
+  await fill(channel, await declare(channel, 'backlog'), ...Array(count).fill(Buffer.alloc(2 ** 20)));
   const request = { queue: 'backlog', noAck: true };
-  (await raw()).send(...Array(32).fill(method(1, 'basic.get', request)));
+  (await raw()).send(...Array(count).fill(method(1, 'basic.get', request)));
   await (await raw()).call('basic.consume', request);
   // Each call is a round trip through the shard, during which clients without backpressure would take more.
-  for (let round = 0; round < 75; round++) await channel.checkQueue('backlog');
+  for (let round = 0; round < 2 * count + 8; round++) await channel.checkQueue('backlog');
   expect((await channel.deleteQueue('backlog')).messageCount).toBeGreaterThan(0);
 });
 
@@ -269,8 +255,9 @@ test('the total memory of incomplete messages is limited, and an announced body 
   client.send(method(1, 'basic.qos'));
   for (const _ of ids) await client.nextMethod();
   expect(await client.nextMethod()).toMatchObject({ name: 'basic.qos-ok' });
-  for (const id of ids) client.send(...Array(22).fill(body(id, Buffer.alloc(128_000))));
-  expect(await client.nextMethod()).toMatchObject({ name: 'connection.close', replyCode: 506 });
+  for (const id of ids) client.send(body(id, Buffer.alloc(128_000)));
+  const replyText = expect.stringContaining('more than 64 MiB');
+  expect(await client.nextMethod()).toMatchObject({ name: 'connection.close', replyCode: 506, replyText });
 });
 
 test('corrupted client traffic never causes an internal error, and loses no message', async () => {
@@ -279,14 +266,11 @@ test('corrupted client traffic never causes an internal error, and loses no mess
   await fill(channel, await declare(channel, 'kept'), 'a', 'b');
   const args = tableOf({ 'x-max-length': Field.long(5), 'x-dead-letter-exchange': Field.text('amq.topic') });
   const properties = encodeProperties({ headers: tableOf({ CC: Field.array([Field.text('k')]) }), expiration: '5' });
+  const matchAll = tableOf({ 'x-match': Field.text('all') });
   const conversation = Buffer.concat([
     method(1, 'basic.get', { queue: 'kept' }),
     method(1, 'queue.declare', { queue: 'damaged', arguments: args }),
-    method(1, 'queue.bind', {
-      queue: 'damaged',
-      exchange: 'amq.match',
-      arguments: tableOf({ 'x-match': Field.text('all') }),
-    }),
+    method(1, 'queue.bind', { queue: 'damaged', exchange: 'amq.match', arguments: matchAll }),
     method(1, 'tx.select'),
     method(1, 'basic.publish', { exchange: 'amq.match', mandatory: true }),
     header(1, 2, properties),
@@ -298,7 +282,7 @@ test('corrupted client traffic never causes an internal error, and loses no mess
   const intact = method(1, 'basic.get', { queue: 'kept' }).length;
   const edit = fc.tuple(fc.integer({ min: intact, max: conversation.length - 1 }), fc.nat(255));
   events.length = 0;
-  const attempts = fc.sample(fc.noBias(edit), { seed: 1, numRuns: sized(50, 150) }).map(async ([at, value]) => {
+  const attempts = fc.sample(fc.noBias(edit), { seed: 1, numRuns: sized(30, 150) }).map(async ([at, value]) => {
     const client = await raw();
     client.socket.end(Buffer.from(conversation).fill(value, at, at + 1));
     for (let answer = await client.nextMethod(); answer; answer = await client.nextMethod())

@@ -1,7 +1,7 @@
-/** Which consumer gets which message. Three nodes run in this process, and new connections rotate among them. */
+/** Which consumer gets which message. Several nodes run in this process, and new connections rotate among them. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { Link } from '../../../src/brokers/amqp/server/link.js';
-import { listenAmqp } from '../../../src/exports/amqp.js';
+import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
 import { Engine } from '../../../src/queue/engine.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { hashOf, shardOf } from '../../../src/queue/shard/shard-commands.js';
@@ -15,25 +15,27 @@ import {
   text,
   untilDepth,
 } from '../../clients/amqp/amqplib/session.mjs';
-import { method, RawClient } from '../../clients/amqp/raw-client.mjs';
-import { TestCluster, until } from '../../cluster/harness.js';
+import { method } from '../../clients/amqp/raw-client.mjs';
+import { type TestCluster, until } from '../../cluster/harness.js';
+import { sized } from '../../size.js';
+import { hurriedClock } from './hurried.js';
+import { openRaw } from './serve.js';
 
 const MIB = 2 ** 20;
 const REPLY_TO = 'amq.rabbitmq.reply-to';
 const QUORUM = { 'x-queue-type': 'quorum' };
+const machines = queueMachines({ sessionTimeoutMs: 120_000 });
+const { start, hurry } = hurriedClock();
 
 let cluster: TestCluster;
 let engine: Engine;
 let addresses: string[];
 
 beforeAll(async () => {
-  const machines = queueMachines({ sessionTimeoutMs: 120_000 });
-  // The long election timeout keeps a busy machine from moving leaders.
-  cluster = await TestCluster.start(3, { topics: [], machines, heartbeatMs: 250, electionMs: 5000 });
-  [engine] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 2 })));
-  const options = { guest: true, maxMessageBytes: 17 * MIB };
+  cluster = await start(sized(2, 3), { machines, queueShards: 2 });
+  [engine] = await hurry(10_000, Promise.all(cluster.nodes.map((node) => openQueues(node))));
   addresses = await Promise.all(
-    cluster.nodes.map(async (node) => `127.0.0.1:${(await listenAmqp(node, options)).port}`),
+    cluster.nodes.map(async (node) => `127.0.0.1:${(await listenAmqp(node, { guest: true })).port}`),
   );
 });
 afterAll(() => cluster.close());
@@ -68,10 +70,8 @@ test.each([
 ])('direct replies from %s are not stored, unless the socket is full or they are large', async (_, nodes) => {
   const { caller, server, replies, replyTo, stored } = await requester(newSession(addresses.slice(0, nodes)));
   expect(await fill(server, replyTo, 'a', 'b')).toEqual(['ack', 'ack']);
-  expect((await replies.take(2)).map((reply) => [text(reply), reply.fields.deliveryTag])).toEqual([
-    ['a', 1],
-    ['b', 2],
-  ]);
+  const tagged = (await replies.take(2)).map((reply) => `${text(reply)} ${reply.fields.deliveryTag}`);
+  expect(tagged).toEqual(['a 1', 'b 2']);
   expect(stored).not.toHaveBeenCalled();
 
   const isFull = vi.spyOn(Link.prototype, 'isFull', 'get').mockReturnValueOnce(true);
@@ -107,12 +107,8 @@ test('a channel at its prefetch limit releases messages that it cannot take, and
   await fill(channel, a, 'a1', 'a2', 'a3');
   await until('it is busy', () => received.length === 1);
   await fill(channel, b, 'b1', 'b2');
-  for (const [count, other] of [
-    [1, b],
-    [2, a],
-    [3, b],
-    [4, a],
-  ] as const) {
+  for (let count = 1; count <= 4; count++) {
+    const other = count % 2 === 1 ? b : a;
     await until(`${other} has all back`, async () => {
       const { ready, unacknowledged } = await stats(other);
       return ready === (count < 3 ? 2 : 1) && unacknowledged === 0;
@@ -142,9 +138,7 @@ test('without a delivery limit, a message that is requeued in a transaction goes
   const queue = await declare(channel, 'unlimited', { ...QUORUM, 'x-delivery-limit': -1 });
   await publish(channel, '', queue, 'bad', { priority: 9 });
   await fill(channel, queue, 'good');
-  const client = await RawClient.connect(addresses[1]);
-  onTestFinished(() => void client.socket.destroy());
-  await client.open();
+  const client = await openRaw(addresses[1]);
   await client.call('tx.select');
   await client.call('basic.get', { queue });
   client.send(method(1, 'basic.nack', { deliveryTag: 1, requeue: true }));
@@ -158,10 +152,8 @@ test.each([
 ])('at-least-once dead letters wait for room, and reach a second queue on %s once', async (_, shard) => {
   const channel = await newSession().channel();
   const { exchange } = await channel.assertExchange(`dlx-${shard}`, 'fanout');
-  const small = await declare(channel, nameOn(0, `small-${shard}-`), {
-    'x-max-length': 2,
-    'x-overflow': 'reject-publish',
-  });
+  const limit = { 'x-max-length': 2, 'x-overflow': 'reject-publish' };
+  const small = await declare(channel, nameOn(0, `small-${shard}-`), limit);
   const large = await declare(channel, nameOn(shard, `large-${shard}-`));
   for (const target of [small, large]) await channel.bindQueue(target, exchange, '');
   const args = { ...QUORUM, 'x-dead-letter-exchange': exchange, 'x-dead-letter-strategy': 'at-least-once' };
@@ -174,39 +166,33 @@ test.each([
   await until('one waits', () => handle.local!.machine.state.queues.get(id)?.waiting.length === 1);
   expect(await stats(small)).toMatchObject({ ready: 2 });
   await channel.get(small, { noAck: true });
-  await untilDepth(channel, small, 2);
+  await hurry(1000, untilDepth(channel, small, 2));
   await untilDepth(channel, large, 3);
   expect((await drain(channel, small)).map(text)).toEqual(['b', 'c']);
   expect((await drain(channel, large)).map(text)).toEqual(['a', 'b', 'c']);
 });
 
 test('a body above 16 MiB is stored, dead-lettered and delivered once the limit is raised', async () => {
-  const session = newSession();
+  const broker = await startAmqp({ nodes: sized(1, 3), maxMessageBytes: 17 * MIB });
+  onTestFinished(() => broker.close());
+  const session = newSession(broker.brokers);
   const [channel, other] = [await session.channel(), await session.channel()];
   const dead = await subscribe(other, await declare(other, 'huge-dead'), { noAck: true });
   const args = { 'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'huge-dead' };
-  const body = Buffer.alloc(17 * MIB, 'varve');
+  const body = Buffer.alloc(16 * MIB + 1, 'varve');
   expect(await publish(channel, '', await declare(channel, 'huge', args), body)).toBe('ack');
   expect((await dead.take(1))[0].content.equals(body)).toBe(true);
 });
 
 test('update-secret is accepted, and after close-ok the client is left to close the socket', async () => {
-  const client = await RawClient.connect(addresses[0]);
-  onTestFinished(() => void client.socket.destroy());
-  await client.open();
+  const client = await openRaw(addresses[0]);
   client.send(method(0, 'connection.update-secret', { secret: Buffer.from('guest') }));
   expect(await client.nextMethod()).toMatchObject({ name: 'connection.update-secret-ok' });
   client.send(method(0, 'connection.close'));
   expect(await client.nextMethod()).toMatchObject({ name: 'connection.close-ok' });
   const end = client.nextFrame().then(() => 'ended');
-  expect(
-    await Promise.race([
-      end,
-      newSession()
-        .channel()
-        .then(() => 'open'),
-    ]),
-  ).toBe('open');
+  const other = newSession().channel();
+  expect(await Promise.race([end, other.then(() => 'open')])).toBe('open');
 });
 
 test('a redrive stores the copy before it takes the original, so a message on its last delivery survives a failure', async () => {

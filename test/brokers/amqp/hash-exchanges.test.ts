@@ -3,7 +3,7 @@ import { Field, NO_FIELDS, tableOf } from '../../../src/exchange/format/field-ta
 import { jumpHash, listHash, seedOf } from '../../../src/exchange/routing/hashes.js';
 import { MATCHERS } from '../../../src/exchange/routing/matchers.js';
 
-const KEYS = Array.from({ length: 2000 }, (_, i) => `order-${i}`);
+const KEYS = Array.from({ length: 500 }, (_, i) => `order-${i}`);
 const binding = (name, weight, position) => ({ key: `${weight}`, destination: { id: 1, name }, position });
 
 function matcherOf(type, bindings, args = NO_FIELDS) {

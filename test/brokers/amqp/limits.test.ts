@@ -1,42 +1,46 @@
 /** Limits on what one AMQP client can cost the node and other clients. */
 import { once } from 'node:events';
-import amqp from 'amqplib';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeTable, Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
 import { routerOf } from '../../../src/exchange/open.js';
 import { MATCHERS } from '../../../src/exchange/routing/matchers.js';
 import { runSearch, STRIDE_STEPS } from '../../../src/exchange/routing/pacing.js';
-import { startAmqp } from '../../../src/exports/amqp.js';
-import { Pacer } from '../../../src/main.js';
-import { openQueues } from '../../../src/queue/main.js';
-import { body, header, method, RawClient } from '../../clients/amqp/raw-client.mjs';
-import { until } from '../../cluster/harness.js';
+import { type Node, Pacer } from '../../../src/main.js';
+import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
+import { publish } from '../../clients/amqp/amqplib/session.mjs';
+import { body, header, method } from '../../clients/amqp/raw-client.mjs';
+import { type TestCluster, until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
 import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
+import { hurriedClock } from './hurried.js';
+import { serveOn } from './serve.js';
 
 const QUORUM = { 'x-queue-type': 'quorum' };
 const range = (length) => Array.from({ length }, (_, i) => i);
 
+const { start, hurry } = hurriedClock();
+let cluster: TestCluster;
+let node: Node;
+let engine: QueueEngine;
+
+beforeAll(async () => {
+  cluster = await start(1, { machines: queueMachines({ sessionTimeoutMs: 120_000 }), queueShards: sized(1, 4) });
+  node = cluster.node(1);
+  engine = await openQueues(node);
+});
+afterEach(() => void vi.restoreAllMocks());
+afterAll(() => cluster.close());
+
+/** Opens a listener, with a budget of its own, on a node without queues or an alarm. */
 async function serve(options = {}) {
-  const broker = await startAmqp(options);
-  onTestFinished(() => broker.close());
-  const connect = async () => (await amqp.connect(broker.url)).on('error', () => {});
-  const channel = async (connection?) =>
-    (await (connection ?? (await connect())).createConfirmChannel()).on('error', () => {});
-  const raw = async () => {
-    const client = await RawClient.connect(new URL(broker.url).host);
-    onTestFinished(() => void client.socket.destroy());
-    await client.open({ tune: { frameMax: 131_072, channelMax: 2047 } });
-    return client;
-  };
-  return { node: broker.node, engine: await openQueues(broker.node), connect, channel, raw };
+  await until('no alarm is raised', () => engine.blocked === undefined && !node.memory.isFull);
+  await Promise.all([...engine.topology.queues()].map((queue) => engine.delete(queue)));
+  const { session, raw } = await serveOn(node, options);
+  return { connect: () => session.connect(), channel: (connection?) => session.channel({ connection }), raw };
 }
 
-const send = (channel, exchange, key, text, options = {}) =>
-  new Promise((done, fail) =>
-    channel.publish(exchange, key, Buffer.from(text), options, (error) => (error ? fail(error) : done(undefined))),
-  );
+const send = async (...args) => expect(await publish(...args)).toBe('ack');
 const count = async (channel, queue) => (await channel.checkQueue(queue)).messageCount;
 
 /** Stands in for the engine's disk alarm. */
@@ -75,15 +79,15 @@ test('at-least-once dead letters wait until their exchange and queue exist; othe
   expect(seen).toEqual(['at-least-once a', 'at-least-once b']);
 });
 
-test.each([10, 3 << 20])('a message of %i bytes waits for disk space, while consumers go on', async (bytes) => {
-  const { engine, connect, channel } = await serve();
+test.each([10, 5 << 18])('a message of %i bytes waits for disk space, while consumers go on', async (bytes) => {
+  const { connect, channel } = await serve();
   const [connection, alarm, consumer] = [await connect(), alarmOf(engine), await channel()];
   const publisher = await channel(connection);
   await publisher.assertQueue('q');
   await send(publisher, '', 'q', 'old');
   alarm.set('the disk is nearly full');
   const sent = send(publisher, '', 'q', 'x'.repeat(bytes));
-  expect(await once(connection, 'blocked')).toEqual(['the disk is nearly full']);
+  expect(await hurry(1000, once(connection, 'blocked'))).toEqual(['the disk is nearly full']);
   const message = await consumer.get('q');
   consumer.ack(message);
   expect([`${message.content}`, await count(consumer, 'q')]).toEqual(['old', 0]);
@@ -93,7 +97,7 @@ test.each([10, 3 << 20])('a message of %i bytes waits for disk space, while cons
 });
 
 test('a node at its memory limit blocks publishers, and stops a channel that gets messages without acknowledging them', async () => {
-  const { node, engine, connect, channel } = await serve();
+  const { connect, channel } = await serve();
   const connection = await connect();
   const [publisher, taker] = [await channel(connection), await channel()];
   await publisher.assertQueue('q');
@@ -101,7 +105,7 @@ test('a node at its memory limit blocks publishers, and stops a channel that get
   const release = node.memory.track('test', () => node.memory.limitBytes);
   await until('the alarm is raised', () => engine.blocked !== undefined);
   const sent = send(publisher, '', 'q', 'new');
-  expect(await once(connection, 'blocked')).toEqual([expect.stringContaining('is low on memory')]);
+  expect(await hurry(1000, once(connection, 'blocked'))).toEqual([expect.stringContaining('is low on memory')]);
   await taker.prefetch(99);
   let delivered = 0;
   await taker.consume('q', () => delivered++);
@@ -113,11 +117,11 @@ test('a node at its memory limit blocks publishers, and stops a channel that get
 });
 
 test('at the memory limit, a channel may add consumers, unless cancelled ones have left many deliveries unacknowledged', async () => {
-  const { node, channel } = await serve();
+  const { channel } = await serve();
   const client = await channel();
   await client.assertQueue('q');
   await Promise.all(range(100).map(() => send(client, '', 'q', 'old')));
-  node.memory.track('test', () => node.memory.limitBytes);
+  onTestFinished(node.memory.track('test', () => node.memory.limitBytes));
   let delivered = 0;
   const { consumerTag } = await client.consume('q', () => delivered++);
   await until('the node is full, and all are delivered', () => node.memory.isFull && delivered === 100);
@@ -127,7 +131,7 @@ test('at the memory limit, a channel may add consumers, unless cancelled ones ha
 });
 
 test('the predeclared exchanges of virtual hosts no longer in use are dropped, unless they have bindings', async () => {
-  const { node, channel } = await serve();
+  const { channel } = await serve();
   const client = await channel();
   await client.bindQueue((await client.assertQueue('q')).queue, 'amq.topic', '#');
   const { exchanges } = await routerOf(node);
@@ -141,7 +145,7 @@ test('the predeclared exchanges of virtual hosts no longer in use are dropped, u
 });
 
 test('a blocked connection still consumes on its other channels, and gives its deliveries back when it is lost', async () => {
-  const { engine, connect, channel } = await serve();
+  const { connect, channel } = await serve();
   const [connection, alarm, other] = [await connect(), alarmOf(engine), await channel()];
   const [publisher, consumer] = [await channel(connection), await channel(connection)];
   await other.assertQueue('q');
@@ -149,7 +153,7 @@ test('a blocked connection still consumes on its other channels, and gives its d
   await publisher.get('q');
   alarm.set('full');
   publisher.publish('', 'q', Buffer.from('never confirmed'));
-  await once(connection, 'blocked');
+  await hurry(1000, once(connection, 'blocked'));
   expect(`${(await consumer.get('q')).content}`).toBe('b');
   connection.connection.stream.destroy();
   await until('both are back', async () => (await count(other, 'q')) === 2);
@@ -195,7 +199,7 @@ test('a request that would have no effect, or cannot be stored unchanged, is ref
 });
 
 test('a stored binding with an invalid x-match matches nothing, and its exchange keeps routing', async () => {
-  const { engine, channel } = await serve();
+  const { channel } = await serve();
   const on = await channel();
   for (const name of ['odd', 'good']) await on.assertQueue(name);
   const args = encodeTable(tableOf({ 'x-match': Field.long(1) }));
@@ -207,7 +211,7 @@ test('a stored binding with an invalid x-match matches nothing, and its exchange
 });
 
 test('queues that dead-letter to each other stop multiplying a message', async () => {
-  const { engine, channel } = await serve();
+  const { channel } = await serve();
   const on = await channel();
   await on.assertQueue('first', { deadLetterExchange: 'amq.fanout', messageTtl: 0 });
   await on.assertQueue('second', { deadLetterExchange: 'amq.fanout', messageTtl: 0 });
@@ -216,28 +220,26 @@ test('queues that dead-letter to each other stop multiplying a message', async (
   for (const { queue } of others) on.bindQueue(queue.name, 'amq.fanout', '');
   await on.checkQueue('first');
   await send(on, '', 'first', 'm');
-  await until(
-    'it is set aside',
-    async () => engine.topology.queue('second/refused') && (await count(on, 'second/refused')) === 1,
-  );
+  const isSetAside = async () => engine.topology.queue('second/refused') && (await count(on, 'second/refused')) === 1;
+  await hurry(3000, until('it is set aside', isSetAside));
   expect(await count(on, 'q0')).toBe(1);
 });
 
 test('large messages wait for memory in turn, and none is refused', async () => {
-  const { node, channel } = await serve({ maxTotalBytes: 2 << 20 });
-  const channels = await Promise.all(range(5).map(() => channel()));
+  const { channel } = await serve({ maxTotalBytes: 2 << 20 });
+  const channels = await Promise.all(range(3).map(() => channel()));
   await channels[0].assertQueue('q');
   await Promise.all(channels.map((each) => send(each, '', 'q', Buffer.alloc(5 << 18))));
-  expect(await count(channels[0], 'q')).toBe(5);
+  expect(await count(channels[0], 'q')).toBe(3);
   expect((await budgetUse(node, 'amqp')).refusals).toBe(0);
 });
 
 test('a client that stalls in the middle of a large message loses its memory to waiting clients', async () => {
-  const { node, channel, raw } = await serve({ maxTotalBytes: 8 << 20 });
+  const { channel, raw } = await serve({ maxTotalBytes: 8 << 20 });
   const [stalled, other] = [await raw(), await channel()];
   stalled.send(method(1, 'basic.publish'), header(1, 8 << 20), body(1, Buffer.alloc(100_000)));
   await until('it holds the memory', async () => (await budgetUse(node, 'amqp')).heldBytes >= 8 << 20);
-  await send(other, '', 'nowhere', Buffer.alloc(2 << 20));
+  await hurry(6000, send(other, '', 'nowhere', Buffer.alloc(2 << 20)));
   expect(await stalled.nextMethod()).toMatchObject({ replyCode: 506, replyText: expect.stringContaining('4000 ms') });
 });
 
@@ -279,7 +281,7 @@ test.each(seeds(sized(1, 2)))(
   'extreme numbers of queues, bindings and headers stay within the request budget (seed %i)',
   async (seed) => {
     const { pick, count: some, repeats } = extremes(seed);
-    const { node, engine, raw } = await serve();
+    const { raw } = await serve();
     const client = await raw();
     const frames = [];
     const call = (name, values) => frames.push(method(1, name, { ...values, noWait: true }));

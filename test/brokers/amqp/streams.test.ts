@@ -13,46 +13,42 @@ import { fromRecord } from '../../../src/exchange/streams/records.js';
 import { topicNameFor } from '../../../src/exchange/streams/topics.js';
 import { beginSigning } from '../../../src/exchange/streams/user-signatures.js';
 import { listenStomp } from '../../../src/exports/activemq.js';
-import { amqpMachines, listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
-import { BatchBuilder, createBackup, decodeRead, Node, partitionOfKey, restoreBackup } from '../../../src/main.js';
-import { openQueues } from '../../../src/queue/main.js';
+import { amqpMachines, listenAmqp } from '../../../src/exports/amqp.js';
+import { BatchBuilder, createBackup, decodeRead, type Node, partitionOfKey, restoreBackup } from '../../../src/main.js';
+import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { controlsOf, startCluster } from '../../../src/testing/controls.js';
 import { TOPIC_PATTERN } from '../../../src/topic-name.js';
 import { declare, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
-import { until } from '../../cluster/harness.js';
+import { type TestCluster, until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
-import { SMALL_STORE } from '../../store/small-store.js';
-import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+import { hurriedClock } from './hurried.js';
+import { serveOn } from './serve.js';
 
 const STREAM = { 'x-queue-type': 'stream' };
 const FIRST = { arguments: { 'x-stream-offset': 'first' } };
-const dataDirectory = sharedDirectory();
+const { start, hurry } = hurriedClock();
 /** Denied rights, as `operation topic`. All other rights are granted. */
 const withheld = new Set<string>();
+let cluster: TestCluster;
 let node: Node;
 let address: string;
 
 beforeAll(async () => {
-  node = await Node.start({
-    nodeId: 1,
-    clusterId: 'test',
-    dataDirectory,
-    store: SMALL_STORE,
-    listen: { host: '127.0.0.1', port: 0 },
-    formatIfMissing: true,
-    machines: amqpMachines,
+  cluster = await start(1, {
+    machines: { ...amqpMachines, ...queueMachines({ sessionTimeoutMs: 120_000 }) },
     authorize: ({ operation, topic }) => !withheld.has(`${operation} ${topic}`),
   });
-  await openQueues(node, { shards: 1 });
+  node = cluster.node(1);
   address = `127.0.0.1:${(await listenAmqp(node, { allowAnonymous: true, vhosts: ['/', 'other'] })).port}`;
   await until('feature level 6', () => node.cluster.view.featureLevel >= 6);
 });
-afterAll(() => node.close());
+afterAll(() => cluster.close());
 
-async function open(vhost = '/') {
+async function open(vhost = '/', confirms = true) {
   const session = new Session([address], '');
   onTestFinished(() => session.close());
-  const channel = await session.channel({ connection: await session.connect({ vhost }) });
+  const channel = await session.channel({ connection: await session.connect({ vhost }), confirms });
   await channel.prefetch(100);
   return channel;
 }
@@ -186,7 +182,8 @@ test('other users can write to an adopted topic only through a binding, or a que
   const channel = await open();
   await fill(channel, await declare(channel, 'sneaky', toStream), 'dead letter');
   const { topology } = await openQueues(node);
-  await until('it is set aside', () => topology.queue('sneaky/refused') !== undefined);
+  const isSetAside = () => topology.queue('sneaky/refused') !== undefined;
+  await hurry(3000, until('it is set aside', isSetAside));
   await channel.assertExchange('round', 'direct', { arguments: { 'alternate-exchange': '' } });
   await publish(channel, 'round', 'guarded', 'by the alternate exchange');
   const jms = await listenStomp(node, { allowAnonymous: true });
@@ -232,9 +229,9 @@ test('a stream cannot access a topic that was created in place of its deleted on
   const channel = await open();
   const { take } = await subscribe(channel, await declare(channel, 'replaced', STREAM));
   await node.cluster.deleteTopic('replaced');
-  expect(await take(1)).toEqual([null]);
+  expect(await hurry(2000, take(1))).toEqual([null]);
   await createTopic('replaced');
-  expect(await fill(channel, 'replaced', 'x')).toEqual(['nack']);
+  expect(await hurry(2000, fill(channel, 'replaced', 'x'))).toEqual(['nack']);
   expect(await refusal((c) => c.prefetch(1).then(() => c.consume('replaced', () => {})))).toContain('404');
   expect(await refusal((c) => declare(c, 'replaced', STREAM))).toContain('created by somebody else');
   await channel.deleteQueue('replaced');
@@ -270,10 +267,7 @@ test('a stream nacks only the message that its topic cannot store, or cannot sto
   for (const name of ['small', 'unflushed', 'compacted']) await declare(channel, name, STREAM);
   const bodies = [1000, 3000, 1000, 1000].map((length) => 'x'.repeat(length));
   expect(await fill(channel, 'small', ...bodies)).toEqual(['ack', 'nack', 'ack', 'ack']);
-  expect([...(await fill(channel, 'unflushed', 'x')), ...(await fill(channel, 'compacted', 'x'))]).toEqual([
-    'nack',
-    'nack',
-  ]);
+  for (const name of ['unflushed', 'compacted']) expect(await fill(channel, name, 'x')).toEqual(['nack']);
 });
 
 test('keys are partitioned as in Kafka, and a consumer reads every partition, also a new one', async () => {
@@ -340,9 +334,7 @@ test.each(['gzip', 'snappy', 'lz4', 'zstd'])('a stream writes and reads a topic 
   await publish(channel, '', name, bodies[0]);
   await append(name, bodies[1]);
   // A transaction is stored through the engine. amqplib has no methods for it.
-  const session = new Session([address], '');
-  onTestFinished(() => session.close());
-  const plain = await (await session.connect()).createChannel();
+  const plain = await open('/', false);
   const [SELECT, COMMIT] = [0x5a_000a, 0x5a_0014];
   await plain.rpc(SELECT, {}, SELECT + 1);
   plain.sendToQueue(name, Buffer.from(bodies[2]));
@@ -361,26 +353,19 @@ test('a binary record key is delivered in a header', () => {
 });
 
 test('a restored stream has its messages, its bindings and its own topic', async () => {
-  const source = await startAmqp();
-  onTestFinished(() => source.close());
-  const channel = await new Session(source.brokers, '').channel();
+  const serve = async (options) => {
+    const own = await start(1, { machines: amqpMachines, ...options });
+    onTestFinished(() => own.close());
+    await until('feature level 6', () => own.node(1).cluster.view.featureLevel >= 6);
+    return [own.node(1), await (await serveOn(own.node(1))).session.channel()];
+  };
+  const [source, channel] = await serve({});
   await channel.bindQueue(await declare(channel, 'saved', STREAM), 'amq.direct', 'save');
   await publish(channel, 'amq.direct', 'save', 'before');
   const [directory, restored] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name));
-  await createBackup({ node: source.node, directory });
+  await createBackup({ node: source, directory });
   await restoreBackup({ directory, dataDirectory: restored, clusterId: 'restored' });
-  const listen = { host: '127.0.0.1', port: 0 };
-  const other = await Node.start({
-    nodeId: 1,
-    clusterId: 'restored',
-    dataDirectory: restored,
-    store: SMALL_STORE,
-    listen,
-    machines: amqpMachines,
-  });
-  onTestFinished(() => other.close());
-  const session = new Session([`127.0.0.1:${(await listenAmqp(other, { allowAnonymous: true })).port}`], '');
-  const again = await session.channel();
+  const [other, again] = await serve({ clusterId: 'restored', dataDirectory: restored });
   await publish(again, 'amq.direct', 'save', 'after');
   await again.prefetch(2);
   expect((await (await subscribe(again, 'saved', FIRST)).take(2)).map(text)).toEqual(['before', 'after']);

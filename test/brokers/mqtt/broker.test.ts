@@ -1,20 +1,19 @@
 import amqplib from 'amqplib';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { ExchangeAccess } from '../../../src/exchange/exchange-access.js';
 import { type AmqpListener, listenAmqp } from '../../../src/exports/amqp.js';
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/exports/mqtt.js';
-import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { VarveError } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 
-const PATIENT = { timeout: 60_000 };
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };
 let broker: EmbeddedMqtt;
 let amqp: AmqpListener;
 
 beforeAll(async () => {
-  broker = await startMqtt({ maxRetainedBytes: 3 * 2 ** 20, authenticationTimeoutMs: 600_000 });
+  broker = await startMqtt({ maxRetainedBytes: 2 * 2 ** 20, authenticationTimeoutMs: 600_000 });
   amqp = await listenAmqp(broker.node, { guest: true, authenticationTimeoutMs: 600_000 });
 });
 afterAll(() => broker.close());
@@ -141,7 +140,7 @@ describe('sessions', () => {
     await watcher.publish('e/will', 'not yet');
     await broker.advanceTime('3h');
     expect(payloads(await watcher.receiveUntil('gone'))).toEqual(['not yet']);
-    await expect.poll(() => hasQueue('e'), PATIENT).toBe(false);
+    await expect.poll(() => hasQueue('e')).toBe(false);
   });
 
   test('a will is published when the connection is lost, and not after a DISCONNECT', async () => {
@@ -149,7 +148,7 @@ describe('sessions', () => {
     await (await open({ will: { topic: 'will', payload: 'polite' } })).disconnect();
     (await subscriber('x', { clientId: 'lost', will: { topic: 'will', payload: 'lost' } })).socket.destroy();
     expect((await watcher.receive()).payload).toBe('lost');
-    await expect.poll(() => hasQueue('lost'), PATIENT).toBe(false);
+    await expect.poll(() => hasQueue('lost')).toBe(false);
   });
 
   test('a will that cannot be routed is dropped, and holds up no other', async () => {
@@ -200,16 +199,11 @@ describe('retained messages', () => {
     await broker.purge();
     const client = await open();
     const codes = [];
-    for (const [topic, bytes] of [
-      ['a', 1.1e6],
-      ['a', 1e6],
-      ['b', 1e6],
-      ['c', 1e6],
-      ['d', 1e6],
-      ['a', 1e6],
-    ] as const)
-      codes.push((await client.publish(`big/${topic}`, Buffer.alloc(bytes), { retain: true })).reasonCode);
-    expect(codes.map((code) => code === Reason.quotaExceeded)).toEqual([true, false, false, false, true, false]);
+    for (const [i, topic] of [...'aabca'].entries())
+      codes.push(
+        (await client.publish(`big/${topic}`, Buffer.alloc(i === 0 ? 1.1e6 : 1e6), { retain: true })).reasonCode,
+      );
+    expect(codes.map((code) => code === Reason.quotaExceeded)).toEqual([true, false, false, true, false]);
     await broker.purge();
     await client.subscribe('big/#');
     await client.publish('big/end', 'end');

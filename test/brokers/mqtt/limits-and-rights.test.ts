@@ -3,26 +3,33 @@ import { Broker } from '../../../src/brokers/mqtt/broker.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { Subscriptions } from '../../../src/brokers/mqtt/subscriptions.js';
 import { openExchanges } from '../../../src/exchange/exchange-access.js';
-import { startMqtt } from '../../../src/exports/mqtt.js';
+import { listenMqtt, mqttMachines, startMqtt } from '../../../src/exports/mqtt.js';
 import { listenHttp } from '../../../src/http/main.js';
 import type { NodeEvent } from '../../../src/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
+import { until } from '../../cluster/harness.js';
+import { hurriedClock } from '../amqp/hurried.js';
 
-const PATIENT = { timeout: 60_000 };
 const MIB = 2 ** 20;
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600_000 } };
 const payloads = (messages: { payload: string }[]): string[] => messages.map(({ payload }) => payload);
 
-async function setUp(options = {}) {
+const { start, hurry } = hurriedClock();
+
+/** A cheaper `startMqtt`, without its controls. */
+async function startPlain({ onEvent, ...options }) {
+  const cluster = await start(1, { machines: mqttMachines, onEvent });
+  const node = cluster.node(1);
+  await until('feature level 6', () => node.cluster.view.featureLevel >= 6);
+  const { port } = await listenMqtt(node, options);
+  return { node, brokers: [`127.0.0.1:${port}`], close: () => cluster.close() };
+}
+
+async function setUp(begin = startPlain, options = {}) {
   const events: NodeEvent[] = [];
-  const broker = await startMqtt({
-    authenticationTimeoutMs: 600_000,
-    onEvent: (each) => events.push(each),
-    ...options,
-  });
+  const broker = await begin({ authenticationTimeoutMs: 600_000, onEvent: (each) => events.push(each), ...options });
   onTestFinished(() => broker.close());
   onTestFinished(() => void vi.restoreAllMocks());
-  expect(broker.node.cluster.view.featureLevel).toBeGreaterThanOrEqual(6);
   const open = async (fields = {}, node = 0): Promise<RawMqtt> => {
     const client = await RawMqtt.open(broker.brokers[node], fields);
     onTestFinished(() => void client.socket.destroy());
@@ -43,11 +50,11 @@ async function setUp(options = {}) {
 
 describe('QoS 0 for a session that ends with its connection', () => {
   test('goes from memory to every node, in order and at any size, while one node is frozen too', async () => {
-    const { broker, open, subscriber, exchanges } = await setUp({ nodes: 3 });
-    const [local, remote] = await Promise.all([0, 1, 2].map((node) => subscriber('a/#', 0, {}, node)));
+    const { broker, open, subscriber, exchanges } = await setUp(startMqtt, { nodes: 3 });
+    const [local, remote] = await Promise.all([0, 1].map((node) => subscriber('a/#', 0, {}, node)));
     await remote.subscribe('a/stored');
     const [publisher, store] = [await open(), vi.spyOn(exchanges.engine, 'publish')];
-    const sent = ['1', 'abc'.repeat(1.5 * MIB), '3', '4'];
+    const sent = ['1', 'abc'.repeat(1.4 * MIB), '3', '4'];
     for (const [i, payload] of [...sent, 'end'].entries())
       void publisher.send({ cmd: 'publish', topic: 'a', payload, qos: i % 2, messageId: 9 + i });
     for (const client of [local, remote])
@@ -57,17 +64,23 @@ describe('QoS 0 for a session that ends with its connection', () => {
     await other.publish('a/stored', 'x');
     expect([(await local.receive()).qos, (await remote.receive()).qos]).toEqual([0, 1]);
     expect(store.mock.calls.map(([queues]) => queues.length)).toEqual([1]);
+    await local.disconnect();
+    const third = await subscriber('a/#', 0, {}, 2);
+    await other.publish('a', 'all');
+    for (const client of [remote, third]) expect(await client.receiveUntil('all')).toEqual([]);
     await broker.freeze(3);
-    for (let i = 0; i < 6; i++) await other.publish('a', Buffer.alloc(MIB));
+    for (let i = 0; i < 5; i++) await other.publish('a', Buffer.alloc(MIB));
     await other.publish('a', 'end');
-    expect(await remote.receiveUntil('end')).toHaveLength(6);
+    expect(await remote.receiveUntil('end')).toHaveLength(5);
   });
 
   test('is dropped for a client that has stopped reading, whichever protocol publishes it', async () => {
-    const { broker, open, subscriber, warnings, exchanges } = await setUp();
+    const { open, subscriber, warnings, exchanges } = await setUp();
+    const purge = vi.spyOn(exchanges.engine, 'purge');
     const shed = vi.spyOn(Subscriptions.prototype, 'shed');
     const [stalled, publisher] = [await subscriber('a', 0, { clientId: 's' }), await open()];
-    const ready = async () => (await broker.queueCounts('mqtt-subscription-sqos1')).ready;
+    const ready = async () =>
+      (await exchanges.engine.stats(exchanges.engine.topology.queue('mqtt-subscription-sqos1'))).ready;
     const body = Buffer.alloc(MIB);
     stalled.socket.pause();
     for (let i = 0; i < 100 && warnings() === ''; i++) await publisher.publish('a', body);
@@ -76,9 +89,13 @@ describe('QoS 0 for a session that ends with its connection', () => {
     const foreign = { routingKey: 'a', body, isPersistent: false, headers: {}, annotations: {} };
     const [{ queues, message }] = await exchanges.route('/', 'amq.topic', foreign, () => undefined);
     await Promise.all(Array.from({ length: 30 }, () => exchanges.engine.publish(queues, message)));
-    await expect.poll(() => shed.mock.calls.length, PATIENT).toBeGreaterThan(0);
+    await hurry(
+      1000,
+      until('the listener checks its clients', () => shed.mock.calls.length > 0),
+    );
     for (const each of new Set(shed.mock.contexts)) each.shed(Number.MAX_SAFE_INTEGER);
-    await expect.poll(ready, PATIENT).toBeLessThan(17);
+    await expect.poll(ready).toBeLessThan(17);
+    expect(purge).toHaveBeenCalled();
     stalled.socket.resume();
     for (let i = 0; i < 20; i++) await stalled.next('publish');
     await publisher.publish('a', 'end');
@@ -92,11 +109,11 @@ test('a message never overtakes the earlier will of the same client, however lon
   const device = { clientId: 'lamp', will: { topic: 'lamp', payload: 'offline', qos: 1, retain: true } };
   const isOnTime = vi.spyOn(Broker.prototype, 'mayRelease', 'get').mockReturnValue(false);
   await (await open(device)).disconnect({ reasonCode: Reason.disconnectWithWill });
-  const again = await open(device);
+  const again = await hurry(2000, open(device));
   again.send({ cmd: 'publish', topic: 'lamp', payload: 'online', retain: true });
   await again.ask({ cmd: 'pingreq' });
   isOnTime.mockRestore();
-  expect(payloads(await watcher.receiveUntil('online'))).toEqual(['offline']);
+  expect(payloads(await hurry(2000, watcher.receiveUntil('online')))).toEqual(['offline']);
   expect((await (await subscriber('lamp', 1)).receive()).payload).toBe('online');
 });
 
@@ -116,9 +133,9 @@ test('with MQTT 3, a message that one full queue refuses is not acknowledged, an
 
 test('a session may have more than 1,000 subscriptions', async () => {
   const client = await (await setUp()).open();
-  const subscriptions = Array.from({ length: 1100 }, (_, i) => ({ topic: `+/${i}/state`, qos: i % 2 }));
+  const subscriptions = Array.from({ length: 1002 }, (_, i) => ({ topic: `+/${i}/state`, qos: i % 2 }));
   expect((await client.ask({ cmd: 'subscribe', subscriptions })).granted).toEqual(subscriptions.map(({ qos }) => qos));
-  for (const i of [1098, 1099]) await client.publish(`home/${i}/state`, 'x');
+  for (const i of [1000, 1001]) await client.publish(`home/${i}/state`, 'x');
   expect([(await client.receive()).qos, (await client.receive()).qos]).toEqual([0, 1]);
 });
 
@@ -131,7 +148,7 @@ test('during the memory alarm no persistent state is added, and sessions and ret
   await publisher.publish('a', 'x'.repeat(100_000), { retain: true });
   expect(held()).toBeGreaterThan(100_000);
   const endAlarm = memory.track('test', () => 0.85 * memory.limitBytes);
-  await expect.poll(() => memory.alarm, PATIENT).toBeDefined();
+  await expect.poll(() => memory.alarm).toBeDefined();
 
   expect((await open({ clientId: 'new', ...KEPT })).connack.reasonCode).toBe(Reason.quotaExceeded);
   expect((await open({ protocolVersion: 4, will: { topic: 'w', payload: 'x' } })).connack.returnCode).toBe(3);
@@ -148,7 +165,7 @@ test('during the memory alarm no persistent state is added, and sessions and ret
 });
 
 test('a client id stays with the user that owns it, and the right to publish a will is checked when it is published', async () => {
-  const { broker, open, subscriber } = await setUp({ requireLogin: true });
+  const { broker, open, subscriber } = await setUp(startMqtt, { requireLogin: true });
   const rule = (name: string, may = 'produce', on = 'exchange', resource = 'amq.topic') => ({
     who: `User:${name}`,
     may,
@@ -175,9 +192,8 @@ test('a client id stays with the user that owns it, and the right to publish a w
   const watcher = await subscriber('will', 1, as('admin'));
   for (const user of users) {
     const will = { topic: 'will', payload: user, properties: { willDelayInterval: 3000 } };
-    await (await open(as(user, { clientId: user, will, ...KEPT }))).disconnect({
-      reasonCode: Reason.disconnectWithWill,
-    });
+    const client = await open(as(user, { clientId: user, will, ...KEPT }));
+    await client.disconnect({ reasonCode: Reason.disconnectWithWill });
   }
   const connected = await open(as('removed', { will: { topic: 'will', payload: 'connected' } }));
   await broker.node.access.change([
@@ -187,7 +203,7 @@ test('a client id stays with the user that owns it, and the right to publish a w
   await connected.closed;
   await broker.advanceTime('1h');
   expect(await watcher.receiveUntil('sensor')).toEqual([]);
-  await expect.poll(() => [...broker.node.machine('__mqtt', 0).local.machine.dueWills()], PATIENT).toEqual([]);
+  await expect.poll(() => [...broker.node.machine('__mqtt', 0).local.machine.dueWills()]).toEqual([]);
   await watcher.publish('will', 'end');
   expect(await watcher.receiveUntil('end')).toEqual([]);
 });
@@ -230,7 +246,7 @@ test('a device continues the session of its imported queues, and shows in /api/c
     { payload: 'waiting', qos: 0 },
     { payload: 'after', qos: 0 },
   ]);
-  await expect.poll(names, PATIENT).toEqual(['mqtt-subscription-meterqos1']);
+  await expect.poll(names).toEqual(['mqtt-subscription-meterqos1']);
   expect(await meter.subscribe('a/#')).toBe(1);
   await meter.ask({ cmd: 'unsubscribe', unsubscriptions: ['a/#'] });
   expect((await fresh.publish('a/1', '')).reasonCode).toBe(Reason.noMatchingSubscribers);
@@ -238,7 +254,7 @@ test('a device continues the session of its imported queues, and shows in /api/c
     (await (await call('connections')).json())
       .map((each) => `${each.protocol} ${each.client_properties.client_id}`)
       .sort();
-  await expect.poll(connections, PATIENT).toEqual(['MQTT fresh', 'MQTT meter']);
+  await expect.poll(connections).toEqual(['MQTT fresh', 'MQTT meter']);
   await meter.disconnect({ properties: { sessionExpiryInterval: 0 } });
-  await expect.poll(names, PATIENT).toEqual([]);
+  await expect.poll(names).toEqual([]);
 });

@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
-import { deriveCredential } from '../../../src/brokers/shared/scram.js';
 import { formatCredential } from '../../../src/access/users.js';
+import { deriveCredential } from '../../../src/brokers/shared/scram.js';
+import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { TestCluster } from '../../cluster/harness.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 import { sendFields, TestClient } from './client.js';
@@ -29,7 +29,13 @@ beforeAll(async () => {
   ];
   writeFileSync(usersFile, JSON.stringify({ users }), { mode: 0o600 });
   writeFileSync(accessFile, JSON.stringify({ rules }));
-  cluster = await TestCluster.start(1, { topics: [], machines: rocketmqMachines, accessFile, usersFile });
+  cluster = await TestCluster.start(1, {
+    topics: [],
+    queueShards: 1,
+    machines: rocketmqMachines,
+    accessFile,
+    usersFile,
+  });
   listener = await listenRocketmq(cluster.nodes[0]!, { autoCreateTopics: true, authenticationTimeoutMs: 120_000 });
   await listener.ready;
   await cluster.nodes[0]!.cluster.createTopic('orders');

@@ -1,7 +1,7 @@
 /** An operator's requests, on one node. mqadmin itself is compared with RocketMQ in test/clients/rocketmq. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { takeDelay } from '../../../src/brokers/rocketmq/server/producing.js';
+import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { BROKER_SAFETY_LEVEL, type Node, retry } from '../../../src/main.js';
 import { openQueues, timerQueue } from '../../../src/queue/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
@@ -14,6 +14,7 @@ let listener: RocketmqListener;
 beforeAll(async () => {
   cluster = await TestCluster.start(1, {
     topics: [],
+    queueShards: 1,
     machines: rocketmqMachines,
     // Anonymous clients have all rights.
     authorize: ({ names, topic, resource }) => names.length === 0 || (topic ?? resource?.name) === 'shared',

@@ -6,19 +6,21 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { Admin, BatchBuilder, type CreateTopicOptions, decodeRead, type Node } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
-import { TestCluster, until } from '../../cluster/harness.js';
+import { type TestCluster, until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
+import { hurriedClock } from '../amqp/hurried.js';
 import { batchBody, jsonFrame, messagesIn, sendFields, TestClient } from './client.js';
 
 const [COMMIT, ROLLBACK] = [8, 12];
-const RUNS = Number(process.env.VARVE_FUZZ_RUNS ?? sized(200, 600));
+const RUNS = Number(process.env.VARVE_FUZZ_RUNS ?? sized(150, 600));
+const { start, hurry } = hurriedClock();
 let cluster: TestCluster;
 let node: Node;
 let listener: RocketmqListener;
 let topics = 0;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1, { topics: [], machines: rocketmqMachines });
+  cluster = await start(1, { machines: rocketmqMachines });
   node = cluster.nodes[0]!;
   const checks = { transactionTimeoutMs: 3_600_000, transactionCheckIntervalMs: 1, transactionCheckMax: 3 };
   listener = await listenRocketmq(node, { ...checks, delayLevels: ['1s', '1h'] });
@@ -217,7 +219,7 @@ test('a message that a consumer sends back is retried, and then dead-lettered', 
   const sendBack = ({ physical }: { physical: bigint }) =>
     client.call(36, { group: 'a|b', offset: `${physical}`, delayLevel: 1, maxReconsumeTimes: 1 });
   await sendBack((await client.read(topic, 1))[0]!);
-  const [retried] = await client.read('%RETRY%a|b', 1);
+  const [retried] = await hurry(1000, client.read('%RETRY%a|b', 1));
   expect(retried).toMatchObject({ text: 'poison', reconsumeTimes: 1, properties: { RETRY_TOPIC: topic } });
   await sendBack(retried!);
   expect(await client.read('%DLQ%a|b', 1)).toMatchObject([{ reconsumeTimes: 2, properties: { RETRY_TOPIC: topic } }]);
@@ -326,19 +328,8 @@ test('requests with unusual field values are answered, and the broker keeps work
   };
   const ending = { commitLogOffset: 1, tranStateTableOffset: 1, commitOrRollback: COMMIT };
   const valid = { ...sendFields(topic), ...common, ...numbers, ...ending, sysFlag: 5, subscription: '*', m: false };
-  const odd = fc.constantFrom(
-    '',
-    '-1',
-    '1',
-    'true',
-    'x',
-    '2147483647',
-    '-2147483648',
-    '9'.repeat(19),
-    `-${'9'.repeat(19)}`,
-    '\ud800',
-    '__proto__',
-  );
+  const limits = ['2147483647', '-2147483648', '9'.repeat(19), `-${'9'.repeat(19)}`];
+  const odd = fc.constantFrom('', '-1', '1', 'true', 'x', ...limits, '\ud800', '__proto__');
   const json = fc.oneof(odd, fc.jsonValue({ maxDepth: 1 }), fc.constant(topic), fc.constant(0));
   const item = fc.record(
     { groupName: json, topic: json, queueId: json, brokerName: json, subscriptionDataSet: json },

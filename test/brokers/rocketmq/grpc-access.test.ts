@@ -5,20 +5,19 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { encode, toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../../src/brokers/rocketmq/grpc/status.js';
-import { listenRocketmq, type RocketmqOptions, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
-import { createBackup, type Node, restoreBackup } from '../../../src/main.js';
+import { listenRocketmq, type RocketmqOptions, rocketmqMachines } from '../../../src/exports/rocketmq.js';
+import { createBackup, restoreBackup } from '../../../src/main.js';
 import { brokersOf } from '../../backup/clients.js';
 import { type Overrides, startCluster } from '../../cluster/harness.js';
 import { Authority } from '../../security/authority.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { framed, GrpcClient, receiveRequest, sendRequest, signedBy, texts } from './grpc-client.js';
 
-async function start(
-  overrides: Overrides,
-  options: RocketmqOptions = {},
-): Promise<{ node: Node; port: number; close(): Promise<void> }> {
-  const node = (await startCluster(1, { topics: [], machines: rocketmqMachines, ...overrides })).node(1);
+async function start(overrides: Overrides, options: RocketmqOptions = {}) {
+  const node = (await startCluster(1, { topics: [], queueShards: 1, machines: rocketmqMachines, ...overrides })).node(
+    1,
+  );
   const listener = await listenRocketmq(node, { ...options, authenticationTimeoutMs: 120_000 });
   onTestFinished(() => listener.close());
   await listener.ready;
@@ -108,10 +107,7 @@ test('a restored cluster knows which messages were acknowledged, and the deliver
   const topic = { name: 'orders' };
   await client.call('ChangeInvisibleDuration', { group: topic, topic, receipt: failed!.system!.receipt });
   await client.ack(done!);
-  const [directory, dataDirectory] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name)) as [
-    string,
-    string,
-  ];
+  const [directory, dataDirectory] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name));
   await createBackup({ brokers: brokersOf(node), directory });
   await restoreBackup({ directory, dataDirectory, clusterId: 'restored' });
 

@@ -8,17 +8,20 @@ import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { encode, toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../../src/brokers/rocketmq/grpc/status.js';
-import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
+import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import type { NodeEvent } from '../../../src/main.js';
 import { adminOf } from '../../backup/clients.js';
 import { compare, parseAnswers, parseDifferences } from '../../clients/answers.mjs';
+import { sized } from '../../size.js';
 import { TestClient } from './client.js';
 import { framed, GrpcClient, receiveRequest, sendRequest, texts } from './grpc-client.js';
 
 const errors: NodeEvent[] = [];
 let broker: EmbeddedRocketmq;
 let topics = 0;
+/** A body of many HTTP/2 flow-control windows. */
+const LARGE_BYTES = sized(600_000, 3_000_000);
 
 beforeAll(async () => {
   const checks = { transactionTimeoutMs: 200, transactionCheckIntervalMs: 200, transactionCheckMax: 10_000 };
@@ -153,13 +156,13 @@ test('a client that does not read gets no more messages, and its memory is relea
 test('a plain-text port also accepts TLS, as the Java and Go clients expect', async () => {
   const { name } = await setUp();
   const client = new GrpcClient(broker.port, { rejectUnauthorized: false });
-  expect(await client.send(name, Buffer.alloc(3_000_000, 'a'))).toBe(Code.Ok);
-  expect((await client.take(name, 1))[0]!.body!.length).toBe(3_000_000);
+  expect(await client.send(name, Buffer.alloc(LARGE_BYTES, 'a'))).toBe(Code.Ok);
+  expect((await client.take(name, 1))[0]!.body!.length).toBe(LARGE_BYTES);
 });
 
 test("a push consumer's messages come back if it cancels the receive before it has read them", async () => {
   const { client, name } = await setUp();
-  await client.send(name, Buffer.alloc(3_000_000));
+  await client.send(name, Buffer.alloc(LARGE_BYTES));
   const request = framed(encode('ReceiveRequest', receiveRequest(name, { isRenewed: true, wait: toTime(20_000) })));
   const stream = client.open('ReceiveMessage').end(request);
   await once(stream, 'response');

@@ -2,7 +2,8 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { listenRocketmq, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { openQueues } from '../../../src/queue/main.js';
-import { TestCluster, until } from '../../cluster/harness.js';
+import { until } from '../../cluster/harness.js';
+import { hurriedClock } from '../amqp/hurried.js';
 import { TestClient } from './client.js';
 
 test('delayed and half messages are set aside if their sender has lost its right, and a retry topic gives no right on dead letters', async () => {
@@ -11,7 +12,8 @@ test('delayed and half messages are set aside if their sender has lost its right
   const authorize = ({ operation, topic, resource }) =>
     operation === 'produce' && topic !== undefined ? left[topic]-- > 0 : resource?.name !== 'g';
   const topics = ['timers', 'halves', 'kept'].map((name) => ({ name }));
-  const cluster = await TestCluster.start(1, { topics, machines: rocketmqMachines, authorize });
+  const { start, hurry } = hurriedClock();
+  const cluster = await start(1, { topics, machines: rocketmqMachines, authorize });
   const listener = await listenRocketmq(cluster.nodes[0], { allowAnonymous: true });
   onTestFinished(() => listener.close().then(() => cluster.close()));
   await listener.ready;
@@ -21,9 +23,8 @@ test('delayed and half messages are set aside if their sender has lost its right
   await client.call(37, { ...(await client.prepare('halves', 'x', 'p')), commitOrRollback: 8 });
 
   const { topology } = await openQueues(cluster.nodes[0]);
-  await until('both are set aside', () =>
-    ['delayed:timers', 'half:p'].every((name) => topology.queue(`@rocketmq:${name}/refused`)),
-  );
+  const areSetAside = () => ['delayed:timers', 'half:p'].every((name) => topology.queue(`@rocketmq:${name}/refused`));
+  await hurry(2500, until('both are set aside', areSetAside));
   for (const topic of ['timers', 'halves']) expect((await client.pull(topic, 0)).body).toHaveLength(0);
   await client.read('kept', 1);
   expect(await client.send('%RETRY%g', 'x', {}, { j: 17 })).toMatchObject({

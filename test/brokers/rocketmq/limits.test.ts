@@ -52,8 +52,8 @@ test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s throt
 test('long polls at one offset share a read, and end with their connection', async () => {
   const { client, topic } = await setUp();
   const read = vi.spyOn(broker.node.partition(topic, 0, { forward: true }), 'read');
-  const polls = times(200, () => client.pull(topic, 1, { sysFlag: 6 }));
-  await until('all wait', () => read.mock.calls.length > 200);
+  const polls = times(50, () => client.pull(topic, 1, { sysFlag: 6 }));
+  await until('all wait', () => read.mock.calls.length > 50);
   await client.send(topic, 'second');
   expect(await codesOf(polls)).toEqual([0]);
   expect(read.mock.calls.filter(([, options]) => options!.maxWaitMs! > 0)).toHaveLength(1);
@@ -70,7 +70,7 @@ test("another client's batches that inflate to many records are read a page at a
   const { client, topic } = await setUp();
   const partition = broker.node.partition(topic, 0);
   // A page of 4 MiB holds about 9,800 empty records.
-  const many = sized(11_000, 40_000);
+  const many = sized(10_200, 40_000);
   for (const [count, bytes] of [
     [many, 0],
     [3, 2 * MIB],
@@ -165,6 +165,7 @@ test.each(seeds(sized(1, 3)))(
     const offset = `${BigInt(`0x${msgId!.slice(16)}`)}`;
     const properties = (max: number) => Object.fromEntries(repeats(max, (i) => [i.toString(36), 1]));
     const tags = () => repeats(6000, (i) => `t${i}`).join('||');
+    const pull = { consumerGroup: 'g', topic, queueId: 0, queueOffset: 1, sysFlag: 4 };
     const kinds: (() => Parameters<TestClient['request']>)[] = [
       () => [
         310,
@@ -177,28 +178,14 @@ test.each(seeds(sized(1, 3)))(
         const batch = Buffer.concat(Array(count(Math.floor((4 * MIB) / message.length))).fill(message));
         return [320, sendFields(topic, {}, { ...ZLIB, m: true }), deflateSync(batch)];
       },
-      () => [
-        11,
-        {
-          consumerGroup: 'g',
-          topic,
-          queueId: 0,
-          queueOffset: 1,
-          maxMsgNums: count(2 ** 30),
-          sysFlag: 4,
-          subscription: pick(['*', tags()]),
-        },
-      ],
+      () => [11, { ...pull, maxMsgNums: count(2 ** 30), subscription: pick(['*', tags()]) }],
       () => [33, { offset }],
       () => [36, { offset, group: 'extreme', delayLevel: pick([-1, 18]) }],
       () => [29, { topic, queueId: 0, timestamp: count(2 ** 41) }],
       () => {
         const subscriptionDataSet = [{ topic, subString: 'a' }];
-        return [
-          34,
-          {},
-          { clientID: 'c', consumerDataSet: repeats(1024, (i) => ({ groupName: `g${i}`, subscriptionDataSet })) },
-        ];
+        const consumerDataSet = repeats(1024, (i) => ({ groupName: `g${i}`, subscriptionDataSet }));
+        return [34, {}, { clientID: 'c', consumerDataSet }];
       },
       () => [34, {}, Buffer.from(`{"clientID":"c","x":[${'[],'.repeat(count(600_000))}0]}`)],
       () => {

@@ -9,11 +9,11 @@ import { sized } from '../../size.js';
 import { messagesIn, sendFields, TestClient } from './client.js';
 import { framed, GrpcClient, receiveRequest } from './grpc-client.js';
 
-const body = Buffer.alloc(3 << 20, 'large');
+const body = Buffer.alloc(sized(3 << 19, 3 << 20), 'large');
 let broker: Awaited<ReturnType<typeof startRocketmq>>;
 
 beforeAll(async () => {
-  broker = await startRocketmq(sized({ maxTotalBytes: 16 << 20 }, {}));
+  broker = await startRocketmq(sized({ maxTotalBytes: 8 << 20 }, {}));
 });
 afterAll(() => broker.close());
 
@@ -45,14 +45,8 @@ test('the memory alarm refuses new groups, timers and half messages, but not sen
   await until('the alarm begins', () => memory.alarm !== undefined);
   const send = (properties) => client.request(310, sendFields('t', properties), Buffer.from('x'));
   const commit = (consumerGroup) => client.request(15, { consumerGroup, topic: 't', queueId: 0, commitOffset: 1 });
-  const responses = await Promise.all([
-    send({}),
-    commit('known'),
-    commit('new'),
-    send({ DELAY: 1 }),
-    send({ TRAN_MSG: true }),
-  ]);
-  expect(responses.map(({ code }) => code)).toEqual([0, 0, 14, 14, 14]);
+  const requests = [send({}), commit('known'), commit('new'), send({ DELAY: 1 }), send({ TRAN_MSG: true })];
+  expect((await Promise.all(requests)).map(({ code }) => code)).toEqual([0, 0, 14, 14, 14]);
   expect(await grpc.receive('t')).toHaveLength(1);
   const [{ status }] = await grpc.call('ReceiveMessage', receiveRequest('t', { group: { name: 'new' } }));
   expect(status.message).toContain('low on memory');

@@ -9,7 +9,7 @@ const portOf = (node: number): number => Number(broker.brokers[node - 1]!.split(
 const connectAll = () => [1, 2, 3].map((node) => new TestClient(portOf(node))) as [TestClient, TestClient, TestClient];
 
 beforeAll(async () => {
-  const topics = ['orders', 'keyed', 'requests'].map((name) => ({ name, partitions: 3 }));
+  const topics = ['orders', 'keyed', 'requests'].map((name) => ({ name, partitions: name === 'requests' ? 1 : 3 }));
   broker = await startRocketmq({ nodes: 3, topics });
 });
 afterAll(() => broker.close());
@@ -62,12 +62,7 @@ test('a consumer is a member until its last connection ends, and its heartbeats 
   expect(watcher.notices).toHaveLength(2);
   await until('each is listed once', async () => {
     const { body } = await watcher.call(203, { consumerGroup: 'team' });
-    return (
-      `${body
-        .toString()
-        .match(/roamer|watcher/g)
-        ?.sort()}` === 'roamer,watcher'
-    );
+    return `${`${body}`.match(/roamer|watcher/g)?.sort()}` === 'roamer,watcher';
   });
   for (const client of clients) client.socket.destroy();
   await until('it has left', async () => (await watcher.members('team')).length === 1);
