@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { fileOf } from '../../src/backup/manifest.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
-import { BatchBuilder, createBackup, Node, restoreBackup, VarveError, verifyBackup } from '../../src/main.js';
+import { BatchBuilder, createBackup, restoreBackup, VarveError, verifyBackup } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from '../client/fake-cluster.js';
@@ -167,11 +167,19 @@ test('open and aborted transactions stay invisible after a restore', async () =>
   });
 });
 
-test("a restore can clear retention, overriding the node's configuration", async () => {
+test("a restore can clear retention, overriding the node's configuration, and no node starts on an interrupted one", async () => {
   const topics = [{ name: 'events', retentionMs: 1e9, segmentMs: 1e8 }];
   const { directory } = await backUp(await smallCluster(1, { topics }));
-  const restored = await restore(directory, { topics }, { clearRetention: true });
+  const [dataDirectory, interrupted] = [temporaryDirectory(), temporaryDirectory()];
+  const onProgress = ({ topic }) => topic === 'events' && cpSync(dataDirectory, interrupted, { recursive: true });
+  const restored = await restore(
+    directory,
+    { topics, dataDirectory },
+    { clearRetention: true, dataDirectory, onProgress },
+  );
   expect(restored.replicas()[0]!.log.options).toMatchObject({ retentionMs: -1, segmentMs: 1e8 });
+  await restored.stopNode(1);
+  await expect(restored.startNode(1, { dataDirectory: interrupted })).rejects.toThrow(/left unfinished/);
 });
 
 describe('changes during the backup', () => {
@@ -210,8 +218,8 @@ describe('changes during the backup', () => {
   test.each([4, 5])('compaction between two reads loses no key, at feature level %i', async (featureLevel) => {
     const original = await smallCluster(1, { featureLevel, topics: [{ name: 'events', cleanup: 'compact' }] });
     const node = original.node(1);
-    const keyed = (value: string) => Array.from({ length: 6 }, (_, key) => ({ topic: 'events', key: `${key}`, value }));
-    const [first] = await produce(node, keyed('x'.repeat(900_000)));
+    const keyed = (value) => Array.from({ length: 5 }, (_, key) => ({ topic: 'events', key: `${key}`, value }));
+    const [first] = await produce(node, keyed(Buffer.alloc(900_000, 'x')));
     beforeRead('events', () => produce(node, keyed('new')).then(() => original.replicas()[0]!.log.compact()), first);
     const { directory, manifest } = await backUp(original);
     expect(manifest.isConsistent).toBe(featureLevel === 5);
@@ -219,7 +227,7 @@ describe('changes during the backup', () => {
     const latest = new Map(
       (await consume(restored.node(1), 'events')).map(({ key, value }) => [key, value!.slice(0, 3)]),
     );
-    expect([...latest.values()]).toEqual(Array(6).fill('new'));
+    expect([...latest.values()]).toEqual(Array(5).fill('new'));
   });
 
   test('a backup drops transactional records whose marker is removed between two reads', async () => {
@@ -233,8 +241,8 @@ describe('changes during the backup', () => {
       const transactional = { ...producer, baseSequence: baseSequence!, transactional: true };
       return partition.append(builder.finish(baseSequence === undefined ? undefined : transactional));
     };
-    const { baseOffset } = await write('aborted', 3 << 20, 0);
-    await write('plain', 3 << 20);
+    const { baseOffset } = await write('aborted', 2 << 20, 0);
+    await write('plain', 2 << 20);
     await partition.endTransaction({ ...producer, coordinatorEpoch: 0, result: 'abort' });
     await write('committed', 1, 1);
     await partition.endTransaction({ ...producer, coordinatorEpoch: 0, result: 'commit' });
@@ -283,7 +291,7 @@ describe('changes during the backup', () => {
   });
 
   test('queue messages that move between shards during a backup are restored exactly once, and later ones still move', async () => {
-    const options = { machines: queueMachines() };
+    const options = { machines: queueMachines(), queueShards: 2 };
     const open = async (cluster: TestCluster) => {
       const engine = await openQueues(cluster.node(1));
       onTestFinished(() => engine.close());
@@ -367,22 +375,6 @@ test('an incomplete or corrupted backup is refused, and its restore leaves nothi
     backUp(original, { directory, signal: aborter.signal, onProgress: () => aborter.abort() }),
   ).rejects.toThrow(/aborted/);
   await expect(verifyBackup(directory)).rejects.toThrow(/incomplete backup/);
-});
-
-test('a node does not start on an interrupted restore', async () => {
-  const original = await smallCluster(1);
-  const { directory } = await backUp(original);
-  const [dataDirectory, interrupted] = [temporaryDirectory(), temporaryDirectory()];
-  const onProgress = ({ topic }: { topic: string }) =>
-    topic === 'events' && cpSync(dataDirectory, interrupted, { recursive: true });
-  await restoreBackup({ directory, dataDirectory, clusterId: 'restored', onProgress });
-  const options = {
-    nodeId: 1,
-    clusterId: 'restored',
-    dataDirectory: interrupted,
-    listen: { host: '127.0.0.1', port: 0 },
-  };
-  await expect(Node.start(options)).rejects.toThrow(/left unfinished/);
 });
 
 test('a backup needs admin on the cluster and consume on every topic', async () => {

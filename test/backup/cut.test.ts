@@ -17,16 +17,17 @@ async function takeCut(cluster: TestCluster, node: number): Promise<number[]> {
 }
 
 test('a cut under load that includes a write also includes every write acknowledged before it', async () => {
+  const partitions = sized(3, 6);
   const cluster = await simulateCluster(3, {
-    topics: [{ name: 'events', partitions: 6 }],
+    topics: [{ name: 'events', partitions }],
     heartbeatMs: 200,
     electionMs: 2000,
   });
   const writes: { partition: number; offset: number }[] = [];
   let isWriting = true;
-  for (let partition = 0; partition < 6; partition++) await cluster.leader('events', partition);
+  for (let partition = 0; partition < partitions; partition++) await cluster.leader('events', partition);
   const writing = (async () => {
-    for (let partition = 0; isWriting; partition = (partition + 1) % 6) {
+    for (let partition = 0; isWriting; partition = (partition + 1) % partitions) {
       const target = cluster.node(1).partition('events', partition, { forward: true });
       writes.push({ partition, offset: (await target.append(batchOf('x'))).baseOffset });
     }

@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { smallCluster } from './small-cluster.js';
 
 test('neither a restored copy of a grown cluster nor the nodes that join it ever dial the original', async () => {
-  const original = await smallCluster(1);
+  const original = await smallCluster(1, { topics: [] });
   for (const id of [2, 3]) await withNewNode(original, id);
   await untilVoters(original, [1, 2, 3], '__controller');
   const directory = join(temporaryDirectory(), 'backup');
@@ -20,7 +20,7 @@ test('neither a restored copy of a grown cluster nor the nodes that join it ever
     return systemRuntime.transport.connect(host, port, onConnect);
   };
   const runtime = { ...systemRuntime, transport };
-  const copy = await smallCluster(0, { clusterId: 'copy' });
+  const copy = await smallCluster(0, { clusterId: 'copy', topics: [] });
   // Use higher ids than the original's, since a node dials those with lower ids.
   const ids = [4, 5, 6];
   await restoreBackup({ directory, dataDirectory: copy.directoryOf(4), clusterId: 'copy', nodeId: 4 });

@@ -5,7 +5,7 @@ export function smallCluster(size: number, overrides: Overrides = {}): Promise<T
   return startCluster(size, (id) => ({
     heartbeatMs: 200,
     electionMs: 1000,
-    store: { journalFileBytes: 2 ** 19, reserveBytes: 0 },
+    store: { reserveBytes: 0 },
     ...(typeof overrides === 'function' ? overrides(id) : overrides),
   }));
 }

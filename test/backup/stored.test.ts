@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import type { BackupTarget, LogSink } from '../../src/backup/backup-target.js';
 import { pruneBackups } from '../../src/backup/prune-backups.js';
@@ -48,25 +48,29 @@ test('an incremental backup uploads only new data, and every backup restores unc
   const cluster = await smallCluster(1);
   const admin = adminOf(...cluster.nodes);
   await admin.createTopic('dense', { offsets: 'dense' });
-  await fill(cluster, 20, 512 * KIB, 'dense');
+  const count = sized(4, 20);
+  await fill(cluster, count, 512 * KIB, 'dense');
   const first = await backUp(cluster);
   const atFirst = await consume(cluster.node(1), 'dense');
+  // A second chunk, which the next backup compares in order to inherit the first.
+  await fill(cluster, 2, 512 * KIB, 'dense');
+  const between = await backUp(cluster);
   await fill(cluster, 1, 100 * KIB, 'dense');
   await admin.deleteRecords('dense', 0, 3);
   const second = await backUp(cluster);
 
-  expect(first.uploadedBytes).toBeGreaterThan(10 * KIB * KIB);
+  expect(first.uploadedBytes).toBeGreaterThan(count * 512 * KIB);
   expect(second.uploadedBytes).toBeLessThan(110 * KIB);
   expect(await verifyBackup(url)).toEqual(second);
   expect(await restored(url, 'dense', { backup: first.id })).toEqual(atFirst);
-  expect(await pruneBackups(store, 1)).toMatchObject({ deleted: [first.id] });
+  expect((await pruneBackups(store, 1)).deleted.sort()).toEqual([first.id, between.id]);
   const atSecond = await consume(cluster.node(1), 'dense');
-  expect(atSecond).toHaveLength(18);
+  expect(atSecond).toHaveLength(count);
   expect(await restored(url, 'dense')).toEqual(atSecond);
 
-  await admin.deleteRecords('dense', 0, 21);
+  await admin.deleteRecords('dense', 0, count + 3);
   await backUp(cluster);
-  expect((await pruneBackups(store, 1)).freedBytes).toBeGreaterThan(10 * KIB * KIB);
+  expect((await pruneBackups(store, 1)).freedBytes).toBeGreaterThan((count + 2) * 512 * KIB);
   // Logs with identical bytes share a chunk, such as two that hold only a leader change from the same millisecond.
   const needed = new Set(chunkKeysOf(await findBackup(store, undefined)));
   expect(await keysOf(store, 'backups/chunks/')).toEqual([...needed].sort());
@@ -171,15 +175,14 @@ describe('without a cluster', () => {
     return { id, uploadedBytes, from };
   }
 
-  /** Each backup gets a later id than the one before. */
-  function advancingClock(): void {
+  // Each backup gets a later id than the one before.
+  beforeEach(() => {
     let now = Date.now();
     const spy = vi.spyOn(Date, 'now').mockImplementation(() => ++now);
-    onTestFinished(() => spy.mockRestore());
-  }
+    return () => spy.mockRestore();
+  });
 
   test('an incremental backup rereads only the end of a log, unless the log is or was compacted', async () => {
-    advancingClock();
     const store = new TwinObjectStore(systemEnvironment);
     const batches = [0, 1, 2].map((offset) => batchAt(offset, KIB * KIB));
     for (const count of [1, 2, 3]) await backUp(store, batches.slice(0, count));
@@ -189,8 +192,17 @@ describe('without a cluster', () => {
     expect(await sink.append(batches[sink.begin(0, 3)], false)).toBe(false);
   });
 
+  test('a log is cut into chunks of at most 8 MiB', async () => {
+    const store = new TwinObjectStore(systemEnvironment);
+    await backUp(
+      store,
+      Array.from({ length: 9 }, (_, offset) => batchAt(offset, 1000 * KIB)),
+    );
+    const [chunks] = Object.values((await findBackup(store, undefined)).chunks);
+    expect(chunks.map(({ start, end }) => `${start}-${end}`)).toEqual(['0-8', '8-9']);
+  });
+
   test('frequent backups of a quiet log do not pile up chunks', async () => {
-    advancingClock();
     const store = new TwinObjectStore(systemEnvironment);
     const batches: Buffer[] = [];
     while (batches.length < 20) {
@@ -228,7 +240,6 @@ describe('without a cluster', () => {
   });
 
   test('an incremental backup whose base is pruned switches to another, and two concurrent prunings keep its chunks', async () => {
-    advancingClock();
     const store = new TwinObjectStore(systemEnvironment);
     /** A view of the store in which each listing of the manifests waits until the test lets it continue. */
     const stepped = () => {
@@ -279,7 +290,6 @@ describe('without a cluster', () => {
   });
 
   test('no order of concurrent backups and prunings leaves a manifest without its chunks', async () => {
-    advancingClock();
     const [shared, other] = [[batchAt(0, 1)], [batchAt(0, 2)]];
     for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? sized(40, 200)); seed++) {
       const prng = new Prng(seed);
@@ -288,6 +298,7 @@ describe('without a cluster', () => {
       let turn = 0;
       const nextTurn = (task: () => void) => void due.push({ turn: turn + 1 / prng.next() ** 2, task });
       const store = new TwinObjectStore({ ...systemEnvironment, nextTurn });
+      const needed = new Map<string, string[]>();
       let isDone = false;
       const work = (async () => {
         await backUp(store, shared);
@@ -301,8 +312,10 @@ describe('without a cluster', () => {
         next?.task();
         await new Promise(setImmediate);
         for (const [key, { bytes }] of store.objects) {
-          const needed = key.includes('manifests') ? chunkKeysOf(JSON.parse(String(bytes)).backup) : [];
-          if (!needed.every((chunk) => store.objects.has(chunk))) expect.fail(`seed ${seed}: ${key} lacks a chunk`);
+          if (!key.includes('manifests')) continue;
+          if (!needed.has(key)) needed.set(key, chunkKeysOf(JSON.parse(String(bytes)).backup));
+          if (!needed.get(key).every((chunk) => store.objects.has(chunk)))
+            expect.fail(`seed ${seed}: ${key} lacks a chunk`);
         }
       }
       await work;

@@ -1,8 +1,9 @@
 // Continuing from one node after the disks of the others are lost.
 import { rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { Consumer, continueFromSurvivor, formatStore, Producer } from '../../src/main.js';
+import { Consumer, continueFromSurvivor, Producer } from '../../src/main.js';
 import { until, untilVoters } from '../cluster/harness.js';
+import { openStore } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce, values } from './clients.js';
 import { smallCluster } from './small-cluster.js';
@@ -21,23 +22,27 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
     await admin.moveReplicas(topic, 0, [node]);
     await produce(cluster.node(1), [record('x', topic)]);
   }
+  // A dry run leaves the node a member.
+  const dataDirectory = cluster.directoryOf(2);
+  await cluster.settled('__controller');
+  await cluster.stopNode(2);
+  await continueFromSurvivor({ dataDirectory });
+  await cluster.startNode(2);
   await produce(cluster.node(1), [record('kept')]);
   await consume(cluster.node(1), 'events', 'group');
   for (const topic of ['events', '__controller', '__positions']) await cluster.settled(topic);
-  const dataDirectory = cluster.directoryOf(2);
   await expect(continueFromSurvivor({ dataDirectory })).rejects.toMatchObject({ code: 'DIRECTORY_LOCKED' });
   const { end } = cluster.node(2).replica('events', 0).log;
   await cluster.stopNode(2);
 
   // Node 2 misses a record, and the allocation of a producer id to a producer that keeps running.
-  const brokers = cluster.peers.map(({ port }) => `127.0.0.1:${port}`);
   await cluster.stopNode(1);
   await cluster.startNode(1);
   const producer = new Producer({ brokers: brokersOf(cluster.node(1)) });
   await producer.send(record('lost'));
-  const reader = new Consumer({ brokers, topic: 'events' });
+  const reader = new Consumer({ brokers: cluster.brokers, topic: 'events' });
   expect(await reader.poll()).toHaveLength(2);
-  for (const id of [1, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   await producer.close();
 
   const dryRun = await continueFromSurvivor({ dataDirectory });
@@ -53,15 +58,16 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
     ],
   });
   expect(await continueFromSurvivor({ dataDirectory, acceptDataLoss: true })).toEqual({ ...dryRun, isApplied: true });
+  // The command can be repeated.
+  await continueFromSurvivor({ dataDirectory, acceptDataLoss: true });
 
   const survivor = await cluster.startNode(2);
-  await produce(
-    survivor,
-    ['new 1', 'new 2', 'new 3'].map((value) => record(value)),
-  );
+  await produce(survivor, [record('new 1'), record('new 2'), record('new 3')]);
   expect(values(await consume(survivor, 'events'))).toEqual(['kept', 'new 1', 'new 2', 'new 3']);
   expect(values(await consume(survivor, 'events', 'group'))).toEqual(['new 1', 'new 2', 'new 3']);
   expect(await produce(survivor, [record('y', 'own'), record('y', 'elsewhere')])).toEqual([1, 0]);
+  const events = (await adminOf(survivor).listTopics()).find(({ name }) => name === 'events');
+  expect([events!.settings.targetReplicas, survivor.status().peers]).toEqual([3, []]);
   expect(await survivor.cluster.newProducerId()).toBeGreaterThan(1e6);
   const readOn = async () => {
     while ((await reader.poll()).length === 0);
@@ -89,28 +95,8 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
   expect(values(await consume(cluster.node(1), 'events'))).toEqual(['kept', 'new 1', 'new 2', 'new 3']);
 });
 
-test('a dry run of survivor recovery leaves the node a member, and the command can be repeated', async () => {
-  const cluster = await smallCluster(3);
-  await produce(cluster.node(1), [record('a')]);
-  await adminOf(...cluster.nodes).listTopics();
-  await cluster.settled('__controller');
-  const dataDirectory = cluster.directoryOf(3);
-  await cluster.stopNode(3);
-  await continueFromSurvivor({ dataDirectory });
-  await cluster.startNode(3);
-  await produce(cluster.node(1), [record('b')]);
-  await cluster.settled();
-
-  await cluster.stopAll();
-  for (let run = 0; run < 2; run++) await continueFromSurvivor({ dataDirectory, acceptDataLoss: true });
-  const survivor = await cluster.startNode(3);
-  expect(values(await consume(survivor, 'events'))).toEqual(['a', 'b']);
-  expect((await adminOf(survivor).listTopics())[0]!.settings.targetReplicas).toBe(3);
-  expect(survivor.status().peers).toEqual([]);
-});
-
 test('survivor recovery refuses a directory that never joined a cluster', async () => {
   const dataDirectory = temporaryDirectory();
-  await formatStore(dataDirectory, { clusterId: 'test', nodeId: 1 });
+  await (await openStore(dataDirectory, { clusterId: 'test', nodeId: 1, create: true })).close();
   await expect(continueFromSurvivor({ dataDirectory, acceptDataLoss: true })).rejects.toThrow(/no cluster metadata/);
 });

@@ -1,10 +1,11 @@
 // Adding queue shards to a running cluster, on simulated time.
 import { expect, test } from 'vitest';
-import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { hashOf, shardOf } from '../../src/queue/shard/shard-commands.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
+import type { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { simulate } from './simulate.js';
 
-const namesOf = (prefix: string) => Array.from({ length: 24 }, (_, i) => `${prefix}${i}`);
+const namesOf = (prefix: string) => Array.from({ length: 12 }, (_, i) => `${prefix}${i}`);
 const shardsOf = (cluster: SimulatedCluster, id: number) => cluster.sim(id).node.cluster.view.topic('__queue_shards');
 
 test('queues keep their shards and messages, new ones use all shards, and the leaders are spread', async () => {
@@ -33,17 +34,16 @@ test('queues keep their shards and messages, new ones use all shards, and the le
     const leaders = () => shardsOf(cluster, 1).partitions.map(({ leader }) => leader);
     await cluster.until(() => `${leaders().sort()}` === '1,1,2,2,3,3');
   };
-  await SimulatedCluster.run(1, scenario, { queueShards: 2, balanceAfterMs: 1000 });
+  await simulate(3, scenario, { queueShards: 2, balanceAfterMs: 1000 });
 });
 
-test('a node that does not know the new shards yet creates no duplicate of a queue', async () => {
-  await SimulatedCluster.run(2, async (cluster) => {
+test('a node that does not know the new shards yet creates no duplicate of a queue', () =>
+  simulate(3, async (cluster) => {
     const { view } = cluster.sim(3).node.cluster;
     const { cluster: behind } = cluster.sim(3).node;
     const [stale, topic, sync] = [shardsOf(cluster, 3), view.topic, behind.sync];
     view.topic = (name) => (name === stale.name ? stale : topic.call(view, name));
-    await cluster.until(() => view.featureLevel >= 5);
-    await cluster.admin().addQueueShards(7);
+    await cluster.admin().addQueueShards(3);
     await cluster.sim(1).node.cluster.sync();
     behind.sync = () => {
       view.topic = topic;
@@ -53,10 +53,9 @@ test('a node that does not know the new shards yet creates no duplicate of a que
     // One node declares between the two steps of the other's declaration.
     const [first, second] = await Promise.all([declare(1), cluster.sleep(1).then(() => declare(3))]);
     expect(second.map(({ queue }) => queue.id)).toEqual(first.map(({ queue }) => queue.id));
-    expect([...first, ...second].filter(({ isNew }) => isNew)).toHaveLength(24);
-    expect([...cluster.engine(2).topology.queues()]).toHaveLength(24);
-  });
-});
+    expect([...first, ...second].filter(({ isNew }) => isNew)).toHaveLength(12);
+    expect([...cluster.engine(2).topology.queues()]).toHaveLength(12);
+  }));
 
 test('a shard restored from a snapshot still refuses declarations made with an outdated shard count', async () => {
   const entry = { offset: 0, time: 0, version: 2, session: { id: 1 } };

@@ -1,5 +1,5 @@
 /** Dead letters that cannot be delivered at once, and resent messages, through the public API. */
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import {
   type DeadLetterRouter,
   openQueues,
@@ -8,12 +8,12 @@ import {
   type QueueSettings,
   queueMachines,
 } from '../../src/queue/main.js';
-import { TestCluster, until } from '../cluster/harness.js';
+import { until as poll, simulateCluster, sleep, type TestCluster } from '../cluster/harness.js';
 
 let cluster: TestCluster;
 let engine: QueueEngine;
 const errors: string[] = [];
-const QUIET = { heartbeatMs: 200, electionMs: 1000, store: { journalFileBytes: 2 ** 20 } };
+const until: typeof poll = (what, condition) => poll(what, () => sleep(100).then(condition));
 
 /** Routes a dead letter to the queue that its body names. */
 const byBody: DeadLetterRouter = ({ message }) => ({
@@ -23,15 +23,16 @@ const byBody: DeadLetterRouter = ({ message }) => ({
 });
 
 async function open(): Promise<void> {
-  engine = await openQueues(cluster.node(1), { shards: 2, onError: ({ message }) => errors.push(message) });
+  engine = await openQueues(cluster.node(1), { onError: ({ message }) => errors.push(message) });
   engine.route('by body', byBody);
 }
 
-beforeAll(async () => {
-  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines({ snapshotBytes: 1024 }) });
+async function start(options = {}): Promise<void> {
+  const machines = queueMachines({ snapshotBytes: 1024 });
+  cluster = await simulateCluster(1, { heartbeatMs: 200, electionMs: 1000, machines, queueShards: 2, ...options });
   await open();
-});
-afterAll(() => cluster.close());
+  await until('it is upgraded', () => cluster.node(1).cluster.view.featureLevel >= (options.featureLevel ?? 6));
+}
 
 const declare = async (name: string, settings?: QueueSettings) => (await engine.declare(name, settings)).queue;
 const expiring = (name: string, router: string, settings?: QueueSettings) =>
@@ -50,6 +51,7 @@ async function bodiesOf(name: string, count: number): Promise<string[]> {
 }
 
 test('at-least-once dead letters wait for their target across a restart, count towards maxLength, and do not block others', async () => {
+  await start();
   const source = await expiring('source', 'by body', { maxLength: 3, overflow: 'reject' });
   await declare('present');
   await publish(source, 'absent', 'absent', 'present');
@@ -71,6 +73,7 @@ test('at-least-once dead letters wait for their target across a restart, count t
 });
 
 test('a dead letter whose target queue is deleted in transit waits until it is recreated', async () => {
+  await start();
   const first = await declare('replaced');
   let deleted: Promise<unknown> | undefined;
   engine.route('deleting', (letter) => {
@@ -85,6 +88,7 @@ test('a dead letter whose target queue is deleted in transit waits until it is r
 });
 
 test('waiting dead letters are set aside when their queue deletes itself', async () => {
+  await start();
   const source = await expiring('passing', 'by body', { autoDelete: true });
   await publish(source, 'nowhere');
   await reported('"passing" are waiting for a target');
@@ -93,6 +97,7 @@ test('waiting dead letters are set aside when their queue deletes itself', async
 });
 
 test('dead letters that a router cannot process are set aside; a single routing failure is retried in order', async () => {
+  await start();
   const queues = [await declare('good')];
   let hasFailed = false;
   engine.route('picky', ({ message }) => {
@@ -116,6 +121,7 @@ test('dead letters that a router cannot process are set aside; a single routing 
 });
 
 test('a queue deduplicates the resends of 1,200 producers, and accepts the resend of a message that it had refused', async () => {
+  await start();
   const send = (queue: Queue, producer: string, sequence: number, body = '') =>
     engine.publish([queue], { body: Buffer.from(body), producer, sequence });
   // More than the 1,024 recent producers, so that some move to the archive.
@@ -134,9 +140,7 @@ test('a queue deduplicates the resends of 1,200 producers, and accepts the resen
 });
 
 test('until every node is upgraded, shards keep the old version, and dead letters wait in the outbox', async () => {
-  await cluster.close();
-  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines(), featureLevel: 4 });
-  await open();
+  await start({ featureLevel: 4 });
   const source = await expiring('early', 'by body');
   await publish(source, 'later');
   await reported('"early" are waiting for a target');
@@ -146,9 +150,7 @@ test('until every node is upgraded, shards keep the old version, and dead letter
 });
 
 test('before every node is upgraded, a postponed message keeps its place', async () => {
-  await cluster.close();
-  cluster = await TestCluster.start(1, { ...QUIET, machines: queueMachines(), featureLevel: 4 });
-  await open();
+  await start({ featureLevel: 4 });
   const queue = await declare('old rules');
   await publish(queue, 'first', 'second');
   await (await engine.get(queue))!.delivery.postpone();

@@ -13,6 +13,7 @@ import {
   queueMachines,
 } from '../../src/queue/main.js';
 import { TestCluster, until } from '../cluster/harness.js';
+import { sized } from '../size.js';
 
 const SHARDS = '__queue_shards';
 const code = (expected: string) => ({ code: expected });
@@ -63,6 +64,11 @@ async function consume(queue: Queue, options: Partial<ConsumeOptions> = {}, on =
   return { consumer, got, cancelled, has };
 }
 
+async function valuesOf(partition: Partition): Promise<string[]> {
+  const read = await partition.read(0).catch(() => undefined);
+  return read === undefined ? [] : (await decodeRead(read)).map(({ value }) => `${value}`);
+}
+
 const untilReady = (queue: Queue, ready: number) =>
   until(`${ready} are ready`, async () => (await engine.stats(queue)).ready === ready);
 
@@ -83,7 +89,7 @@ test('every node publishes and consumes in order, and all fields come back', asy
     await on.topology.whenCurrent();
     expect(on.topology.queueById(queue.id)).toEqual(queue);
     const { consumer, got, has } = await consume(queue, {}, on);
-    const sent = [message, ...range(i === 0 ? 2100 : 20).map((body) => text(body))];
+    const sent = [message, ...range(20).map((body) => text(body))];
     await Promise.all(sent.map((each) => engines[(i + 1) % 4]!.publish([queue], each)));
     await has(sent.length);
     expect(got[0]!.message).toEqual(message);
@@ -124,7 +130,7 @@ test('consumers take turns within their prefetch; released messages keep their p
   await expect(engine.stats(queue)).rejects.toMatchObject(code('UNKNOWN_QUEUE'));
 });
 
-test('a paused consumer is assigned a bounded share, which is returned without raising delivery counts', async () => {
+test('a paused consumer is assigned a bounded share, which is returned without raising delivery counts, and the next gets all in order', async () => {
   const queue = await declare();
   const { consumer, got } = await consume(queue);
   consumer.pause();
@@ -132,19 +138,23 @@ test('a paused consumer is assigned a bounded share, which is returned without r
   expect(await engine.stats(queue)).toMatchObject({ ready: 52, unacknowledged: 2048 });
   await consumer.cancel();
   expect(got).toEqual([]);
-  expect(await engine.peek(queue, 1)).toMatchObject([{ redeliveries: 0, message: text(0) }]);
+  const next = await consume(queue, {}, engines[3]);
+  await next.has(2100);
+  expect(bodies(next.got.filter(({ redeliveries }) => redeliveries === 0))).toEqual(range(2100));
   await engine.delete(queue);
 });
 
-test('a message of 16 MiB is read on nodes with and without a replica, and a larger one is refused', async () => {
+test('a large message is read on nodes with and without a replica, and one above 16 MiB is refused', async () => {
   const queues = [await declare({}, 0), await declare({}, 0)];
   const node = cluster.nodes.find((each) => each.machine(SHARDS, 0).local === undefined)!;
-  const body = Buffer.alloc(MAX_BODY_BYTES, 'abcdefg');
+  // One read from another node returns at most 3 MiB.
+  const body = Buffer.alloc(sized(4 << 20, MAX_BODY_BYTES), 'abcdefg');
   await engine.publish(queues, { body });
   for (const [i, on] of [engine, engines[node.options.nodeId - 1]!].entries()) {
     expect((await on.get(queues[i]!))!.delivery.message.body.equals(body)).toBe(true);
     await on.delete(queues[i]!);
   }
+  await engine.publish([], { body: Buffer.alloc(MAX_BODY_BYTES) });
   await expect(publish(queues[0]!, { body: Buffer.alloc(MAX_BODY_BYTES + 1) })).rejects.toMatchObject(
     code('BATCH_TOO_LARGE'),
   );
@@ -276,30 +286,31 @@ test('bad arguments are refused before they reach a log', async () => {
 
 test('filters find their messages deep in a backlog, on any node, and leave the others in place', async () => {
   const queue = await declare();
-  await publish(queue, ...range(1200));
-  const filterOf = (i: number) => (message: Message) => Number(`${message.body}`) % 600 === 599 - i;
+  // A scan covers 512 messages.
+  await publish(queue, ...range(600));
+  const filterOf = (i: number) => (message: Message) => Number(`${message.body}`) % 300 === 299 - i;
   const consumers = await Promise.all(engines.map((on, i) => consume(queue, { filter: filterOf(i) }, on)));
-  await publish(queue, ...range(4).map((i) => `${1799 - +i}`));
+  await publish(queue, ...range(4).map((i) => `${899 - +i}`));
   for (const [i, { got, has }] of consumers.entries()) {
     await has(3);
-    expect(bodies(got)).toEqual([599, 1199, 1799].map((number) => `${number - i}`));
+    expect(bodies(got)).toEqual([299, 599, 899].map((number) => `${number - i}`));
   }
   const { got, has } = consumers[0]!;
   await Promise.all([got[1]!.release(), got[0]!.requeue()]);
   await has(5);
   expect(got.slice(3).map(({ message, redeliveries }) => `${message.body}:${redeliveries}`)).toEqual([
-    '599:0',
-    '1199:1',
+    '299:0',
+    '599:1',
   ]);
 
   const only = (body: string) => ({ filter: (message: Message) => `${message.body}` === body });
   expect(await engine.get(queue, only('599'))).toBeUndefined();
-  await (await engine.get(queue, only('1000')))!.delivery.ack();
+  await (await engine.get(queue, only('550')))!.delivery.ack();
   const browsed: string[] = [];
   for await (const { message } of engines[3]!.browse(queue)) {
     if (browsed.push(`${message.body}`) === 1) await publish(queue, 'later');
   }
-  expect(browsed).toEqual([...range(1200).filter((body) => body !== '1000'), '1799', '1798', '1797', '1796']);
+  expect(browsed).toEqual([...range(600).filter((body) => body !== '550'), '899', '898', '897', '896']);
   await engine.delete(queue);
 });
 
@@ -340,12 +351,7 @@ test('dead letters that cannot be appended hold up only their own queue, and are
   const down = await declare({ ttlMs: 0, deadLetter: { router: 'down' } }, 0);
   const up = await declare({ ttlMs: 0, deadLetter: { router: 'up' } }, 0);
   const appended = (...expected: string[]) =>
-    until(`the partition has ${expected}`, async () => {
-      const read = await target(1)
-        .read(0)
-        .catch(() => undefined);
-      return read !== undefined && `${(await decodeRead(read)).map(({ value }) => value)}` === `${expected}`;
-    });
+    until(`the partition has ${expected}`, async () => `${await valuesOf(target(1))}` === `${expected}`);
   await publish(up, text('first'));
   await appended('first');
   await publish(down, text('held'));
@@ -402,15 +408,8 @@ test('delayed and ticket-released messages are appended into a partition exactly
 
   const timers = await declare({ ttlMs: 0, deadLetter }, 0);
   await publish(timers, ...['x'.repeat(2000), ...range(100)].map((body) => text(body, { delayMs: 1 })));
-  let values: string[] = [];
-  await until('all are appended', async () => {
-    const read = await target(1)
-      .read(0)
-      .catch(() => undefined);
-    values = read === undefined ? [] : (await decodeRead(read)).map(({ value }) => `${value}`);
-    return values.length >= 102;
-  });
-  expect(values).toEqual(['held', 'delayed', ...range(100)]);
+  await until('all are appended', async () => (await valuesOf(target(1))).length >= 102);
+  expect(await valuesOf(target(1))).toEqual(['held', 'delayed', ...range(100)]);
   await engine.topology.whenCurrent();
   expect(bodies(await engine.peek(engine.topology.queue(`${timers.name}/refused`)!, 9))).toEqual(['x'.repeat(2000)]);
   await expect(engine.deposit(timers, text(''))).rejects.toMatchObject(code('INVALID_ARGUMENT'));

@@ -2,10 +2,10 @@
 import { expect, test } from 'vitest';
 import type { Engine } from '../../src/queue/engine.js';
 import type { Delivery } from '../../src/queue/main.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { ALONE, simulate } from './simulate.js';
 
 test('a lazy acknowledgement waits for the next command or a timeout, unless the prefetch window runs low', () =>
-  SimulatedCluster.run(1, async (cluster) => {
+  simulate(ALONE, async (cluster) => {
     const engine = cluster.engine(1) as Engine;
     const { queue } = await engine.declare('jobs');
     const { session } = engine.shards.of(queue);

@@ -2,30 +2,22 @@
 import { expect, test, vi } from 'vitest';
 import { Exchanges } from '../../src/exchange/routing/exchanges.js';
 import type { Delivery } from '../../src/queue/main.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import type { SimulatedCluster } from '../cluster/simulated-cluster.js';
 import { sized } from '../size.js';
+import { ALONE, simulate } from './simulate.js';
 
 const MIB = 2 ** 20;
 const body = Buffer.from('x');
-const QUIET = { queueShards: 1, topics: [], heartbeatMs: 200 };
-/** For a scenario that uses only node 1. */
-const ALONE = { size: sized(1, 3) };
+const PAIR = sized(2, 3);
 const times = <T>(length: number, make: (i: number) => T) => Promise.all(Array.from({ length }, (_, i) => make(i)));
 
-function run(
-  scenario: (cluster: SimulatedCluster) => Promise<unknown>,
-  limitOf = (_id: number) => 16 * MIB,
-  { size = 3, ...options } = {},
-) {
-  const upgraded = async (cluster: SimulatedCluster) => {
-    await cluster.until(() => cluster.nodes.every(({ node }) => node.cluster.view.featureLevel >= 6));
-    await scenario(cluster);
-  };
-  return SimulatedCluster.run(1, upgraded, (id) => ({ ...QUIET, memoryLimitBytes: limitOf(id), ...options }), { size });
-}
+/** Runs a scenario on nodes with a memory limit of `mib` MiB. */
+const run = (size: number, mib: number, scenario: (cluster: SimulatedCluster) => Promise<unknown>, queueShards = 1) =>
+  simulate(size, scenario, { memoryLimitBytes: mib * MIB, queueShards });
 
 test("a backlog in one replica's memory blocks publishers on other nodes, until it is consumed", () =>
-  run(
+  simulate(
+    PAIR,
     async (cluster) => {
       const engine = cluster.engine(1);
       const queues = await times(20, async (i) => (await engine.declare(`q${i}`)).queue);
@@ -35,7 +27,7 @@ test("a backlog in one replica's memory blocks publishers on other nodes, until 
         await cluster.sleep(150);
       }
       expect(sent).toBeGreaterThan(10);
-      expect(engine.blocked).toMatch(/^node 3 is low on memory .*queue-shard/);
+      expect(engine.blocked).toMatch(/^node 2 is low on memory .*queue-shard/);
       const onDelivery = (delivery: Delivery) => void delivery.ack().then(() => received++);
       const unblocked = engine.whenUnblocked();
       for (const queue of queues) await engine.consume(queue, { onDelivery, prefetch: 50 });
@@ -43,11 +35,11 @@ test("a backlog in one replica's memory blocks publishers on other nodes, until 
       await cluster.until(() => received >= 20 * sent);
       expect(received).toBe(20 * sent);
     },
-    (id) => (id === 3 ? sized(0.1875, 0.3125) * MIB : 16 * MIB),
+    (id) => ({ memoryLimitBytes: (id === 2 ? sized(0.1875, 0.3125) : 16) * MIB }),
   ));
 
 test('a node at its memory limit refuses operations that add state, and serves those that remove it', () =>
-  run(async (cluster) => {
+  run(PAIR, 16, async (cluster) => {
     const engine = cluster.engine(1);
     const { queue } = await engine.declare('old');
     const entry = { key: 'old', value: 1 };
@@ -69,7 +61,7 @@ test('a node at its memory limit refuses operations that add state, and serves t
   }));
 
 test('a node at its memory limit fans out dead letters only as their target queues are drained', () =>
-  run(async (cluster) => {
+  run(PAIR, 16, async (cluster) => {
     const engine = cluster.engine(1);
     const queues = await times(2, async (i) => (await engine.declare(`target${i}`)).queue);
     for (const { id } of cluster.nodes) cluster.engine(id).route('all', ({ message }) => ({ queues, message }));
@@ -83,28 +75,26 @@ test('a node at its memory limit fans out dead letters only as their target queu
   }));
 
 test('a consumer without a prefetch holds a bounded number of deliveries, and leaves room for the next', () =>
-  run(
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      const { queue } = await engine.declare('jobs');
-      await times(2500, () => engine.publish([queue], { body }));
-      const held: Delivery[][] = [[], []];
-      for (const list of held) {
-        await engine.consume(queue, { onDelivery: (delivery) => void list.push(delivery) });
-        await cluster.sleep(3000);
-      }
-      expect(held[1].length).toBeGreaterThan(100);
-      expect(held.flat().length).toBeLessThan(2200);
-      expect(engine.blocked).toBeUndefined();
-      await Promise.all(held[0].map((delivery) => delivery.ack()));
-      await cluster.until(() => held.flat().length === 2500);
-    },
-    () => 4 * MIB,
-    ALONE,
-  ));
+  run(ALONE, 4, async (cluster) => {
+    const engine = cluster.engine(1);
+    const { queue } = await engine.declare('jobs');
+    await times(2500, () => engine.publish([queue], { body }));
+    const held: Delivery[][] = [[], []];
+    for (const list of held) {
+      await engine.consume(queue, { onDelivery: (delivery) => void list.push(delivery) });
+      await cluster.sleep(3000);
+    }
+    expect(held[1].length).toBeGreaterThan(100);
+    expect(held.flat().length).toBeLessThan(2200);
+    expect(engine.blocked).toBeUndefined();
+    await Promise.all(held[0].map((delivery) => delivery.ack()));
+    await cluster.until(() => held.flat().length === 2500);
+  }));
 
 test("a consumer that acknowledges in batches may use the node's free memory, and a warning is logged once deliveries are held back", () =>
   run(
+    ALONE,
+    2,
     async (cluster) => {
       const engine = cluster.engine(1);
       const { queue } = await engine.declare('jobs');
@@ -120,112 +110,89 @@ test("a consumer that acknowledges in batches may use the node's free memory, an
       expect(await deliver(850)).toEqual([850, undefined, false]);
       expect((await deliver(300)).slice(1)).toEqual([undefined, true]);
     },
-    () => 2 * MIB,
-    { ...ALONE, queueShards: 4 },
+    4,
   ));
 
 test('a node without a replica is charged for the bodies that its consumers hold', () =>
-  SimulatedCluster.run(
-    1,
-    async (cluster) => {
-      await cluster.until(() => cluster.nodes.every(({ node }) => node.cluster.view.featureLevel >= 6));
-      const { replicas } = cluster.sim(1).node.cluster.view.topic('__queue_shards').partitions[0];
-      const { id, node } = cluster.nodes.find((each) => !replicas.includes(each.id));
-      const engine = cluster.engine(id);
-      const { queue } = await engine.declare('jobs');
-      await times(20, () => engine.publish([queue], { body: Buffer.alloc(50_000) }));
-      const held: Delivery[] = [];
-      await engine.consume(queue, { onDelivery: (delivery) => void held.push(delivery) });
-      const charged = () => Math.floor(node.memory.usage().usedBytes / 50_000);
-      await cluster.sleep(5000);
-      expect([held.length, charged()]).toEqual([13, 13]);
-      await Promise.all(held.map((delivery) => delivery.ack()));
-      await cluster.sleep(5000);
-      expect([held.length, charged()]).toEqual([20, 7]);
-    },
-    { ...QUIET, memoryLimitBytes: MIB },
-    { size: 4 },
-  ));
+  run(4, 1, async (cluster) => {
+    const { replicas } = cluster.sim(1).node.cluster.view.topic('__queue_shards').partitions[0];
+    const { id, node } = cluster.nodes.find((each) => !replicas.includes(each.id));
+    const engine = cluster.engine(id);
+    const { queue } = await engine.declare('jobs');
+    await times(20, () => engine.publish([queue], { body: Buffer.alloc(50_000) }));
+    const held: Delivery[] = [];
+    await engine.consume(queue, { onDelivery: (delivery) => void held.push(delivery) });
+    const charged = () => Math.floor(node.memory.usage().usedBytes / 50_000);
+    await cluster.sleep(2500);
+    expect([held.length, charged()]).toEqual([13, 13]);
+    await Promise.all(held.map((delivery) => delivery.ack()));
+    await cluster.sleep(2500);
+    expect([held.length, charged()]).toEqual([20, 7]);
+  }));
 
 test('a consumer that waits for a whole batch gets it when another queue frees the quota', () =>
-  run(
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      const queues = await times(2, async (i) => (await engine.declare(`q${i}`)).queue);
-      await times(300, () => engine.publish(queues, { body }));
-      const held: Delivery[][] = [[], []];
-      for (const i of [0, 1]) await engine.consume(queues[i], { onDelivery: (each) => void held[i].push(each) });
-      await cluster.sleep(1000);
-      expect(held[1].length).toBeLessThan(300);
-      await Promise.all(held[0].map((delivery) => delivery.ack()));
-      await cluster.sleep(2000);
-      expect(held[1].length).toBe(300);
-    },
-    () => MIB,
-    ALONE,
-  ));
+  run(ALONE, 1, async (cluster) => {
+    const engine = cluster.engine(1);
+    const queues = await times(2, async (i) => (await engine.declare(`q${i}`)).queue);
+    await times(300, () => engine.publish(queues, { body }));
+    const held: Delivery[][] = [[], []];
+    for (const i of [0, 1]) await engine.consume(queues[i], { onDelivery: (each) => void held[i].push(each) });
+    await cluster.sleep(1000);
+    expect(held[1].length).toBeLessThan(300);
+    await Promise.all(held[0].map((delivery) => delivery.ack()));
+    await cluster.sleep(2000);
+    expect(held[1].length).toBe(300);
+  }));
 
 test("a consumer gets its full prefetch even beyond its shard's share of memory, except during the memory alarm", () =>
-  run(
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      const { queue } = await engine.declare('jobs');
-      await times(800, () => engine.publish([queue], { body }));
-      const held: Delivery[] = [];
-      await engine.consume(queue, { prefetch: 400, onDelivery: (each) => void held.push(each) });
-      await cluster.sleep(2000);
-      expect([held.length, engine.blocked]).toEqual([400, undefined]);
-      const endAlarm = cluster.sim(1).node.memory.track('test', () => MIB);
-      await cluster.until(() => engine.blocked);
-      await Promise.all(held.splice(0).map((delivery) => delivery.ack()));
-      await cluster.sleep(2000);
-      expect(held.length).toBeLessThan(256);
-      endAlarm();
-      await cluster.sleep(2000);
-      expect(held.length).toBe(400);
-    },
-    () => MIB,
-    ALONE,
-  ));
+  run(ALONE, 1, async (cluster) => {
+    const engine = cluster.engine(1);
+    const { queue } = await engine.declare('jobs');
+    await times(800, () => engine.publish([queue], { body }));
+    const held: Delivery[] = [];
+    await engine.consume(queue, { prefetch: 400, onDelivery: (each) => void held.push(each) });
+    await cluster.sleep(2000);
+    expect([held.length, engine.blocked]).toEqual([400, undefined]);
+    const endAlarm = cluster.sim(1).node.memory.track('test', () => MIB);
+    await cluster.until(() => engine.blocked);
+    await Promise.all(held.splice(0).map((delivery) => delivery.ack()));
+    await cluster.sleep(2000);
+    expect(held.length).toBeLessThan(256);
+    endAlarm();
+    await cluster.sleep(2000);
+    expect(held.length).toBe(400);
+  }));
 
 test('a purge that frees much memory is followed by a snapshot, so that a restart does not replay the peak', () =>
-  run(
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      const queues = await times(250, async (i) => (await engine.declare(`q${i}`)).queue);
-      await times(120, () => engine.publish(queues, { body }));
-      const { log } = cluster.sim(1).node.replica('__queue_shards', 0);
-      const { end } = log;
-      await Promise.all(queues.map((queue) => engine.purge(queue)));
-      await cluster.sleep(3000);
-      expect(log.start).toBeGreaterThanOrEqual(end);
-    },
-    () => 64 * MIB,
-    ALONE,
-  ));
+  run(ALONE, 64, async (cluster) => {
+    const engine = cluster.engine(1);
+    const queues = await times(250, async (i) => (await engine.declare(`q${i}`)).queue);
+    await times(120, () => engine.publish(queues, { body }));
+    const { log } = cluster.sim(1).node.replica('__queue_shards', 0);
+    const { end } = log;
+    await Promise.all(queues.map((queue) => engine.purge(queue)));
+    await cluster.sleep(3000);
+    expect(log.start).toBeGreaterThanOrEqual(end);
+  }));
 
 test('no command removes more than 1,000 bindings of a deleted exchange', () =>
-  run(
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      const exchanges = new Exchanges(engine.topology, cluster.sim(1).node.access);
-      const { queue: destination } = await engine.declare('q');
-      await exchanges.declare({ vhost: '/', name: 'x', type: 'direct', arguments: new Map() });
-      const source = exchanges.get('/', 'x');
-      await times(1100, (i) => exchanges.bind({ source, destination, routingKey: `${i}`, arguments: new Map() }));
-      expect(await exchanges.delete(source, true)).toBe(false);
-      const { machine } = engine.topology.handle.local;
-      const [before, apply] = [machine.changeCount, vi.spyOn(machine, 'apply')];
-      await exchanges.delete(source, false);
-      await cluster.until(() => machine.catalog.entries.size === 0);
-      expect(apply.mock.results.slice(-2).map(({ value }) => value.version - before)).toEqual([1000, 1101]);
-    },
-    undefined,
-    ALONE,
-  ));
+  run(ALONE, 16, async (cluster) => {
+    const engine = cluster.engine(1);
+    const exchanges = new Exchanges(engine.topology, cluster.sim(1).node.access);
+    const { queue: destination } = await engine.declare('q');
+    await exchanges.declare({ vhost: '/', name: 'x', type: 'direct', arguments: new Map() });
+    const source = exchanges.get('/', 'x');
+    await times(1100, (i) => exchanges.bind({ source, destination, routingKey: `${i}`, arguments: new Map() }));
+    expect(await exchanges.delete(source, true)).toBe(false);
+    const { machine } = engine.topology.handle.local;
+    const [before, apply] = [machine.changeCount, vi.spyOn(machine, 'apply')];
+    await exchanges.delete(source, false);
+    await cluster.until(() => machine.catalog.entries.size === 0);
+    expect(apply.mock.results.slice(-2).map(({ value }) => value.version - before)).toEqual([1000, 1101]);
+  }));
 
 test('a call that changes nothing writes nothing, and calls still take effect in order', () =>
-  run(async (cluster) => {
+  run(PAIR, 16, async (cluster) => {
     const engine = cluster.engine(2);
     const { topology } = engine;
     const { queue } = await engine.declare('q');

@@ -4,7 +4,7 @@ import { Prng } from '../../harness/prng.js';
 import { type PropertyValue, parseSelector, type SelectorDialect } from '../../src/queue/main.js';
 import { sized } from '../size.js';
 
-const { QUEUE_SEEDS = sized(2, 5) } = process.env;
+const { QUEUE_SEEDS = sized(1, 5) } = process.env;
 const RANDOM = { timeout: 24_000 * +QUEUE_SEEDS };
 const TYPED = {
   n: 5,

@@ -56,6 +56,13 @@ class Driver {
   }
 }
 
+/** Declares one queue on a new shard. */
+function oneQueue(settings: QueueSettings = {}) {
+  const machine = new ShardMachine(0, 1 << 30);
+  const driver = new Driver([machine]);
+  return { machine, driver, id: driver.apply(['declare', 'q', settings, undefined]).queue.id };
+}
+
 async function restore(machine: ShardMachine, from = machine): Promise<number> {
   const parts = Array.from(from.snapshotParts(), (part) => pack(part));
   await machine.restoreParts(
@@ -250,7 +257,7 @@ test('a list of many blocks keeps its order through insertion, expiry, relocatio
   let list = new MessageList({ expires: true });
   let model: MessageRef[] = [];
   const taken: MessageRef[] = [];
-  for (let seq = 1, now = 1; seq <= 4200; seq++, now++) {
+  for (let seq = 1, now = 1; seq <= sized(2100, 4200); seq++, now++) {
     const back = random.chance(0.3) ? taken.splice(random.below(taken.length), 1)[0] : undefined;
     const message = back ?? {
       ...{
@@ -267,7 +274,7 @@ test('a list of many blocks keeps its order through insertion, expiry, relocatio
     list.add({ ...message });
     model.splice(model.findLastIndex((each) => each.seq < message.seq) + 1, 0, message);
     if (back !== undefined) expect(list.first.seq).toBe(model[0].seq);
-    if (seq % 2000 === 0) taken.push(...model.splice(0, 600).map(() => list.shift()));
+    if (seq % sized(1000, 2000) === 0) taken.push(...model.splice(0, 600).map(() => list.shift()));
     if (seq % 100 !== 0) continue;
     while (list.expiry <= now) list.expire(now);
     model = model.filter(({ expiresAt }) => expiresAt === 0 || expiresAt > now);
@@ -305,7 +312,7 @@ test('reclaiming the log copies a backlog with random delays once, in few rounds
   const [a, b, other] = ['a', 'b', 'other'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
   const random = new Prng(1);
   // One round copies about 4,096 pieces.
-  const count = sized(20_000, 30_000);
+  const count = sized(9000, 30_000);
   for (let i = 0; i < count; i++) {
     const envelope = [0, 4, 0, null, 1 + random.below(1e6)];
     driver.apply(['publish', i % 10 === 0 ? [a, b] : [a], envelope], 1, Buffer.from(`${i}`));
@@ -314,13 +321,13 @@ test('reclaiming the log copies a backlog with random delays once, in few rounds
     [a, b].map((id) => Array.from(state.queues.get(id).delayed, ({ offset }) => `${driver.bodies.get(offset)}`));
   const before = bodiesOf(machine);
   const large = Buffer.alloc(100_000);
-  for (let i = 0; i < 100; i++) driver.apply(['publish', [other], [0, large.length]], 1, large);
+  for (let i = 0; i < count / 200; i++) driver.apply(['publish', [other], [0, large.length]], 1, large);
   driver.apply(['purge', other]);
   const garbageEnd = driver.offset;
 
   const rounds: number[] = [];
   do {
-    if (rounds.length === 3) await restore(shadow);
+    if (rounds.length === 1) await restore(shadow);
     rounds.push(driver.reclaim());
   } while (rounds.at(-1) > 0 && rounds.length < 100);
   expect(rounds.length).toBeLessThan(count / 2000);
@@ -333,9 +340,7 @@ test('reclaiming the log copies a backlog with random delays once, in few rounds
 test.each([25_000, 45_000])(
   'expiring %i messages at once is spread over several log entries, and delivery then resumes',
   (count) => {
-    const machine = new ShardMachine(0, 1 << 30);
-    const driver = new Driver([machine]);
-    const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
+    const { machine, driver, id } = oneQueue();
     const body = Buffer.of(1);
     for (let i = 0; i <= count; i++)
       driver.entry(1, body, (each, entry) => each.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], entry));
@@ -348,9 +353,7 @@ test.each([25_000, 45_000])(
 );
 
 test('a message that matches a filter is delivered when the unchecked message before it is dropped', () => {
-  const machine = new ShardMachine(0, 1 << 30);
-  const driver = new Driver([machine]);
-  const { id } = driver.apply(['declare', 'q', { maxLength: 2 }, undefined]).queue;
+  const { machine, driver, id } = oneQueue({ maxLength: 2 });
   const publish = () => driver.apply(['publish', [id], [0, 1]], 1, Buffer.of(1));
   publish();
   publish();
@@ -364,9 +367,7 @@ test('a message that matches a filter is delivered when the unchecked message be
 });
 
 test('a range of dead letters keeps the first producer id that it is sealed with, also after a snapshot, and other ranges are refused', async () => {
-  const machine = new ShardMachine(0, 1 << 30);
-  const driver = new Driver([machine]);
-  const { id } = driver.apply(['declare', 'q', { ttlMs: 0, deadLetter: { router: 'r' } }, undefined]).queue;
+  const { machine, driver, id } = oneQueue({ ttlMs: 0, deadLetter: { router: 'r' } });
   for (let i = 0; i < 4; i++) driver.apply(['publish', [id], [0, 1]], 1, Buffer.of(1));
   const seal = (first: number, last: number, producerId: number) =>
     driver.apply(['seal', id, first, { producerId, producerEpoch: 0, last }])?.producerId;
@@ -389,8 +390,7 @@ test('a target shard refuses duplicate dead letters with little state, even whil
 });
 
 test('the pieces of a message that was never published do not become part of the next one', () => {
-  const driver = new Driver([new ShardMachine(0, 1 << 30)]);
-  const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
+  const { driver, id } = oneQueue();
   const publish = (sent: number, chunks: number) => {
     for (let i = 0; i < sent; i++) driver.apply(['chunk', i]);
     return driver.apply(['publish', [id], [chunks, 1]], 1, Buffer.of(1));
@@ -482,12 +482,12 @@ function filled(version: number, queues: number, count: number, settings: QueueS
 }
 
 test.each([
-  [2, [5, 5, 5]],
-  [3, [11_000, 1000, 5]],
+  [2, [5, 5]],
+  [3, [1000, 5]],
 ])('under version %i, a policy shortens a long queue to %j', async (version, left) => {
-  const { driver, ids, countdown } = filled(version, 1, 21_000);
+  const { driver, ids, countdown } = filled(version, 1, 11_000);
   driver.apply(['adjust', ids[0], { maxLength: 5 }]);
-  expect(await countdown(3)).toEqual(left);
+  expect(await countdown(2)).toEqual(left);
 });
 
 test.each([

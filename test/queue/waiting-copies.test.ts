@@ -4,11 +4,11 @@ import { ShardReader } from '../../src/queue/shard-reader.js';
 import { eventually, simulateCluster } from '../cluster/harness.js';
 
 test('paused consumers keep only 64 MiB of messages from other nodes, and get the rest in order when they resume', async () => {
-  const cluster = await simulateCluster(1, { machines: queueMachines() });
+  const cluster = await simulateCluster(1, { machines: queueMachines(), topics: [] });
   const spy = vi.spyOn(ShardReader.prototype, 'areCopies').mockReturnValue(true);
   onTestFinished(() => spy.mockRestore());
-  const engine = await openQueues(cluster.node(1));
-  const queues = await Promise.all(Array.from({ length: 12 }, async (_, i) => (await engine.declare(`q${i}`)).queue));
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  const queues = await Promise.all(Array.from({ length: 9 }, async (_, i) => (await engine.declare(`q${i}`)).queue));
   const sent = Array.from({ length: 16 }, (_, i) => i);
   await Promise.all(sent.map((i) => engine.publish(queues, { body: Buffer.alloc(500_000, i) })));
   const [received, consumers] = [queues.map(() => []), []];

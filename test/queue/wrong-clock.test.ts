@@ -1,12 +1,12 @@
 /** A cluster that restarts with only two nodes, whose clocks disagree. Times are simulated. */
 import { expect, test } from 'vitest';
 import { type JmsMessage, toStored } from '../../src/brokers/activemq/jms/message.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { simulate } from './simulate.js';
 
 test.each([-3_600_000, 3_600_000])(
   'a delay is not shortened when the third node corrects a clock that is %i ms off',
   (offMs) =>
-    SimulatedCluster.run(1, async (cluster) => {
+    simulate(3, async (cluster) => {
       const { queue } = await cluster.engine(1).declare('timers');
       for (const id of [1, 2, 3]) cluster.sim(id).kill();
       cluster.sim(2).machine.wallOffsetMs = offMs;
@@ -14,17 +14,17 @@ test.each([-3_600_000, 3_600_000])(
       for (const id of [1, 2]) cluster.sim(id).start();
       await cluster.until(() => cluster.engine(1));
       const sentAt = cluster.now;
-      await cluster.engine(1).publish([queue], { body: Buffer.from('later'), delayMs: 10_000 });
+      await cluster.engine(1).publish([queue], { body: Buffer.from('later'), delayMs: 5000 });
       let waitedMs = 0;
       await cluster.engine(1).consume(queue, { onDelivery: () => (waitedMs = cluster.now - sentAt) });
       cluster.sim(3).start();
       await cluster.until(() => waitedMs > 0);
-      expect(waitedMs).toBeGreaterThan(9900);
+      expect(waitedMs).toBeGreaterThan(4900);
     }),
 );
 
 test("after two wrong clocks shift cluster time, a JMS producer's resend is still dropped, and one under a reusable name is stored", () =>
-  SimulatedCluster.run(1, async (cluster) => {
+  simulate(3, async (cluster) => {
     const { queue } = await cluster.engine(1).declare('repeats');
     const send = async (text: string, sequence: number): Promise<void> => {
       const body = Buffer.from(text);

@@ -1,14 +1,13 @@
 import { expect, test } from 'vitest';
 import { BatchBuilder, isTransient, retry } from '../../src/main.js';
-import { queueMachines } from '../../src/queue/main.js';
 import { type Received, type ReceiveOptions, Shares, shareMachines } from '../../src/share/main.js';
 import { hashOf, SHARDS, SHARE_TOPIC } from '../../src/share/share-shard.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import type { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { ALONE, simulate } from '../queue/simulate.js';
 import { sized } from '../size.js';
 
 const OPTIONS = { holder: 'a', durationMs: 60_000, maxRecords: 3, start: 'start' } as const;
-/** The cluster size of a scenario that uses only node 1. */
-const ALONE = sized(1, 3);
+const PAIR = sized(2, 3);
 const seen = (received: Received[]): string[] =>
   received.map(({ record, deliveries }) => `${record.value}:${deliveries}`);
 
@@ -16,20 +15,13 @@ function scenario(
   body: (tools: ReturnType<typeof toolsOf>, cluster: SimulatedCluster) => Promise<void>,
   size = 3,
 ): Promise<void> {
-  const machines = {
-    ...queueMachines(),
-    'share-groups': { create: shareMachines['share-groups'] as never, snapshotBytes: 1024 },
+  const machines = { 'share-groups': { create: shareMachines['share-groups'] as never, snapshotBytes: 1024 } };
+  const run = async (cluster: SimulatedCluster) => {
+    await cluster.sim(1).node.cluster.createTopic('jobs', { partitions: 1 });
+    for (const { node } of cluster.nodes) await node.cluster.sync();
+    await body(toolsOf(cluster), cluster);
   };
-  return SimulatedCluster.run(
-    1,
-    async (cluster) => {
-      await cluster.sim(1).node.cluster.createTopic('jobs', { partitions: 1 });
-      for (const { node } of cluster.nodes) await node.cluster.sync();
-      await body(toolsOf(cluster), cluster);
-    },
-    { machines, queueShards: 1, topics: [], heartbeatMs: 200 },
-    { size },
-  );
+  return simulate(size, run, { machines });
 }
 
 function toolsOf(cluster: SimulatedCluster) {
@@ -57,14 +49,7 @@ function toolsOf(cluster: SimulatedCluster) {
 test('any node can acquire and settle records, and waiting consumers wake for new, released and expired ones', () =>
   scenario(async ({ shares, on, send, receive }) => {
     await send('a', 'b', 'c', 'd', 'e', 'f');
-    expect((await Promise.all([receive(1), receive(2)])).flat().sort()).toEqual([
-      'a:1',
-      'b:1',
-      'c:1',
-      'd:1',
-      'e:1',
-      'f:1',
-    ]);
+    expect((await Promise.all([receive(1), receive(2)])).flat().sort().join()).toBe('a:1,b:1,c:1,d:1,e:1,f:1');
     expect(await on(3).settle('b', [{ first: 0, last: 0, action: 'accept' }])).toBe(false);
     const waiting = receive(2, { durationMs: 500 });
     const settlements = [
@@ -104,15 +89,15 @@ test('filtered and deleted records are skipped, and a held record blocks only re
       orderKey: ({ value }) => `${value}`[0],
     };
     expect([await receive(1, options), await receive(2, options)]).toEqual([['x1:1'], ['y1:1']]);
-    expect(await on(3).receive({ ...OPTIONS, ...options })).toEqual([]);
-    await on(3).settle('a', [{ first: 1, last: 1, action: 'accept' }]);
-    expect(await receive(3, options)).toEqual(['x2:1']);
-  }));
+    expect(await on(2).receive({ ...OPTIONS, ...options })).toEqual([]);
+    await on(2).settle('a', [{ first: 1, last: 1, action: 'accept' }]);
+    expect(await receive(1, options)).toEqual(['x2:1']);
+  }, PAIR));
 
 test('record locks, delivery counts and acknowledgements survive the loss of the leader', () =>
   scenario(async ({ on, send, receive }, cluster) => {
     await send('a', 'b', 'c');
-    await receive(1, { durationMs: 8000 });
+    await receive(1, { durationMs: 20_000 });
     const lost = cluster.sim(1).node.machine(SHARE_TOPIC, hashOf('g') % SHARDS).leader;
     await on(lost).settle('a', [{ first: 0, last: 0, action: 'accept' }]);
     cluster.isolate(lost);
@@ -141,7 +126,7 @@ test("a partition's former leader releases nothing that was acquired through the
   scenario(async ({ on, send, receive }) => {
     await send('a');
     const { leader, epoch } = on(1).partition;
-    const former = (leader % 3) + 1;
+    const former = (leader % PAIR) + 1;
     expect(await receive(former, { epoch: epoch - 1 })).toEqual(['a:1']);
     expect(await receive(leader, { epoch })).toEqual(['a:1']);
     await on(former).abandon('a');
@@ -150,7 +135,7 @@ test("a partition's former leader releases nothing that was acquired through the
     // As after a restore, the state is in a later epoch than the leader.
     expect(await receive(leader, { epoch: epoch + 1 })).toEqual(['a:1']);
     expect(await receive(leader, { epoch })).toEqual(['a:1']);
-  }));
+  }, PAIR));
 
 test('records that are abandoned before they were sent keep their delivery count', () =>
   scenario(async ({ on, send, receive }) => {

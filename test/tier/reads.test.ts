@@ -111,7 +111,6 @@ describe('reading a tiered partition', () => {
     let most = 0;
     tiered.store.faultOf = () => {
       most = Math.max(most, objectCache.bytes);
-      return undefined;
     };
     const reads = await Promise.all(
       [0, 2, 4, 6, 8, 10, 12, 14].map((offset) => partition.read(offset, { maxBytes: 1 })),
@@ -124,7 +123,7 @@ describe('reading a tiered partition', () => {
   });
 
   it('serves the log tail and other partitions while the object store hangs, and then fails the remote read with the cause', async () => {
-    const tiered = await TieredCluster.start(1);
+    const tiered = await TieredCluster.start(1, {}, { topics: [{ name: 'events' }] });
     await tiered.fill(1);
     tiered.store.faultOf = () => 'hang';
     await tiered.append();
@@ -160,10 +159,7 @@ describe('reading a tiered partition', () => {
   it('serves nothing from a corrupted or missing object', async () => {
     const tiered = await TieredCluster.start(1);
     await tiered.fill(1);
-    const {
-      store,
-      keys: [key],
-    } = tiered;
+    const [store, key] = [tiered.store, tiered.keys[0]];
     const { partition } = await tiered.leader();
     const object = store.objects.get(key)!;
     // Corrupt the index, and then a base offset, which its batch's CRC does not cover.

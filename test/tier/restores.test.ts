@@ -1,10 +1,9 @@
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import { systemEnvironment } from '../../src/environment.js';
-import { continueFromSurvivor, createBackup, Node, restoreBackup } from '../../src/main.js';
+import { continueFromSurvivor, createBackup, restoreBackup } from '../../src/main.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { batchOf, startCluster } from '../cluster/harness.js';
-import { SMALL_STORE } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { eventually, readAll, TieredCluster, TOPIC, until } from './tiered-cluster.js';
 
@@ -30,29 +29,24 @@ it('a cluster recovered from one surviving node reads the old objects, and neith
 it("a backup holds the whole log, and its restored cluster knows nothing of the original's objects", async () => {
   const objectStore = new TwinObjectStore(systemEnvironment);
   const topics = [{ name: TOPIC, offsets: 'dense', localRetentionBytes: 0, segmentMs: 1 } as const];
-  const cluster = await startCluster(1, { objectStore, topics });
+  const cluster = await startCluster(1, { objectStore, topics, heartbeatMs: 200, electionMs: 1000 });
   await cluster.leader(TOPIC);
   const partition = cluster.node(1).partition(TOPIC, 0);
   const replica = cluster.node(1).replica(TOPIC, 0);
-  const values: string[] = [];
-  while (replica.log.hidden.toDense(replica.log.start) < 4) {
-    await partition.append(batchOf(`${values.push(`${values.length}`) - 1}`));
-    await until('the segment is old', () => Date.now() > replica.log.timedSegments.at(-1)!.firstAppend + 20);
-  }
+  const values = ['0', '1', '2', '3', 'local'];
+  await partition.append(batchOf(...values.slice(0, 4)));
+  await until('they are remote', () => {
+    replica.log.reconfigure(replica.log.options);
+    return partition.tier?.local.offset === 4;
+  });
+  await partition.append(batchOf('local'));
   await partition.deleteBefore(1);
   const folder = temporaryDirectory();
   const [directory, dataDirectory] = [join(folder, 'backup'), join(folder, 'restored')];
   await createBackup({ brokers: cluster.brokers, directory });
   await cluster.stopAll();
   await restoreBackup({ directory, dataDirectory, clusterId: 'restored' });
-  const node = await Node.start({
-    nodeId: 1,
-    clusterId: 'restored',
-    dataDirectory,
-    listen: { host: '127.0.0.1', port: 0 },
-    store: SMALL_STORE,
-  });
-  onTestFinished(() => node.close());
+  const node = (await startCluster(1, { clusterId: 'restored', dataDirectory, topics: [] })).node(1);
   const restored = node.replica(TOPIC, 0);
   await until('it leads', () => restored.mayRead);
   const stored = Buffer.concat(restored.log.viewsFrom(restored.log.start, 2 ** 20).views);

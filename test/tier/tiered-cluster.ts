@@ -19,7 +19,7 @@ const SEGMENT_MS = 100;
 
 /** Polls less often than the harness does, since tiering takes one step per second. */
 export const until: typeof poll = (what, condition, state) =>
-  poll(what, async () => (await condition()) || sleep(50).then(() => false), state);
+  poll(what, async () => (await condition()) || sleep(100).then(() => false), state);
 
 /** Likewise, since a failed assertion is expensive. */
 export const eventually: typeof retry = (assertions) => retry(() => sleep(500).then(assertions));
@@ -45,9 +45,9 @@ export class TieredCluster {
     const store = new TwinObjectStore(SimulatedHost.current!.runtime.environment);
     const cluster = await simulateCluster(size, {
       objectStore: store,
-      heartbeatMs: 500,
-      electionMs: 2500,
-      store: { journalFileBytes: 2 ** 20 },
+      heartbeatMs: 1000,
+      electionMs: 5000,
+      topics: [],
       ...options,
     });
     await until('level 6 has begun', () => cluster.nodes.every((node) => node.cluster.view.featureLevel >= 6));

@@ -2,9 +2,25 @@ import { describe, expect, it } from 'vitest';
 import type { Partition } from '../../src/main.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { batchOf, simulateCluster, sleep, withNewNode } from '../cluster/harness.js';
+import { sized } from '../size.js';
 import { eventually, NODES, readAll, TieredCluster, TOPIC, until } from './tiered-cluster.js';
 
 const MIB = 2 ** 20;
+const producer = (producerId: number, baseSequence = 0, producerEpoch = 0) => ({
+  producerId,
+  producerEpoch,
+  baseSequence,
+});
+
+/** Moves the partition to a new node 4. */
+async function moveToNewNode({ cluster }: TieredCluster): Promise<Partition> {
+  await withNewNode(cluster, 4);
+  await until('node 4 is up', () => cluster.node(1).cluster.view.nodes.some(({ id, isUp }) => id === 4 && isUp));
+  await sleep(2000);
+  await cluster.node(1).cluster.moveReplicas(TOPIC, 0, [4]);
+  await until('node 4 leads', () => cluster.node(4).replica(TOPIC, 0).mayRead);
+  return cluster.node(4).partition(TOPIC, 0);
+}
 
 describe('uploads', () => {
   it('deletes nothing local while the store is down, reports the lag, and catches up', async () => {
@@ -93,15 +109,8 @@ describe('uploads', () => {
     await tiered.expectWhole();
   });
 
-  it('uploads nothing more for an idle partition', async () => {
-    const tiered = await TieredCluster.start(1);
-    await tiered.fill(1);
-    await sleep(30_000);
-    expect(tiered.store.calls.put).toBe(1);
-  });
-
   it('continues where it stopped when tiering is turned on again, also after a deletion in between', async () => {
-    const tiered = await TieredCluster.start(NODES);
+    const tiered = await TieredCluster.start(sized(1, 3));
     const { cluster } = tiered.cluster.node(1);
     await tiered.fill(2);
     for (const start of [1, 9]) {
@@ -119,7 +128,7 @@ describe('uploads', () => {
   });
 
   it('begins for a static topic once the configuration asks for it', async () => {
-    const { cluster, store } = await TieredCluster.start(1);
+    const { cluster, store } = await TieredCluster.start(1, {}, { topics: [{ name: 'events' }] });
     const restartWith = async (settings: object) => {
       await cluster.stopNode(1);
       const node = await cluster.startNode(1, { topics: [{ name: 'events', ...settings }] });
@@ -136,9 +145,11 @@ describe('uploads', () => {
     expect(await readAll((await restartWith({})).partition)).toMatchObject([{ value: 'old' }]);
   });
 
-  it('stops if a node is configured with an object store other than the one that has the objects', async () => {
+  it('uploads nothing more for an idle partition, and stops if a node is given another object store', async () => {
     const tiered = await TieredCluster.start(1);
     await tiered.fill(1);
+    await sleep(30_000);
+    expect(tiered.store.calls.put).toBe(1);
     tiered.store.objects.clear();
     await tiered.cluster.stopAll();
     const node = await tiered.cluster.startNode(1);
@@ -159,13 +170,8 @@ describe('replicas of a tiered partition', () => {
   });
 
   it('copy only the local part, and still know the producers of the remote part', async () => {
-    const tiered = await TieredCluster.start(3);
+    const tiered = await TieredCluster.start(NODES);
     const { cluster } = tiered;
-    const producer = (producerId: number, baseSequence: number, producerEpoch = 0) => ({
-      producerId,
-      producerEpoch,
-      baseSequence,
-    });
     const idle = await tiered.append({ producer: producer(1, 0), bytes: MIB / 2 });
     const older = await tiered.append({ producer: producer(2, 0) });
     await tiered.append({ producer: producer(3, 0, 5) });
@@ -177,14 +183,7 @@ describe('replicas of a tiered partition', () => {
     const { partition: before, replica } = await tiered.leader();
     await before.endTransaction({ producerId: 4, producerEpoch: 0, coordinatorEpoch: 0, result: 'commit' });
     await until('the first segment is remote', () => replica.log.start > 0);
-    await withNewNode(cluster, 4);
-    await until('node 4 is registered', () =>
-      cluster.node(1).cluster.view.nodes.some(({ id, isUp }) => id === 4 && isUp),
-    );
-    await sleep(2000);
-    await cluster.node(1).cluster.moveReplicas(TOPIC, 0, [4]);
-    await until('node 4 leads', () => cluster.node(4).replica(TOPIC, 0).mayRead);
-    expect(cluster.node(4).partition(TOPIC, 0).sizeBytes).toBeLessThan(MIB / 8);
+    expect((await moveToNewNode(tiered)).sizeBytes).toBeLessThan(MIB / 8);
     expect(tiered.store.calls.get).toBe(0);
     const expectKnown = async (): Promise<void> => {
       const { partition } = await tiered.leader();
@@ -206,37 +205,25 @@ describe('replicas of a tiered partition', () => {
 });
 
 describe('a new replica of a tiered partition', () => {
-  const producer = (producerId: number, baseSequence = 0) => ({ producerId, producerEpoch: 0, baseSequence });
-
-  /** Moves the partition from node 1 to a new node. */
-  async function moveToNewNode({ cluster }: TieredCluster): Promise<Partition> {
-    await withNewNode(cluster, 2);
-    await until('node 2 is up', () => cluster.node(1).cluster.view.nodes.some(({ id, isUp }) => id === 2 && isUp));
-    await sleep(2000);
-    await cluster.node(1).cluster.moveReplicas(TOPIC, 0, [2]);
-    await until('node 2 leads', () => cluster.node(2).replica(TOPIC, 0).mayRead);
-    return cluster.node(2).partition(TOPIC, 0);
-  }
-
   it('recognizes the retries of more producers than one batch can describe, and the idle log stops growing', async () => {
-    const tiered = await TieredCluster.start(1, { segmentBytes: MIB, targetReplicas: 1 });
+    const tiered = await TieredCluster.start(1, { segmentBytes: MIB, maxBatchBytes: 4 * MIB, targetReplicas: 1 });
     const { partition, replica } = await tiered.leader();
     const builder = new BatchBuilder();
-    // The state of this many producers is larger than a segment.
-    const batches = Array.from({ length: 20_000 }, (_, id) => {
+    // The state of this many producers, 71 bytes each, is larger than a segment.
+    const batches = Array.from({ length: 15_500 }, (_, id) => {
       builder.append(0, null, null);
       return Buffer.from(builder.finish(producer(id)));
     });
     await partition.append(Buffer.concat(batches));
     const uploadedEnd = replica.log.end;
-    while (replica.log.start < uploadedEnd) await tiered.append({ bytes: 0.9 * MIB }).then(() => sleep(500));
+    while (replica.log.start < uploadedEnd) await tiered.append({ bytes: 3.5 * MIB }).then(() => sleep(2500));
     await tiered.roll();
     await sleep(5000);
     const { end } = replica.log;
     await sleep(5000);
     expect(replica.log.end).toBe(end);
     const moved = await moveToNewNode(tiered);
-    for (const id of [0, 2499, 2500, 10_000, 19_999]) expect((await moved.append(batches[id])).baseOffset).toBe(id);
+    for (const id of [0, 2499, 2500, 10_000, 15_499]) expect((await moved.append(batches[id])).baseOffset).toBe(id);
     expect(moved.producers()).toHaveLength(batches.length);
   });
 
