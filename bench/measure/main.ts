@@ -10,7 +10,6 @@ const PROGRAMS = {
   'queue-size': 'memory and disk of a backlog, of delayed messages, of many queues and of one old message',
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
-  'amqp-calls': 'server CPU per direct reply-to call and per short connection, on RabbitMQ and on Varve',
 };
 
 const help = Object.entries(PROGRAMS).map(([name, about]) => `  ${name.padEnd(14)} ${about}`);
