@@ -3,19 +3,21 @@ import hdr from 'hdr-histogram-js';
 import { ProcessLoad } from '../../src/cluster/node/process-load.js';
 import { latencyHistogram } from '../load/load.js';
 import { RecordSource } from '../payload/record-source.js';
-import { templatesOf } from '../payload/templates.js';
-import type { Answered, Asked, ProcessOrder, Questions } from './client-processes.js';
-import { LocalClients } from './clients.js';
+import { type RecordsPlan, templatesOf } from '../payload/templates.js';
+import { type LoadShape, LocalClients, type Target } from './clients.js';
 
 const load = new ProcessLoad();
 let clients: LocalClients;
 /** The latency histogram is incomplete until the load is drained, since records due in the measured interval may complete later. */
 let latency = latencyHistogram();
 
-type Answers = { readonly [Q in keyof Questions]: (argument: never) => Promise<ReturnType<Questions[Q]>> };
+/** The requests that a child process handles. */
+export type Questions = typeof ANSWERS;
+export type Asked = readonly [question: keyof Questions, ...args: unknown[]];
+export type Answered = { readonly value: unknown } | { readonly error: string };
 
-const ANSWERS: Answers = {
-  async open({ target, shape, records, recordBytes, runId }: ProcessOrder) {
+const ANSWERS = {
+  async open(target: Target, shape: LoadShape, records: RecordsPlan, recordBytes: number, runId: string) {
     load.start();
     clients = await LocalClients.open(target, new RecordSource(await templatesOf(records, recordBytes), runId), shape);
   },
@@ -40,9 +42,9 @@ const ANSWERS: Answers = {
   figures: async () => load.take(),
 };
 
-process.on('message', async ([question, argument]: Asked) => {
-  const answered: Answered = await ANSWERS[question](argument as never).then(
-    (value) => ({ value }),
+process.on('message', async ([question, ...args]: Asked) => {
+  const answered: Answered = await Reflect.apply(ANSWERS[question], undefined, args).then(
+    (value: unknown) => ({ value }),
     (error: Error) => ({ error: `failed: ${error.message}` }),
   );
   process.send?.(answered);

@@ -11,37 +11,9 @@ import type { RecordSource } from '../payload/record-source.js';
 import type { RecordsPlan } from '../payload/templates.js';
 import type { TimelineFigures } from '../load/timeline.js';
 import type { Clients, LoadShape, Target } from './clients.js';
+import type { Answered, Asked, Questions } from './client-process.js';
 
-/** A child process's configuration. */
-export interface ProcessOrder {
-  readonly target: Target;
-  readonly shape: LoadShape;
-  readonly records: RecordsPlan;
-  readonly recordBytes: number;
-  readonly runId: string;
-}
-
-/** The requests that a child process handles. */
-export interface Questions {
-  readonly open: (order: ProcessOrder) => void;
-  readonly warmUp: (ms: number) => void;
-  readonly measure: (ms: number) => Omit<Measured, 'latency'>;
-  readonly drain: (ms: number) => DrainedPart;
-  readonly figures: () => LoadFigures;
-}
-
-export interface DrainedPart {
-  readonly isDrained: boolean;
-  readonly inFlight: number;
-  readonly marks: readonly number[][];
-  readonly latency: string;
-  readonly errors: number;
-  readonly firstError: string | undefined;
-}
-
-type Question = keyof Questions;
-export type Asked = readonly [question: Question, argument: unknown];
-export type Answered = { readonly value: unknown } | { readonly error: string };
+type Answer<Q extends keyof Questions> = Awaited<ReturnType<Questions[Q]>>;
 
 /** A child process. It handles one request at a time, and exits when its IPC channel closes. */
 class ClientProcess {
@@ -50,11 +22,11 @@ class ClientProcess {
     { error: `exited unexpectedly (${signal ?? `code ${code}`})` },
   ]);
 
-  async ask<Q extends Question>(question: Q, ...[value]: Parameters<Questions[Q]>): Promise<ReturnType<Questions[Q]>> {
-    this.#child.send([question, value] satisfies Asked, () => {});
+  async ask<Q extends keyof Questions>(question: Q, ...args: Parameters<Questions[Q]>): Promise<Answer<Q>> {
+    this.#child.send([question, ...args] satisfies Asked, () => {});
     const [answered] = (await Promise.race([once(this.#child, 'message'), this.#exited])) as [Answered];
     if ('error' in answered) throw new VarveError('CLOSED', `a client process ${answered.error}`);
-    return answered.value as ReturnType<Questions[Q]>;
+    return answered.value as Answer<Q>;
   }
 
   async end(): Promise<void> {
@@ -65,7 +37,7 @@ class ClientProcess {
 
 export class ClientProcesses implements Clients {
   readonly #processes: readonly ClientProcess[];
-  #parts: readonly DrainedPart[] = [];
+  #parts: readonly Answer<'drain'>[] = [];
   #ledger = new Ledger(0);
   /** The latency histogram is empty until the load is drained. */
   readonly #latency = latencyHistogram();
@@ -87,8 +59,10 @@ export class ClientProcesses implements Clients {
     try {
       await clients.#ask(async (process, i) => {
         const [first, end] = [i, i + 1].map((part) => Math.floor((part * shape.producers) / count)) as [number, number];
-        const part = { ...shape, producers: end - first, firstProducer: first, ...ratePart(shape, end - first) };
-        await process.ask('open', { target, shape: part, records, recordBytes, runId });
+        const producers = end - first;
+        const rate = shape.rate && { ...shape.rate, perSecond: (shape.rate.perSecond * producers) / shape.producers };
+        const part = { ...shape, producers, firstProducer: first, rate };
+        await process.ask('open', target, part, records, recordBytes, runId);
       });
     } catch (error) {
       await clients.close();
@@ -149,10 +123,6 @@ export class ClientProcesses implements Clients {
   #ask<T>(what: (process: ClientProcess, index: number) => Promise<T>): Promise<T[]> {
     return Promise.all(this.#processes.map(what));
   }
-}
-
-function ratePart({ rate, producers }: LoadShape, part: number): Pick<LoadShape, 'rate'> {
-  return rate === undefined ? {} : { rate: { ...rate, perSecond: (rate.perSecond * part) / producers } };
 }
 
 /** Sums the processes' timelines step by step, which is valid because they start within milliseconds of each other. */
