@@ -10,7 +10,7 @@ import { type CellSettings, cellName } from '../plan/plan.js';
 import type { RatePoint } from '../result/result.js';
 import { type CellFlags, type SingleCell, singleCell, withCellOptions } from '../round/single-cell.js';
 import { ratePoint } from './curve.js';
-import { findKnee } from './search.js';
+import { findKnee, type Knee } from './search.js';
 
 const EXIT_NOT_HELD = 1;
 
@@ -55,9 +55,7 @@ async function knee(flags: CellFlags & { readonly p99: string }): Promise<void> 
   });
 }
 
-interface Found {
-  readonly ratePerSecond: number | undefined;
-  readonly isOpen: boolean;
+interface Found extends Knee {
   /** Records per second in a closed loop, with the maximum number of records in flight. */
   readonly fullPerSecond: number;
   readonly points: readonly RatePoint[];
@@ -67,23 +65,16 @@ async function searchOn(cluster: BenchCluster, { cell, measure }: SingleCell, li
   const points: RatePoint[] = [];
   const full = await measure(cluster);
   say(`${cellName(cell)}: ${count(full.recordsPerSecond)} records/s at most`);
-  const { ratePerSecond, isOpen } = await findKnee({
-    ratePerSecondMax: full.recordsPerSecond,
-    measure: async (rate) => {
-      const point = ratePoint(rate, await measure(cluster, { ratePerSecond: rate }));
-      points.push(point);
-      const verdict = holds(point, limitMs) ? 'within the limit' : 'over the limit';
-      say(`${count(rate)}/s: p50 ${milliseconds(point.p50Ms)} ms, p99 ${milliseconds(point.p99Ms)} ms: ${verdict}`);
-      return point;
-    },
-    holds: (point) => holds(point, limitMs),
+  const found = await findKnee(full.recordsPerSecond, async (rate) => {
+    const point = ratePoint(rate, await measure(cluster, { ratePerSecond: rate }));
+    points.push(point);
+    // The backlog must meet the latency limit too, since unsent records have no measured latency yet.
+    const holds = point.p99Ms <= limitMs && point.behindMs <= limitMs;
+    const verdict = holds ? 'within the limit' : 'over the limit';
+    say(`${count(rate)}/s: p50 ${milliseconds(point.p50Ms)} ms, p99 ${milliseconds(point.p99Ms)} ms: ${verdict}`);
+    return holds;
   });
-  return { ratePerSecond, isOpen, fullPerSecond: full.recordsPerSecond, points };
-}
-
-/** The backlog must meet the latency limit too, since unsent records have no measured latency yet. */
-function holds({ p99Ms, behindMs }: RatePoint, limitMs: number): boolean {
-  return p99Ms <= limitMs && behindMs <= limitMs;
+  return { ...found, fullPerSecond: full.recordsPerSecond, points };
 }
 
 function conclusion({ ratePerSecond, isOpen, fullPerSecond }: Found, cell: CellSettings, limitMs: number): string {

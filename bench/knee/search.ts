@@ -3,12 +3,6 @@
  * result must pass twice more or the search continues below it.
  */
 
-export interface KneeSearch<Point> {
-  readonly measure: (ratePerSecond: number) => Promise<Point>;
-  readonly holds: (point: Point) => boolean;
-  readonly ratePerSecondMax: number;
-}
-
 export interface Knee {
   /** The highest rate that meets the limit; undefined if even the lowest rate misses it. */
   readonly ratePerSecond: number | undefined;
@@ -22,9 +16,9 @@ const CONFIRMATIONS = 2;
 /** The lowest rate tried, as a fraction of the highest. */
 const LEAST = 0.01;
 
-export async function findKnee<Point>({ measure, holds, ratePerSecondMax }: KneeSearch<Point>): Promise<Knee> {
-  const once = async (rate: number) => holds(await measure(rate));
-  const holdsAt = async (rate: number) => (await once(rate)) || (await once(rate));
+/** @param holds measures a rate once, and tells whether it met the limit */
+export async function findKnee(ratePerSecondMax: number, holds: (rate: number) => Promise<boolean>): Promise<Knee> {
+  const holdsAt = async (rate: number) => (await holds(rate)) || (await holds(rate));
   const confirmed = async (rate: number) => {
     for (let i = 0; i < CONFIRMATIONS; i += 1) if (!(await holdsAt(rate))) return false;
     return true;

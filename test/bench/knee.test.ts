@@ -17,11 +17,7 @@ describe('the knee of the latency curve', () => {
         async (part, limit) => {
           const latency = latencyOf(100_000 * part);
           const truth = 100_000 * part * (1 - 1 / limit);
-          const { ratePerSecond, isOpen } = await findKnee({
-            measure: async (rate) => latency(rate),
-            holds: (ms) => ms <= limit,
-            ratePerSecondMax: 100_000,
-          });
+          const { ratePerSecond, isOpen } = await findKnee(100_000, async (rate) => latency(rate) <= limit);
           expect(isOpen).toBe(false);
           expect(ratePerSecond! / truth).toBeGreaterThan(0.95);
           expect(ratePerSecond! / truth).toBeLessThanOrEqual(1.0001);
@@ -34,11 +30,7 @@ describe('the knee of the latency curve', () => {
     const latency = latencyOf(80_000);
     for (let seed = 0; seed < 50; seed += 1) {
       const random = randomFrom(seed);
-      const { ratePerSecond } = await findKnee({
-        measure: async (rate) => (random() < 0.05 ? 1000 : latency(rate)),
-        holds: (ms) => ms <= 5,
-        ratePerSecondMax: 100_000,
-      });
+      const { ratePerSecond } = await findKnee(100_000, async (rate) => random() >= 0.05 && latency(rate) <= 5);
       expect(ratePerSecond).toBeGreaterThan(64_000 * 0.7);
       expect(ratePerSecond).toBeLessThanOrEqual(64_000);
     }
@@ -46,21 +38,17 @@ describe('the knee of the latency curve', () => {
 
   test('must be confirmed by two more measurements', async () => {
     let lucky = true;
-    const { ratePerSecond } = await findKnee({
-      measure: async (rate) => {
-        const holds = rate <= 50_000 || lucky;
-        lucky = false;
-        return holds;
-      },
-      holds: (held) => held,
-      ratePerSecondMax: 100_000,
+    const { ratePerSecond } = await findKnee(100_000, async (rate) => {
+      const holds = rate <= 50_000 || lucky;
+      lucky = false;
+      return holds;
     });
     expect(ratePerSecond).toBeLessThanOrEqual(50_000);
     expect(ratePerSecond).toBeGreaterThan(47_000);
   });
 
   test('is open-ended when no rate failed, and absent when every rate did', async () => {
-    const of = (holds: boolean) => findKnee({ measure: async () => 0, holds: () => holds, ratePerSecondMax: 1000 });
+    const of = (holds: boolean) => findKnee(1000, async () => holds);
     expect(await of(true)).toEqual({ ratePerSecond: 1000, isOpen: true });
     expect(await of(false)).toEqual({ ratePerSecond: undefined, isOpen: false });
   });
