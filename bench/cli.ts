@@ -32,13 +32,7 @@ import { benchTarget } from './target/command.js';
 import { readScenario } from './plan/scenario-file.js';
 import { FAULT_NAMES } from './plan/fault.js';
 
-interface OutputFlags extends RemoteFlags {
-  readonly json?: string;
-  readonly html?: string;
-  readonly csv?: string;
-  readonly markdown?: string;
-  readonly junit?: string;
-  readonly hgrm?: string;
+interface OutputFlags extends RemoteFlags, Readonly<OutputPaths> {
   readonly dir?: string;
   readonly keep?: boolean;
 }

@@ -94,11 +94,11 @@ export interface RunOptions extends Workspace {
   /** Set if and only if the plan targets an external cluster. */
   readonly remote?: RemoteCluster | undefined;
   /** Collects the latencies of each measurement. */
-  readonly latencies?: LatencyLogs;
+  readonly latencies: LatencyLogs;
   /** The run to resume; `plan` must be its plan. */
   readonly resumed?: UnfinishedRun;
   /** Called with resumable state after each part of the run. */
-  readonly save?: (run: UnfinishedRun, say: (line: string) => void) => void;
+  readonly save: (run: UnfinishedRun, say: (line: string) => void) => void;
 }
 
 class Run {
@@ -107,7 +107,7 @@ class Run {
   readonly #templates: ReadonlyMap<number, Payload>;
   readonly #findings: Findings;
   readonly #clusters = new Map<EnvironmentName, BenchCluster>();
-  #environment: Environment | undefined;
+  readonly #environment: Environment;
   #power: PowerSupply | undefined;
   readonly #startedAt: string;
   readonly #beganMs: number;
@@ -120,10 +120,12 @@ class Run {
     this.#startedAt = resumed?.startedAt ?? new Date().toISOString();
     this.#beganMs = performance.now() - 1000 * (resumed?.seconds ?? 0);
     this.#templates = templates;
+    const environment = captureEnvironment(options.folder);
+    if (resumed !== undefined) this.#findings.problems.push(...changesSince(resumed.environment, environment));
+    this.#environment = resumed?.environment ?? environment;
   }
 
   async execute(): Promise<BenchResult> {
-    this.#environment = this.#captureEnvironment();
     const planned = await possibleStrikes(strikesOf(this.#plan), this.#findings.warnings);
     if (planned.some(({ fault }) => faultKind(fault).power)) {
       const { folder, cleanup } = this.#options;
@@ -287,24 +289,17 @@ class Run {
     return (performance.now() - this.#beganMs) / 1000;
   }
 
-  #captureEnvironment(): Environment {
-    const environment = captureEnvironment(this.#options.folder);
-    const begun = this.#options.resumed?.environment;
-    if (begun !== undefined) this.#findings.problems.push(...changesSince(begun, environment));
-    return begun ?? environment;
-  }
-
   #save(progress: Progress): void {
     const { plan, command, latencies, save } = this.#options;
-    save?.(
+    save(
       unfinishedRun({
         startedAt: this.#startedAt,
         seconds: this.#elapsed,
         command,
         plan,
-        environment: this.#environment as Environment,
+        environment: this.#environment,
         findings: this.#findings,
-        latencies: latencies?.packed() ?? {},
+        latencies: latencies.packed(),
       }),
       (line) => progress.say(line),
     );
@@ -424,7 +419,7 @@ class Run {
         `${name}, round ${round + 1}: reached ${count(measured.recordsPerSecond)} of the ${count(due)} records/s of --rate, and ended ${behind} records behind`,
       );
     }
-    this.#options.latencies?.add(cell, latency);
+    this.#options.latencies.add(cell, latency);
     this.#findings.addCell(cell, { ...measured, ...when });
     return `${count(measured.recordsPerSecond)} records/s, p50 ${milliseconds(measured.p50Ms)} ms, p99 ${milliseconds(measured.p99Ms)} ms, ${whole(measured.verified.verified)} verified`;
   }
@@ -498,7 +493,7 @@ class Run {
 
   async #curve(cell: CellSettings, progress: Progress): Promise<void> {
     const name = cellName(cell);
-    const rounds = this.#findings.cells.find(({ settings }) => cellName(settings) === name)?.rounds ?? [];
+    const rounds = findSetting(this.#findings.cells, cell)?.rounds ?? [];
     const most = median(rounds.map((round) => round.recordsPerSecond));
     const points: RatePoint[] = [];
     for (const load of CURVE_LOADS) {
@@ -571,7 +566,7 @@ class Run {
       startedAt: this.#startedAt,
       seconds: this.#elapsed,
       plan,
-      environment: this.#environment as Environment,
+      environment: this.#environment,
       yardstick,
       valid: problems.length === 0,
       problems,

@@ -19,35 +19,32 @@ const TIMES: Readonly<Partial<Record<keyof BenchPlan, string>>> = {
   seconds: 'seconds of a measurement',
 };
 
+const refused = (why: string): VarveError => new VarveError('INVALID_ARGUMENT', why);
+
 /** @throws VarveError INVALID_ARGUMENT if the runs are not comparable */
 export function checkSameWork(base: BenchResult, next: BenchResult): void {
   for (const name of WORK) {
     const [was, is] = [base.plan[name], next.plan[name]];
     if (was === is) continue;
-    throw new VarveError(
-      'INVALID_ARGUMENT',
+    throw refused(
       `the runs have different loads: ${name} was ${was ?? 'not set'} and is ${is ?? 'not set'}. Repeat one of them with the flags of the other: ${base.command}`,
     );
   }
   const [was, is] = [base, next].map(({ plan }) => plan.environments?.find(({ name }) => name === 'custom')?.emulated);
   if (was && is && limitsText(was) !== limitsText(is)) {
-    throw new VarveError(
-      'INVALID_ARGUMENT',
-      `the runs emulate different limits: ${limitsText(was)}, then ${limitsText(is)}`,
-    );
+    throw refused(`the runs emulate different limits: ${limitsText(was)}, then ${limitsText(is)}`);
   }
   if (base.plan.ratePerSecond !== undefined) {
-    const message = 'both runs have a fixed --rate: compare their latencies, or repeat them without it';
-    throw new VarveError('INVALID_ARGUMENT', message);
+    throw refused('both runs have a fixed --rate: compare their latencies, or repeat them without it');
   }
   const known = new Set(base.cells.map(({ settings }) => cellName(settings)));
   if (!next.cells.some(({ settings }) => known.has(cellName(settings)))) {
-    const message = `the runs have no setting in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`;
-    throw new VarveError('INVALID_ARGUMENT', message);
+    throw refused(
+      `the runs have no setting in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`,
+    );
   }
   for (const [name, { valid, problems }] of Object.entries({ first: base, second: next })) {
-    if (valid) continue;
-    throw new VarveError('INVALID_ARGUMENT', `the ${name} run is invalid: ${problems[0]}`);
+    if (!valid) throw refused(`the ${name} run is invalid: ${problems[0]}`);
   }
 }
 

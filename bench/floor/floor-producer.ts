@@ -2,6 +2,7 @@
  * The replicated baseline's client. It uses the Producer's accumulator, so batching and completion cost the same as for Varve,
  * over a transport that only writes frames and counts replies.
  */
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import {
   Accumulator,
@@ -105,14 +106,10 @@ export class FloorProducer implements TargetProducer {
   }
 
   /** @param bufferBytes the producer's buffer size, which must fit all records in flight */
-  static connect(port: number, bufferBytes: number): Promise<FloorProducer> {
-    return new Promise((resolve, reject) => {
-      const socket = connect({ port, host: '127.0.0.1', noDelay: true }, () => {
-        socket.off('error', reject);
-        resolve(new FloorProducer(socket, bufferBytes));
-      });
-      socket.once('error', reject);
-    });
+  static async connect(port: number, bufferBytes: number): Promise<FloorProducer> {
+    const socket = connect({ port, host: '127.0.0.1', noDelay: true });
+    await once(socket, 'connect');
+    return new FloorProducer(socket, bufferBytes);
   }
 
   send(value: Buffer, done: SendCallback): void {

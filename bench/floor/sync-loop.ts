@@ -12,7 +12,6 @@ const RING_BYTES = 16 * 1024 * 1024;
 const SLICE_MS = 50;
 
 export interface SyncLoopResult {
-  readonly recordsPerSync: number;
   readonly records: number;
   readonly syncs: number;
   readonly seconds: number;
@@ -41,7 +40,7 @@ export async function runSyncLoop(
       syncs += 1;
     }
     const seconds = (performance.now() - start) / 1000;
-    return { recordsPerSync, records: syncs * recordsPerSync, syncs, seconds };
+    return { records: syncs * recordsPerSync, syncs, seconds };
   } finally {
     ring.close();
     unlinkSync(path);

@@ -50,7 +50,7 @@ export function latencyHistogram(): hdr.Histogram {
 
 /** Notified when each send completes. `sentMs` is when the record was handed to the target. */
 export interface LoadObserver {
-  completed(producer: number, sequence: number, sentMs: number, error: Error | null, offset: number): void;
+  completed(producer: number, sequence: number, sentMs: number): void;
 }
 
 /** State that all producers of one load share. */
@@ -219,7 +219,7 @@ class LoadProducer {
     this.inFlight -= 1;
     if (error === null) state.ledger.acknowledge(this.#index, slot.sequence, offset);
     else state.ledger.fail(this.#index, slot.sequence);
-    state.observer?.completed(this.#index, slot.sequence, slot.sentMs, error, offset);
+    state.observer?.completed(this.#index, slot.sequence, slot.sentMs);
     state.complete(slot.dueMs, error);
     slot.dueMs = performance.now();
     this.#free.push(slot);
@@ -351,17 +351,14 @@ export class Load {
     const now = performance.now();
     for (const producer of this.#producers) producer.giveUp(now);
     if (this.inFlight === 0) return true;
-    const deadline = new AbortController();
-    const idle = new Promise<boolean>((resolve) => {
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => resolve(this.inFlight === 0), ms);
       this.#state.onIdle = () => {
-        if (this.inFlight === 0) resolve(true);
+        if (this.inFlight > 0) return;
+        clearTimeout(timer);
+        resolve(true);
       };
-      deadline.signal.addEventListener('abort', () => resolve(this.inFlight === 0));
     });
-    const timer = setTimeout(() => deadline.abort(), ms);
-    const drained = await idle;
-    clearTimeout(timer);
-    return drained;
   }
 
   /** Stops sending and closes the targets, without waiting for replies. */

@@ -176,8 +176,8 @@ export function peersSentences(result: PeersResult): string[] {
       const { median, min, max } = beside.times;
       const what = loadName(load);
       // Five rounds give the significance test little power, so a system that won every round is not listed as a tie.
-      if (beside.verdict === 'the other' || max < 1) {
-        const doubt = beside.verdict === 'the other' ? '' : ', in every round but not statistically significant';
+      if (beside.verdict === 'lower' || max < 1) {
+        const doubt = beside.verdict === 'lower' ? '' : ', in every round but not statistically significant';
         sentences.push(
           `${contender.name} is faster than Varve with ${what}: ${ratio(1 / median)}× (${ratio(1 / max)}–${ratio(1 / min)})${doubt}.`,
         );

@@ -1,11 +1,8 @@
 /** The result of `varve bench peers`, as `--json` writes it. */
 import type { Environment, LatencyMs } from '../result/result.js';
-import { comparePairs, type Spread, spread } from '../../harness/statistics.js';
+import { comparePairs, type PairComparison, type Spread, spread } from '../../harness/statistics.js';
 import type { Contender, MissingPeer, TailFigures } from './peer.js';
 import type { SyncCheck } from './sync-check.js';
-
-export const PEERS_SCHEMA = 'varve-bench-peers';
-export const PEERS_SCHEMA_VERSION = 1;
 
 export interface LoadShape {
   readonly recordBytes: number;
@@ -60,8 +57,8 @@ export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'setti
 }
 
 export interface PeersResult {
-  readonly schema: typeof PEERS_SCHEMA;
-  readonly schemaVersion: typeof PEERS_SCHEMA_VERSION;
+  readonly schema: 'varve-bench-peers';
+  readonly schemaVersion: 1;
   readonly command: string;
   readonly startedAt: string;
   readonly seconds: number;
@@ -79,23 +76,21 @@ export function isOneAtATime(load: LoadShape): boolean {
   return load.producers * load.window === 1;
 }
 
-/** The result of Varve's configuration with the same acknowledgement guarantee as `contender`. */
-export function varveBeside(result: PeersResult, contender: ContenderResult): ContenderResult | undefined {
-  return result.contenders.find((other) => other.role === 'varve' && other.ack === contender.ack);
-}
-
 export interface Beside {
   /** Varve's advantage as a factor: in records/s, or in median latency with one record in flight. */
   readonly times: Spread;
-  readonly verdict: 'Varve' | 'the other' | 'not distinguishable';
+  readonly verdict: PairComparison['verdict'];
 }
 
-/** Compares a contender with Varve. Undefined if either was not measured, or the contender is Varve. */
+/**
+ * Compares a contender with Varve. Undefined if either was not measured, or the contender is Varve.
+ * @param own default: Varve's configuration with the same acknowledgement guarantee
+ */
 export function besideVarve(
   result: PeersResult,
   contender: ContenderResult,
   load: number,
-  own = varveBeside(result, contender),
+  own = result.contenders.find(({ role, ack }) => role === 'varve' && ack === contender.ack),
 ): Beside | undefined {
   if (own === undefined || own === contender) return undefined;
   const single = isOneAtATime(result.plan.loads[load] as LoadShape);
@@ -105,8 +100,5 @@ export function besideVarve(
     return ours === undefined ? [] : goodness(ours) / goodness(theirs);
   });
   const times = spread(ratios);
-  if (times === undefined) return undefined;
-  const { verdict } = comparePairs(ratios);
-  const better = { higher: 'Varve', lower: 'the other', 'not distinguishable': verdict } as const;
-  return { times, verdict: better[verdict] as Beside['verdict'] };
+  return times && { times, verdict: comparePairs(ratios).verdict };
 }

@@ -12,15 +12,7 @@ import { firstLoadSeconds, progressOf, runRounds, type Step } from '../round/rou
 import { measureWrites, recordSources, warmUp } from './measurement.js';
 import { PEERS } from './list.js';
 import { ACK_CLASSES, type AckClass, type Contender, type Peer, type StartedPeer } from './peer.js';
-import {
-  type ContenderResult,
-  isOneAtATime,
-  type PeerRound,
-  PEERS_SCHEMA,
-  PEERS_SCHEMA_VERSION,
-  type PeersPlan,
-  type PeersResult,
-} from './result.js';
+import { type ContenderResult, isOneAtATime, type PeerRound, type PeersPlan, type PeersResult } from './result.js';
 import { canCheck, checkSyncs, type SyncCheck } from './sync-check.js';
 import { floor, varve } from './varve.js';
 
@@ -79,8 +71,8 @@ export class PeersRun {
     }
     this.#warnDisturbed(environment);
     return {
-      schema: PEERS_SCHEMA,
-      schemaVersion: PEERS_SCHEMA_VERSION,
+      schema: 'varve-bench-peers',
+      schemaVersion: 1,
       command: commandLine(),
       startedAt: startedAt.toISOString(),
       seconds: (performance.now() - started) / 1000,

@@ -61,7 +61,8 @@ const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
 
 /** @throws VarveError INVALID_CONFIG */
 export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
-  const preset = presetOf(flags.preset ?? (remote === undefined ? 'default' : 'start'));
+  const presetName = flags.preset ?? (remote === undefined ? 'default' : 'start');
+  const preset = named('--preset', () => parseChoice(presetName, Object.keys(PRESETS) as PresetName[]));
   const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = PRESETS[preset];
   if (flags.rounds !== undefined && flags.repeats !== undefined) {
     throw invalid('--rounds and --repeats are synonyms: give only one');
@@ -102,7 +103,8 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
     producers: producers === undefined ? base.producers : Math.max(...producers),
     window: flags.window === undefined ? window : wholeNumber('--window', flags.window, 1, MAX_WINDOW),
     seed: flags.seed === undefined ? base.seed : wholeNumber('--seed', flags.seed, 0, 2 ** 32 - 1),
-    survival: survivalOf(flags) ?? base.survival,
+    survival:
+      flags.kill === false ? 'none' : (choiceOf('--survival', flags.survival, SURVIVAL_SCOPES) ?? base.survival),
     faults: choicesOf('--faults', flags.faults, FAULT_NAMES) ?? base.faults,
     ...(flags.strikes !== undefined && { strikes: wholeNumber('--strikes', flags.strikes, 1, MAX_STRIKES) }),
     ...(flags.simulatePowerCut === true && { simulatePowerCut: true }),
@@ -155,10 +157,6 @@ function eventSizesOf(payload: string | undefined): RecordTemplates | undefined 
   );
 }
 
-function presetOf(name: string): PresetName {
-  return named('--preset', () => parseChoice(name, Object.keys(PRESETS) as PresetName[]));
-}
-
 export function items(flag: string, text: string): string[] {
   return listOf(flag, text, (item) => item)!;
 }
@@ -182,11 +180,10 @@ function numbersOf(flag: string, text: string | undefined, min: number, max: num
   return listOf(flag, text, (item) => wholeNumber(flag, item, min, max));
 }
 
-function survivalOf({ survival, kill }: BenchFlags): SurvivalScope | undefined {
-  if (kill === false) return 'none';
-  const [scope, more] = choicesOf('--survival', survival, SURVIVAL_SCOPES) ?? [];
-  if (more !== undefined) throw invalid(`--survival: give one of ${SURVIVAL_SCOPES.join(', ')}`);
-  return scope;
+function choiceOf<T extends string>(flag: string, text: string | undefined, allowed: readonly T[]): T | undefined {
+  const [choice, more] = choicesOf(flag, text, allowed) ?? [];
+  if (more !== undefined) throw invalid(`${flag}: give one of ${allowed.join(', ')}`);
+  return choice;
 }
 
 function compressibleOf({ compressible, payload }: BenchFlags): number {
@@ -195,8 +192,7 @@ function compressibleOf({ compressible, payload }: BenchFlags): number {
 }
 
 function arrivalsOf({ rate, arrivals }: BenchFlags): Pick<BenchPlan, 'arrivals'> {
-  const [kind, more] = choicesOf('--arrivals', arrivals, ARRIVALS) ?? [];
-  if (more !== undefined) throw invalid(`--arrivals: give one of ${ARRIVALS.join(', ')}`);
+  const kind = choiceOf('--arrivals', arrivals, ARRIVALS);
   if (kind === undefined) return {};
   if (rate === undefined) throw invalid('--arrivals: requires --rate');
   return { arrivals: kind };

@@ -4,9 +4,10 @@ import { median } from '../../harness/statistics.js';
 import { VarveError } from '../../src/errors.js';
 import { named } from '../../src/input/values.js';
 import { readJson } from './read-result.js';
-import { type BenchPlan, type CellSettings, cellName } from '../plan/plan.js';
+import type { BenchPlan, CellSettings } from '../plan/plan.js';
 import type { CellRound, CurveResult, Environment, FloorResult, LightLoadResult, SurvivalResult } from './result.js';
 import type { YardstickReading } from '../machine/yardstick.js';
+import { findSetting } from './comparisons.js';
 
 export type UnpairedRound = Omit<CellRound, 'ratioToFloor'>;
 
@@ -38,9 +39,8 @@ export class Findings {
 
   addFloor(floor: FloorKind, round: FloorResult['rounds'][number]): void {
     const same = this.floors.find(({ rounds: _, ...kind }) => isDeepStrictEqual(kind, floor));
-    const known = same ?? { ...floor, rounds: [] };
-    if (same === undefined) this.floors.push(known);
-    known.rounds.push(round);
+    if (same === undefined) this.floors.push({ ...floor, rounds: [round] });
+    else same.rounds.push(round);
   }
 
   /** @param readings the fsync latency before each step */
@@ -54,11 +54,9 @@ export class Findings {
   }
 
   addCell(settings: CellSettings, round: UnpairedRound): void {
-    const name = cellName(settings);
-    const same = this.cells.find((one) => cellName(one.settings) === name);
-    const known = same ?? { settings, rounds: [] };
-    if (same === undefined) this.cells.push(known);
-    known.rounds.push(round);
+    const same = findSetting(this.cells, settings);
+    if (same === undefined) this.cells.push({ settings, rounds: [round] });
+    else same.rounds.push(round);
   }
 }
 

@@ -174,14 +174,9 @@ export interface CurveResult {
 }
 
 /** The result of killing the leader (kill -9) under load, for one combination of acks and flush. */
-export interface KillResult {
-  readonly acks: CellSettings['acks'];
-  readonly flush: CellSettings['flush'];
-  readonly recordBytes: number;
-  /** Records acknowledged before the leader was killed. `acknowledged` counts those of the whole test. */
-  readonly acknowledgedBeforeKill: number;
-  readonly acknowledged: number;
-  readonly inFlightAtKill: number;
+export interface KillResult
+  extends Pick<CellSettings, 'acks' | 'flush' | 'recordBytes'>,
+    Pick<SurvivalResult, 'acknowledgedBeforeKill' | 'acknowledged' | 'inFlightAtKill'> {
   readonly verified: Verification;
   /** Time from the kill to the first acknowledgement by another leader. */
   readonly unavailableMs: number;

@@ -9,7 +9,7 @@ import { type LoadFigures, ProcessLoad } from '../../src/cluster/node/process-lo
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { type BenchCluster, type LeaderCounters, NODES } from '../cluster/cluster.js';
 import type { BenchPlan, CellSettings } from '../plan/plan.js';
-import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures, WriteFigures } from '../result/result.js';
+import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures } from '../result/result.js';
 
 /** Bucket i of the journal's histogram counts syncs faster than 2^i times this duration. */
 const SYNC_BUCKET_MS = 0.016;
@@ -42,7 +42,7 @@ export class CostMeter {
   /** Takes a snapshot of all processes. Event-loop figures cover the time since the previous call. @param others the other client processes */
   async moment(cluster: BenchCluster, topic: string, others: readonly LoadFigures[]): Promise<Moment> {
     const leader = await cluster.counters(topic);
-    const deviceBytes = deviceBytesOf((leader.nodes.find(({ nodeId }) => nodeId === leader.node) as NodeStatus).pid);
+    const deviceBytes = deviceBytesOf(statusOf(leader, leader.node).pid);
     return {
       atMs: performance.now(),
       leader,
@@ -66,6 +66,7 @@ export function costsBetween(
   if (before.leader.node !== after.leader.node || records <= 0) return {};
   const [was, is] = [before, after].map(({ leader }) => statusOf(leader, leader.node)) as [NodeStatus, NodeStatus];
   const syncs = syncFigures(was, is);
+  const acceptedBytes = records * recordBytes;
   const nodes = after.leader.nodes.map(({ nodeId }): ProcessFigures => {
     const [earlier, later] = [before, after].map(({ leader }) => statusOf(leader, nodeId)) as [NodeStatus, NodeStatus];
     const role = nodeId === after.leader.node ? 'leader' : 'follower';
@@ -77,7 +78,12 @@ export function costsBetween(
   });
   return {
     ...(syncs !== undefined && { syncs }),
-    writtenPerByte: writeFigures(was, is, before, after, records * recordBytes),
+    writtenPerByte: {
+      log: (is.journal.payloadBytes - was.journal.payloadBytes) / acceptedBytes,
+      journal: (is.journal.writtenBytes - was.journal.writtenBytes) / acceptedBytes,
+      ...(before.deviceBytes !== undefined &&
+        after.deviceBytes !== undefined && { device: (after.deviceBytes - before.deviceBytes) / acceptedBytes }),
+    },
     processes: [...clients, ...nodes],
     othersCpuPercent: othersPercent(before, after, [...clients, ...nodes]),
     limitedBy: limitOf(
@@ -113,10 +119,8 @@ type Busy = readonly Pick<ProcessFigures, 'cpuPercent'>[];
  * @param syncing the share of the time that the leader spent in fsync
  */
 export function limitOf(clients: Busy, nodes: Busy, syncing: number, cores = availableParallelism()): Limit {
-  const [ofClients, ofNodes] = [clients, nodes].map((all) => all.map(({ cpuPercent }) => cpuPercent)) as [
-    number[],
-    number[],
-  ];
+  const percents = (all: Busy): number[] => all.map(({ cpuPercent }) => cpuPercent);
+  const [ofClients, ofNodes] = [percents(clients), percents(nodes)];
   if (sum([...ofClients, ...ofNodes]) >= SATURATED_PERCENT * cores)
     return sum(ofClients) > sum(ofNodes) ? 'client' : 'node';
   const [client, node] = [Math.max(...ofClients), Math.max(...ofNodes)];
@@ -215,20 +219,4 @@ export function syncQuantile(counts: readonly number[], q: number): number {
     below += count;
   }
   throw new RangeError('a quantile of no syncs');
-}
-
-function writeFigures(
-  { journal: was }: NodeStatus,
-  { journal: is }: NodeStatus,
-  before: Moment,
-  after: Moment,
-  acceptedBytes: number,
-): WriteFigures {
-  const [deviceBefore, deviceAfter] = [before.deviceBytes, after.deviceBytes];
-  return {
-    log: (is.payloadBytes - was.payloadBytes) / acceptedBytes,
-    journal: (is.writtenBytes - was.writtenBytes) / acceptedBytes,
-    ...(deviceBefore !== undefined &&
-      deviceAfter !== undefined && { device: (deviceAfter - deviceBefore) / acceptedBytes }),
-  };
 }

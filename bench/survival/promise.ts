@@ -20,16 +20,12 @@ export interface Survival {
 
 /** Describes the violated guarantee, if any. */
 export function whyBroken(promise: LossPromise, survival: Survival): string | undefined {
-  const { failure, ...rest } = survival;
   // Report both the violation and the failure: a cluster that lost data may also fail to recover.
-  const all = [whatIsWrong(promise, rest), failure?.message].filter((text) => text !== undefined);
+  const all = [whatIsWrong(promise, survival), survival.failure?.message].filter((text) => text !== undefined);
   return all.length === 0 ? undefined : all.join('; then ');
 }
 
-function whatIsWrong(
-  promise: LossPromise,
-  { offlineUntilOperator, verified, window }: Omit<Survival, 'failure'>,
-): string | undefined {
+function whatIsWrong(promise: LossPromise, { offlineUntilOperator, verified, window }: Survival): string | undefined {
   if (offlineUntilOperator && !promise.mayNeedOperator) return 'the partition was offline until an unclean recovery';
   // With acks=0 a producer does not notice a lost connection, so order is not guaranteed.
   const judged = verified && promise.mayLose === 'anything' ? { ...verified, outOfOrder: 0 } : verified;
