@@ -1,87 +1,45 @@
 import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
 import type { BenchResult } from '../../bench/result/result.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { processesWith } from './support.js';
 
 let folder: string;
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
+  folder = temporaryDirectory();
 });
 
-afterEach(() => {
-  rmSync(folder, { recursive: true, force: true });
-});
-
-interface Ended {
-  readonly code: number | null;
-  readonly signal: NodeJS.Signals | null;
-  readonly stdout: string;
-  readonly stderr: string;
-}
-
-/** Runs the compiled command. `onOutput` sees its standard error while it runs. */
-function varve(args: readonly string[], onOutput?: (stderr: string, pid: number) => void): Promise<Ended> {
-  return new Promise((resolve, reject) => {
-    const child = spawn(process.execPath, [compiled('src/cli/main.js'), 'bench', ...args], {
-      cwd: folder,
-      stdio: ['ignore', 'pipe', 'pipe'],
-    });
-    let stdout = '';
-    let stderr = '';
-    child.stdout.setEncoding('utf8').on('data', (text) => {
-      stdout += text;
-    });
-    child.stderr.setEncoding('utf8').on('data', (text) => {
-      stderr += text;
-      onOutput?.(stderr, child.pid!);
-    });
-    child.once('error', reject);
-    child.once('close', (code, signal) => resolve({ code, signal, stdout, stderr }));
+/** Runs the compiled command in the test's folder. `onOutput` sees its standard error while it runs. */
+async function varve(args: readonly string[], onOutput?: (stderr: string, pid: number) => void) {
+  const child = spawn(process.execPath, [compiled('src/cli/main.js'), 'bench', ...args], {
+    cwd: folder,
+    stdio: ['ignore', 'pipe', 'pipe'],
   });
+  const output = { stdout: '', stderr: '' };
+  for (const name of ['stdout', 'stderr']) child[name].setEncoding('utf8').on('data', (text) => (output[name] += text));
+  child.stderr.on('data', () => onOutput?.(output.stderr, child.pid!));
+  const [code, signal] = await once(child, 'close');
+  return { code, signal, ...output };
 }
 
-const TINY = ['--size', '1k', '--batch', '256k', '--compression', 'none', '--seconds', '0.3', '--warmup', '0.03'];
-
-/** Lists the processes whose command line names this test's folder. */
-function leftOver(): string[] {
-  return readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .flatMap((pid) => {
-      try {
-        const line = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');
-        return line.includes(folder) && Number(pid) !== process.pid ? [line] : [];
-      } catch {
-        return [];
-      }
-    });
+/** Runs a benchmark that must succeed, and reads its result. */
+async function bench(flags: string) {
+  const { code, stdout, stderr } = await varve(`${flags} --json out.json`.split(' '));
+  expect(code, stderr + stdout).toBe(0);
+  return { stdout, stderr, result: JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult };
 }
+
+const TINY = '--acks all --flush sync --size 1k --batch 256k --compression none --seconds 0.3 --warmup 0.03';
 
 describe('varve bench, on a real cluster', () => {
   test('measures a setting against its baseline, reads every record back, and survives a kill of the leader', async () => {
-    const args = [
-      '--acks',
-      'all',
-      '--flush',
-      'sync',
-      ...TINY,
-      '--rounds',
-      '2',
-      '--no-curves',
-      '--faults',
-      'kill-leader',
-      '--strikes',
-      '1',
-      '--dir',
-      join(folder, 'data'),
-    ];
-    const { code, stdout, stderr } = await varve([...args, '--json', 'out.json', '--html', 'out.html']);
-    expect({ code, stderr: code === 0 ? '' : stderr + stdout }).toEqual({ code: 0, stderr: '' });
-
-    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    const flags = '--rounds 2 --no-curves --faults kill-leader --strikes 1 --dir data --html out.html';
+    const { stdout, result } = await bench(`${TINY} ${flags}`);
     expect(result).toMatchObject({ schema: 'varve-bench', schemaVersion: 2, failed: false, failures: [] });
     expect(result.cells).toHaveLength(1);
     const [cell] = result.cells;
@@ -114,11 +72,11 @@ describe('varve bench, on a real cluster', () => {
     expect(readFileSync(join(folder, 'out.html'), 'utf8')).toContain('</html>');
     expect(stdout).toMatch(/3 minimal servers on disk/);
     expect(readdirSync(join(folder, 'data'))).toEqual([]);
-    expect(leftOver()).toEqual([]);
+    expect(processesWith(folder)).toEqual([]);
   }, 600_000);
 
   test('stops its nodes and removes their data when interrupted, and can resume', async () => {
-    const args = [...TINY, '--acks', 'all', '--flush', 'sync', '--rounds', '2', '--no-kill', '--no-curves'];
+    const args = `${TINY} --rounds 2 --no-kill --no-curves`.split(' ');
     let signalled = false;
     const { code, signal, stderr } = await varve([...args, '--dir', join(folder, 'data')], (said, pid) => {
       // Interrupt in the middle of the second round.
@@ -128,13 +86,11 @@ describe('varve bench, on a real cluster', () => {
     });
     expect({ code, signal }).toEqual({ code: 130, signal: null });
     expect(readdirSync(join(folder, 'data'))).toEqual([]);
-    expect(leftOver()).toEqual([]);
+    expect(processesWith(folder)).toEqual([]);
 
     const [, unfinished] = /^if this is interrupted: varve bench --resume (.*)$/m.exec(stderr)!;
-    const resumed = await varve(['--resume', unfinished!, '--json', 'out.json', '--hgrm', 'latencies']);
-    expect({ code: resumed.code, stderr: resumed.code === 0 ? '' : resumed.stderr }).toEqual({ code: 0, stderr: '' });
-    expect(resumed.stderr).not.toContain('round 1/2');
-    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    const { result, stderr: resumed } = await bench(`--resume ${unfinished} --hgrm latencies`);
+    expect(resumed).not.toContain('round 1/2');
     expect(result.problems.filter((problem) => problem.includes('when the run began'))).toEqual([]);
     expect(result.cells.map(({ rounds }) => rounds.map(({ round }) => round))).toEqual([[0, 1]]);
     expect(readdirSync(folder).sort()).toEqual(['data', 'latencies', 'out.json']);
@@ -147,9 +103,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     writeFileSync(join(folder, 'events.txt'), 'short\na longer event, 世界\n');
     const args = '--acks all --flush sync,none --batch 256k --compression none --payload events.txt --rounds 1';
     const short = '--seconds 0.1 --warmup 0 --no-curves --faults power-all --strikes 2 --simulate-power-cut';
-    const { code, stdout, stderr } = await varve(`${args} ${short} --dir data --json out.json`.split(' '));
-    expect({ code, output: code === 0 ? '' : stderr + stdout }).toEqual({ code: 0, output: '' });
-    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    const { stdout, result } = await bench(`${args} ${short} --dir data`);
     const [sync, none] = result.survival;
     expect(sync).toMatchObject({ settings: { flush: 'sync' }, verified: { lost: 0 }, offlineUntilOperator: false });
     expect(none).toMatchObject({ offlineUntilOperator: true });
@@ -161,36 +115,19 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
 
   test('an emulated disk and link bound latency from below and throughput from above', async () => {
     const limits = '--fsync-latency 20 --round-trip 10 --bandwidth 100Mbit --rounds 1 --no-kill --window 16';
-    const { code, stdout, stderr } = await varve([
-      ...TINY,
-      ...`--preset quick --acks all --flush sync ${limits} --json out.json`.split(' '),
-    ]);
-    expect(code, stderr).toBe(0);
-    const { lightLoads, cells } = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    const { stdout, result } = await bench(`${TINY} --preset quick ${limits}`);
+    const { lightLoads, cells } = result;
     expect(lightLoads!.find(({ load }) => load === 'one')!.p50Ms).toBeGreaterThan(39);
     expect(cells[0]!.summary.mbPerSecond.max).toBeLessThan(100 / 8 / 2);
     expect(stdout).toContain('custom (emulated)');
   });
 
   test('reports the effect of acks, flush and codec, verified against the log', async () => {
-    const cells = ['--acks', '0,1', '--flush', 'async', '--compression', 'zstd', '--size', '100', '--batch', '16k'];
-    const shape = ['--partitions', '3', '--replicas', '2', '--linger', '1', '--processes', '2'];
-    const args = [
-      ...cells,
-      ...shape,
-      '--seconds',
-      '0.3',
-      '--warmup',
-      '0.03',
-      '--rounds',
-      '1',
-      '--no-kill',
-      '--no-curves',
-    ];
-    const { code, stdout, stderr } = await varve([...args, '--json', 'out.json', '--dir', join(folder, 'data')]);
-    expect({ code, stderr: code === 0 ? '' : stderr }).toEqual({ code: 0, stderr: '' });
+    const cells = '--acks 0,1 --flush async --compression zstd --size 100 --batch 16k';
+    const shape = '--partitions 3 --replicas 2 --linger 1 --processes 2';
+    const short = '--seconds 0.3 --warmup 0.03 --rounds 1 --no-kill --no-curves';
+    const { stdout, result } = await bench(`${cells} ${shape} ${short} --dir data`);
     expect(stdout).toContain('16k, 3 partitions, 2 replicas, linger 1 ms');
-    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
     expect(result.cells.map(({ settings }) => settings.acks)).toEqual([0, 1]);
     expect(result.cells[0]!.settings).toMatchObject({ partitions: 3, replicas: 2, lingerMs: 1 });
     for (const { rounds, floor } of result.cells) {

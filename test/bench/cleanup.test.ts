@@ -1,16 +1,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cleanup } from '../../harness/cleanup.js';
-
-/** False for a process that has exited, including a zombie. */
-async function isRunning(pid: number): Promise<boolean> {
-  const stat = await readFile(`/proc/${pid}/stat`, 'latin1').catch(() => ') Z ');
-  return !stat.includes(') Z ');
-}
+import { isRunning } from './support.js';
 
 test('the children of a detached process end with it', async () => {
   const cleanup = new Cleanup();
@@ -18,7 +12,7 @@ test('the children of a detached process end with it', async () => {
   const child = cleanup.spawn('sh', ['-c', script], { detached: true, stdio: ['ignore', 'pipe', 'ignore'] });
   const [line] = (await once(child.stdout!, 'data')) as [Buffer];
   const grandchild = Number(line.toString());
-  expect(await isRunning(grandchild)).toBe(true);
+  expect(isRunning(grandchild)).toBe(true);
   await cleanup.finish();
   await expect.poll(() => isRunning(grandchild)).toBe(false);
 });

@@ -1,12 +1,10 @@
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { ClientProcesses } from '../../bench/clients/client-processes.js';
-import { LocalClients } from '../../bench/clients/clients.js';
-import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
+import { LocalClients, type Target } from '../../bench/clients/clients.js';
+import { processesWith, procFile, SOURCE } from './support.js';
 
-const SOURCE = new RecordSource(makeTemplates(loadEvents(), 100), '0badcafe');
 const DEADLINE_MS = 60_000;
 
 /** A fake baseline server that holds its answers until the test releases them. */
@@ -43,41 +41,30 @@ class HeldFloor {
 
 /** Lists the load generator processes that this process has started. */
 function clientPids(): number[] {
-  return readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .filter((pid) => {
-      try {
-        const isOurs = readFileSync(`/proc/${pid}/status`, 'utf8').includes(`\nPPid:\t${process.pid}\n`);
-        return isOurs && readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('client-process.js');
-      } catch {
-        return false;
-      }
-    })
-    .map(Number);
+  return processesWith('client-process.js').filter((pid) =>
+    procFile(pid, 'status').includes(`\nPPid:\t${process.pid}\n`),
+  );
 }
 
 let floor: HeldFloor;
+let target: Target;
 
 beforeEach(async () => {
   floor = new HeldFloor();
   floor.server.listen(0, '127.0.0.1');
   await once(floor.server, 'listening');
-});
-
-afterEach(() => {
-  floor.server.close();
+  target = { kind: 'floor', port: (floor.server.address() as AddressInfo).port };
+  return () => void floor.server.close();
 });
 
 test('a load that is closed after a failure sends nothing to its closed producers', async () => {
-  const { port } = floor.server.address() as AddressInfo;
-  const clients = await LocalClients.open({ kind: 'floor', port }, SOURCE, { producers: 2, window: 4 });
+  const clients = await LocalClients.open(target, SOURCE, { producers: 2, window: 4 });
   await clients.close();
   expect(clients.ledger.sent).toBe(8);
 });
 
 test('a client process that ends by itself fails the measurement, and the others are closed', async () => {
-  const { port } = floor.server.address() as AddressInfo;
-  const clients = await ClientProcesses.open(2, { kind: 'floor', port }, SOURCE, { producers: 2, window: 4 }, {});
+  const clients = await ClientProcesses.open(2, target, SOURCE, { producers: 2, window: 4 }, {});
   const [first] = clientPids();
   // SIGSTOP keeps the process from finishing the measurement before it is killed.
   process.kill(first!, 'SIGSTOP');
@@ -89,8 +76,7 @@ test('a client process that ends by itself fails the measurement, and the others
 });
 
 test('a record due in the measured interval and acknowledged after it counts with its latency', async () => {
-  const { port } = floor.server.address() as AddressInfo;
-  const clients = await ClientProcesses.open(2, { kind: 'floor', port }, SOURCE, { producers: 2, window: 4 }, {});
+  const clients = await ClientProcesses.open(2, target, SOURCE, { producers: 2, window: 4 }, {});
   try {
     const measured = await clients.measure(50);
     expect(measured.records).toBe(0);

@@ -1,9 +1,8 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
 import { comparisonText } from '../../bench/compare/command.js';
 import { type Comparison, compareResults } from '../../bench/compare/compare-results.js';
@@ -13,9 +12,16 @@ import { type CellSettings, cellName } from '../../bench/plan/plan.js';
 import type { BenchResult } from '../../bench/result/result.js';
 import { randomFrom } from '../../harness/statistics.js';
 import { cannedResult } from './canned-result.js';
+import { sharedDirectory } from '../temporary-directory.js';
 
 const TOLERANCE = 0.1;
 const CANNED = cannedResult();
+const folder = sharedDirectory();
+
+function written(text: string, name = 'result.json'): string {
+  writeFileSync(join(folder, name), text);
+  return join(folder, name);
+}
 
 /** Fakes a run on a machine of random speed, with up to 10 % of noise in each round. */
 function runOf(seed: number, speedOf: (cell: CellSettings) => number = () => 1): BenchResult {
@@ -151,17 +157,6 @@ describe('mismatched runs', () => {
 });
 
 describe('a result file', () => {
-  let folder: string;
-  beforeAll(() => {
-    folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  });
-  afterAll(() => rmSync(folder, { recursive: true }));
-  const written = (text: string): string => {
-    const file = join(folder, 'result.json');
-    writeFileSync(file, text);
-    return file;
-  };
-
   test('is read back as it was written', () => {
     const result = JSON.parse(JSON.stringify(CANNED));
     expect(readResult(written(JSON.stringify(result)))).toEqual(result);
@@ -191,19 +186,13 @@ describe('a result file', () => {
 });
 
 test('bench compare prints its comparison as JSON, and exits with 1 for a regression', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  try {
-    const [base, next] = ['base.json', 'new.json'].map((name) => join(folder, name)) as [string, string];
-    writeFileSync(base, JSON.stringify(runOf(1)));
-    writeFileSync(next, JSON.stringify(runOf(2, () => 0.5)));
-    const run = (...args: string[]) =>
-      spawnSync(process.execPath, [compiled('src/cli/main.js'), 'bench', 'compare', ...args], { encoding: 'utf8' });
-    const slower = run(base, next, '--json');
-    expect(slower.status).toBe(1);
-    expect(JSON.parse(slower.stdout).regressions).toContain('all cells together');
-    expect(run(next, base).status).toBe(0);
-    expect(run(base, next, '--tolerance', '90%').status).toBe(0);
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  const base = written(JSON.stringify(runOf(1)), 'base.json');
+  const next = written(JSON.stringify(runOf(2, () => 0.5)), 'new.json');
+  const run = (...args: string[]) =>
+    spawnSync(process.execPath, [compiled('src/cli/main.js'), 'bench', 'compare', ...args], { encoding: 'utf8' });
+  const slower = run(base, next, '--json');
+  expect(slower.status).toBe(1);
+  expect(JSON.parse(slower.stdout).regressions).toContain('all cells together');
+  expect(run(next, base).status).toBe(0);
+  expect(run(base, next, '--tolerance', '90%').status).toBe(0);
 });

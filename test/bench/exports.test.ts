@@ -1,7 +1,6 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { LatencyLogs } from '../../bench/report/latency-logs.js';
 import { latencyHistogram } from '../../bench/load/load.js';
 import { cellName } from '../../bench/plan/plan.js';
@@ -10,6 +9,7 @@ import { resultJunit } from '../../bench/report/junit.js';
 import { resultMarkdown } from '../../bench/report/markdown.js';
 import type { BenchResult } from '../../bench/result/result.js';
 import { cannedResult } from './canned-result.js';
+import { sharedDirectory } from '../temporary-directory.js';
 
 const result = cannedResult();
 const cell = result.cells[0]!;
@@ -34,8 +34,7 @@ describe('CSV', () => {
 });
 
 describe('latency logs', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-hgrm-'));
-  afterAll(() => rmSync(folder, { recursive: true, force: true }));
+  const folder = sharedDirectory();
 
   test('hold the latencies of all rounds in milliseconds, in one file per cell', () => {
     const logs = new LatencyLogs();

@@ -1,27 +1,21 @@
 import { existsSync } from 'node:fs';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { Cleanup } from '../../harness/cleanup.js';
+import { beforeEach, describe, expect, test } from 'vitest';
+import type { Cleanup } from '../../harness/cleanup.js';
 import { type FloorStorage, startFloor } from '../../bench/floor/floor-cluster.js';
 import { FloorProducer } from '../../bench/floor/floor-producer.js';
 import { RingFile } from '../../bench/floor/ring-file.js';
 import { runSyncLoop } from '../../bench/floor/sync-loop.js';
 import { Load } from '../../bench/load/load.js';
-import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
 import { readYardstick } from '../../bench/machine/yardstick.js';
+import { SOURCE, workspace } from './support.js';
 
-const SOURCE = new RecordSource(makeTemplates(loadEvents(), 100), '0badcafe');
 const DEADLINE_MS = 60_000;
 
 let cleanup: Cleanup;
 let folder: string;
 
 beforeEach(() => {
-  cleanup = new Cleanup();
-  folder = cleanup.folder();
-});
-
-afterEach(async () => {
-  await cleanup.finish();
+  ({ cleanup, folder } = workspace());
 });
 
 describe('the baseline servers', () => {

@@ -1,10 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { Load, type Measured } from '../../bench/load/load.js';
-import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
 import type { TargetProducer } from '../../bench/load/target.js';
 import type { SendCallback } from '../../src/client/options.js';
+import { SOURCE } from './support.js';
 
-const SOURCE = new RecordSource(makeTemplates(loadEvents(), 100), '0badcafe');
 const DEADLINE_MS = 60_000;
 
 /** A producer that holds its sends until the test releases them. */
@@ -26,6 +25,13 @@ class HeldTarget implements TargetProducer {
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] }));
 afterEach(() => void vi.useRealTimers());
+
+/** Stops the load, and then answers what it has in flight. */
+function drain(load: Load, target: HeldTarget): Promise<boolean> {
+  const drained = load.drain(DEADLINE_MS);
+  target.answer();
+  return drained;
+}
 
 /** Measures while `ms` pass on the fake clock. */
 function measure(load: Load, ms: number): Promise<Measured> {
@@ -63,9 +69,7 @@ describe('the closed loop', () => {
   test('sends nothing more once it is drained, and waits for every answer', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 4);
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    expect(await drained).toBe(true);
+    expect(await drain(load, target)).toBe(true);
     expect(load.ledger).toMatchObject({ sent: 4, acknowledged: 4 });
     expect(load.inFlight).toBe(0);
   });
@@ -83,9 +87,7 @@ describe('the closed loop', () => {
     done(new Error('no'), -1, -1);
     expect(load).toMatchObject({ errors: 1, firstError: expect.objectContaining({ message: 'no' }) });
     expect(load.ledger).toMatchObject({ acknowledged: 0, failed: 1 });
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    await drained;
+    await drain(load, target);
   });
 
   test('does not starve the event loop when a target answers at once', async () => {
@@ -112,9 +114,7 @@ describe('the closed loop', () => {
     const measured = await measure(load, 200);
     expect(measured.records).toBe(3);
     expect(measured.latency.minNonZeroValue).toBeCloseTo(60_000, -3);
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    await drained;
+    await drain(load, target);
   });
 });
 
@@ -129,9 +129,7 @@ describe('the open loop', () => {
     expect(measured.records).toBeGreaterThan(10);
     expect(measured.latency.maxValue).toBeGreaterThan(150_000);
     expect(measured.latency.getValueAtPercentile(75)).toBeGreaterThan(20_000);
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    await drained;
+    await drain(load, target);
   });
 
   test('reports how many records it is behind its schedule', async () => {
@@ -140,18 +138,14 @@ describe('the open loop', () => {
     const measured = await measure(load, 100);
     expect(measured.behindRecords).toBeGreaterThan(50);
     expect(target.held).toHaveLength(1);
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    await drained;
+    await drain(load, target);
   });
 
   test('counts records that were due but never sent, with the time that they waited', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 1, { perSecond: 1000 });
     const measured = await measure(load, 100);
-    const drained = load.drain(DEADLINE_MS);
-    target.answer();
-    await drained;
+    await drain(load, target);
     expect(load.ledger.sent).toBe(1);
     expect(measured.latency.totalCount).toBeGreaterThan(measured.behindRecords);
   });

@@ -3,13 +3,12 @@ import { LocalClients } from '../../bench/clients/clients.js';
 import type { BenchCluster } from '../../bench/cluster/cluster.js';
 import { Ledger } from '../../bench/load/ledger.js';
 import { latencyHistogram } from '../../bench/load/load.js';
-import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
 import { type BenchPlan, PRESETS } from '../../bench/plan/plan.js';
 import { measureCell } from '../../bench/round/round.js';
+import { SOURCE } from './support.js';
 
 const PLAN: BenchPlan = { ...PRESETS.quick, preset: 'quick' };
 const CELL = { acks: 1, flush: 'sync', batch: 256 * 1024, compression: 'none', recordBytes: 100 } as const;
-const SOURCE = new RecordSource(makeTemplates(loadEvents(), CELL.recordBytes), '0badcafe');
 
 afterEach(() => {
   vi.restoreAllMocks();

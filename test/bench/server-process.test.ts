@@ -1,16 +1,13 @@
 /** A node that exits unexpectedly must be distinguished from one that was stopped. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
-import { Cleanup } from '../../harness/cleanup.js';
+import { expect, test } from 'vitest';
 import { ServerProcess } from '../../harness/server-process.js';
-import { temporaryDirectory } from '../temporary-directory.js';
+import { workspace } from './support.js';
 
 /** Starts a script as a server, and waits until it reports that it is ready. */
 async function start(script: string): Promise<ServerProcess> {
-  const folder = temporaryDirectory();
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
+  const { cleanup, folder } = workspace();
   const program = join(folder, 'program.mjs');
   writeFileSync(program, `${script}\nsetInterval(() => {}, 1000);\nconsole.log('runs');`);
   const node = new ServerProcess({ name: 'node 1', command: process.execPath, args: [program], folder }, cleanup);

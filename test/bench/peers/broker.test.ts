@@ -1,15 +1,15 @@
 /** The benchmark's side of the driver protocol, with Node.js scripts as server and driver. */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { loadEvents, makeTemplates, RecordSource } from '../../../bench/payload/record-source.js';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { type Broker, brokerPeer } from '../../../bench/peers/broker.js';
 import { cpuMeter } from '../../../harness/process-cost.js';
 import { DriverProcess } from '../../../bench/peers/driver-process.js';
 import { install, installedFolder, runTool } from '../../../bench/peers/install.js';
 import { PEERS } from '../../../bench/peers/list.js';
 import { startServer } from '../../../bench/peers/server.js';
-import { Cleanup } from '../../../harness/cleanup.js';
+import type { Cleanup } from '../../../harness/cleanup.js';
+import { SOURCE, workspace } from '../support.js';
 
 /** Logs each request and answers from a table. */
 const DRIVER = `
@@ -34,14 +34,8 @@ let cleanup: Cleanup;
 let folder: string;
 
 beforeEach(() => {
-  cleanup = new Cleanup();
-  folder = cleanup.folder();
+  ({ cleanup, folder } = workspace());
   vi.stubEnv('VARVE_PEERS_DIR', join(folder, 'cache'));
-});
-
-afterEach(async () => {
-  vi.unstubAllEnvs();
-  await cleanup.finish();
 });
 
 test('a broker is measured through the requests of the driver protocol', async () => {
@@ -56,13 +50,12 @@ test('a broker is measured through the requests of the driver protocol', async (
   const started = await brokerPeer(broker).start({ folder, cleanup, address: 'somewhere', say: () => {} });
   expect(started).toMatchObject({ version: '1.2', client: 'fake-client 3' });
 
-  const source = new RecordSource(makeTemplates(loadEvents(), 100), '00000000');
   const log = await started.contenders[0]!.open();
-  const load = await log.start({ producers: 2, window: 50 }, source);
+  const load = await log.start({ producers: 2, window: 50 }, SOURCE);
   expect(await load.measure(250.4)).toEqual({ records: 500, seconds: 0.25 });
   expect(await load.stop()).toEqual({ acknowledged: 600, latency: { p50Ms: 1, p99Ms: 2, p999Ms: 3, maxMs: 4 } });
   expect(await log.stored()).toBe(600);
-  expect(await log.probe(2, source)).toEqual([
+  expect(await log.probe(2, SOURCE)).toEqual([
     { start: 1, end: 2.5 },
     { start: 3, end: 3.25 },
   ]);
@@ -75,7 +68,7 @@ test('a broker is measured through the requests of the driver protocol', async (
   expect(fields('start')).toMatchObject({ producers: '2', window: '50', recordBytes: '100' });
   const file = fields('start')['records']!;
   expect(statSync(file).size % 100).toBe(0);
-  expect(source.matches(readFileSync(file), 700, 0, 7)).toBe(true);
+  expect(SOURCE.matches(readFileSync(file), 700, 0, 7)).toBe(true);
 });
 
 test('an error reply leaves the driver usable; a crash is reported with its log', async () => {

@@ -2,32 +2,26 @@
  * Each load driver against real servers: `npm run test:long -- peers`. It runs only on request, because it needs Java and Go.
  * Systems that are not installed are skipped.
  */
-import { readFileSync } from 'node:fs';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import { Cleanup } from '../../../harness/cleanup.js';
-import { loadEvents, makeTemplates, RecordSource } from '../../../bench/payload/record-source.js';
+import { beforeEach, expect, test } from 'vitest';
 import { brokerPeer, startSessions } from '../../../bench/peers/broker.js';
 import { BROKERS, PEERS } from '../../../bench/peers/list.js';
 import type { EmptyLog, PeerContext } from '../../../bench/peers/peer.js';
 import { checkSyncs, nodesThatSync } from '../../../bench/peers/sync-check.js';
 import { varve } from '../../../bench/peers/varve.js';
+import { isRunning, SOURCE, workspace } from '../support.js';
 
 const IS_WANTED = process.env['PEERS'] === '1';
 const TIMEOUT_MS = 600_000;
-const source = new RecordSource(makeTemplates(loadEvents(), 100), '00000000');
 
 let context: PeerContext;
 
 beforeEach(() => {
-  const cleanup = new Cleanup();
-  context = { folder: cleanup.folder(), cleanup, address: undefined, say: () => {} };
+  context = { ...workspace(), address: undefined, say: () => {} };
 });
-
-afterEach(() => context.cleanup.finish());
 
 /** Runs a short load and returns the number of acknowledged records. */
 async function fill(log: EmptyLog): Promise<number> {
-  const load = await log.start({ producers: 2, window: 50 }, source);
+  const load = await log.start({ producers: 2, window: 50 }, SOURCE);
   const { records, seconds } = await load.measure(1000);
   const { acknowledged, latency } = await load.stop();
   expect(seconds).toBeGreaterThan(0.99);
@@ -35,15 +29,6 @@ async function fill(log: EmptyLog): Promise<number> {
   expect(latency.p50Ms).toBeGreaterThan(0);
   expect(latency.maxMs).toBeGreaterThanOrEqual(latency.p99Ms);
   return acknowledged;
-}
-
-/** A process that has exited may still exist as a zombie. */
-function isRunning(pid: number): boolean {
-  try {
-    return !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'latin1'));
-  } catch {
-    return false;
-  }
 }
 
 test.runIf(IS_WANTED).for([varve, ...PEERS])(
@@ -60,7 +45,7 @@ test.runIf(IS_WANTED).for([varve, ...PEERS])(
       const log = await contender.open();
       const acknowledged = await fill(log);
       await expect.poll(() => log.stored(), { message: contender.name, timeout: 60_000 }).toBe(acknowledged);
-      const seen = await checkSyncs(contender, log, source, context.folder, context.cleanup);
+      const seen = await checkSyncs(contender, log, SOURCE, context.folder, context.cleanup);
       if (seen !== undefined) {
         const expected = nodesThatSync(contender.ack);
         if (expected === 0) expect(seen.nodes, contender.name).toBe(0);

@@ -1,7 +1,7 @@
 /** `varve bench peers --faults`: the verdict on each fault, and the resulting table, advice and chart. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { connectionsBetween } from '../../../harness/cluster/connection-filter.js';
 import { startServer } from '../../../bench/peers/server.js';
 import { processStat } from '../../../harness/process-cost.js';
@@ -27,7 +27,7 @@ import {
 import { readStrikes } from '../../../bench/peers/strike-run.js';
 import { FAULT_NAMES, type Fault } from '../../../bench/plan/fault.js';
 import type { Environment } from '../../../bench/result/result.js';
-import { Cleanup } from '../../../harness/cleanup.js';
+import { workspace } from '../support.js';
 
 describe('the verdict on a fault', () => {
   const TIMES = { loadedFrom: 100, struckAt: 200, deadAt: 210 };
@@ -170,9 +170,7 @@ describe('the report of a run under faults', () => {
   });
 
   test('is read back from its JSON file, and any other JSON is refused', () => {
-    const cleanup = new Cleanup();
-    onTestFinished(() => cleanup.finish());
-    const file = join(cleanup.folder(), 'result.json');
+    const file = join(workspace().folder, 'result.json');
     writeFileSync(file, JSON.stringify(resultOf(fast)));
     expect(readStrikes(file)).toEqual(resultOf(fast));
     writeFileSync(file, '{"rows":[]}');
@@ -196,9 +194,8 @@ test('a network cut blocks connections between servers in both directions, but n
 });
 
 test('a frozen server has stopped, and can be killed', async () => {
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
-  const server = startServer({ name: 'idle', command: 'sleep', args: ['600'], folder: cleanup.folder() }, cleanup);
+  const { cleanup, folder } = workspace();
+  const server = startServer({ name: 'idle', command: 'sleep', args: ['600'], folder }, cleanup);
   expect(server.pids.map((pid) => processStat(pid)?.isRunning)).toEqual([true]);
   await server.freeze();
   expect(server.pids.map((pid) => processStat(pid)?.isRunning)).toEqual([false]);

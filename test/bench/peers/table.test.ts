@@ -1,15 +1,15 @@
 /** The comparison with Kafka: the measurements per row, the ratios, and Varve's load driver against one node. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { DriverProcess, type Fields } from '../../../bench/peers/driver-process.js';
 import { tableMarkdown } from '../../../bench/peers/table-report.js';
 import { entriesByWork, rowsNamed } from '../../../bench/peers/table-rows.js';
 import type { Figures } from '../../../bench/peers/result.js';
 import type { TableResult } from '../../../bench/peers/table-run.js';
-import { Cleanup } from '../../../harness/cleanup.js';
 import { compiled } from '../../../harness/package-root.js';
 import { startCluster } from '../../cluster/harness.js';
+import { workspace } from '../support.js';
 
 test("rows with the same workload share one Kafka measurement, and consumer rows are not compared with Kafka's fsync mode", () => {
   const works = entriesByWork(rowsNamed(['iterate', 'send', 'poll']));
@@ -74,9 +74,7 @@ test('the table of a sustained load flags a missed rate and idle retention, and 
 
 test("the driver of Varve's client stores what it counts, and reads it more than once", async () => {
   const { host, port } = (await startCluster(1)).peers[0]!;
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
-  const folder = cleanup.folder();
+  const { cleanup, folder } = workspace();
   const records = join(folder, 'records');
   writeFileSync(records, Buffer.alloc(100, 'x'));
   const program = compiled('bench/peers/varve-driver.js');
