@@ -171,10 +171,7 @@ export const IncrementalAlterConfigs = api({
     ],
     validateOnly: 'bool',
   },
-  response: {
-    throttleTimeMs: 'int32',
-    responses: ['[]', { errorCode: 'int16', errorMessage: 'string?', resourceType: 'int8', resourceName: 'string' }],
-  },
+  response: AlterConfigs.response,
 });
 
 export const ListConfigResources = api({

@@ -124,6 +124,14 @@ export const DescribeTopicPartitions = api({
   },
 });
 
+const REPLICA_STATE = {
+  replicaId: 'int32',
+  replicaDirectoryId: 'uuid 2+',
+  logEndOffset: 'int64',
+  lastFetchTimestamp: 'int64 1+ =-1',
+  lastCaughtUpTimestamp: 'int64 1+ =-1',
+} as const;
+
 export const DescribeQuorum = api({
   key: 55,
   name: 'DescribeQuorum',
@@ -146,26 +154,8 @@ export const DescribeQuorum = api({
             leaderId: 'int32',
             leaderEpoch: 'int32',
             highWatermark: 'int64',
-            currentVoters: [
-              '[]',
-              {
-                replicaId: 'int32',
-                replicaDirectoryId: 'uuid 2+',
-                logEndOffset: 'int64',
-                lastFetchTimestamp: 'int64 1+ =-1',
-                lastCaughtUpTimestamp: 'int64 1+ =-1',
-              },
-            ],
-            observers: [
-              '[]',
-              {
-                replicaId: 'int32',
-                replicaDirectoryId: 'uuid 2+',
-                logEndOffset: 'int64',
-                lastFetchTimestamp: 'int64 1+ =-1',
-                lastCaughtUpTimestamp: 'int64 1+ =-1',
-              },
-            ],
+            currentVoters: ['[]', REPLICA_STATE],
+            observers: ['[]', REPLICA_STATE],
           },
         ],
       },

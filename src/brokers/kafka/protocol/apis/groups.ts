@@ -304,6 +304,11 @@ export const ConsumerGroupHeartbeat = api({
   },
 });
 
+export const MEMBER_ASSIGNMENT = [
+  '{}',
+  { topicPartitions: ['[]', { topicId: 'uuid', topicName: 'string', partitions: 'int32[]' }] },
+] as const;
+
 export const ConsumerGroupDescribe = api({
   key: 69,
   name: 'ConsumerGroupDescribe',
@@ -333,14 +338,8 @@ export const ConsumerGroupDescribe = api({
             clientHost: 'string',
             subscribedTopicNames: 'string[]',
             subscribedTopicRegex: 'string? =null',
-            assignment: [
-              '{}',
-              { topicPartitions: ['[]', { topicId: 'uuid', topicName: 'string', partitions: 'int32[]' }] },
-            ],
-            targetAssignment: [
-              '{}',
-              { topicPartitions: ['[]', { topicId: 'uuid', topicName: 'string', partitions: 'int32[]' }] },
-            ],
+            assignment: MEMBER_ASSIGNMENT,
+            targetAssignment: MEMBER_ASSIGNMENT,
             memberType: 'int8 1+ =-1',
           },
         ],

@@ -78,20 +78,7 @@ export const DeleteAcls = api({
   keepsRepeats: true,
   versions: [0, 3],
   flexible: 2,
-  request: {
-    filters: [
-      '[]',
-      {
-        resourceTypeFilter: 'int8',
-        resourceNameFilter: 'string?',
-        patternTypeFilter: 'int8 1+ =3',
-        principalFilter: 'string?',
-        hostFilter: 'string?',
-        operation: 'int8',
-        permissionType: 'int8',
-      },
-    ],
-  },
+  request: { filters: ['[]', DescribeAcls.request] },
   response: {
     throttleTimeMs: 'int32',
     filterResults: [

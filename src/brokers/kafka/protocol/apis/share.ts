@@ -1,5 +1,6 @@
 /** Share groups (KIP-932). ../schema.ts explains the notation. */
 import { api } from '../schema.js';
+import { ConsumerGroupHeartbeat, MEMBER_ASSIGNMENT } from './groups.js';
 
 const OUTCOME = { errorCode: 'int16', errorMessage: 'string? =null' } as const;
 const CURRENT_LEADER = ['{}', { leaderId: 'int32', leaderEpoch: 'int32' }] as const;
@@ -31,14 +32,7 @@ export const ShareGroupHeartbeat = api({
     rackId: 'string? =null',
     subscribedTopicNames: 'string[]? =null',
   },
-  response: {
-    throttleTimeMs: 'int32',
-    ...OUTCOME,
-    memberId: 'string? =null',
-    memberEpoch: 'int32',
-    heartbeatIntervalMs: 'int32',
-    assignment: ['{}? =null', { topicPartitions: ['[]', { topicId: 'uuid', partitions: 'int32[]' }] }],
-  },
+  response: ConsumerGroupHeartbeat.response,
 });
 
 export const ShareGroupDescribe = api({
@@ -67,10 +61,7 @@ export const ShareGroupDescribe = api({
             clientId: 'string',
             clientHost: 'string',
             subscribedTopicNames: 'string[]',
-            assignment: [
-              '{}',
-              { topicPartitions: ['[]', { topicId: 'uuid', topicName: 'string', partitions: 'int32[]' }] },
-            ],
+            assignment: MEMBER_ASSIGNMENT,
           },
         ],
         authorizedOperations: 'int32 =-2147483648',

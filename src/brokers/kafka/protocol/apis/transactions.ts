@@ -24,6 +24,11 @@ export const InitProducerId = api({
   },
 });
 
+const TOPIC_RESULT = {
+  name: 'string',
+  resultsByPartition: ['[]', { partitionIndex: 'int32', partitionErrorCode: 'int16' }],
+} as const;
+
 export const AddPartitionsToTxn = api({
   key: 24,
   name: 'AddPartitionsToTxn',
@@ -52,16 +57,10 @@ export const AddPartitionsToTxn = api({
       '[] 4+',
       {
         transactionalId: 'string',
-        topicResults: [
-          '[]',
-          { name: 'string', resultsByPartition: ['[]', { partitionIndex: 'int32', partitionErrorCode: 'int16' }] },
-        ],
+        topicResults: ['[]', TOPIC_RESULT],
       },
     ],
-    resultsByTopicV3AndBelow: [
-      '[] 0-3',
-      { name: 'string', resultsByPartition: ['[]', { partitionIndex: 'int32', partitionErrorCode: 'int16' }] },
-    ],
+    resultsByTopicV3AndBelow: ['[] 0-3', TOPIC_RESULT],
   },
 });
 
