@@ -230,23 +230,35 @@ export function codecName(codec: number): string {
   return compressionOf(codec) ?? `codec ${codec}`;
 }
 
-/** Checks that each `.index` entry matches a batch's position and its last or base offset. */
-class OffsetCheck {
-  readonly #entries: { readonly position: number; readonly offset: number }[] = [];
-  readonly #state: 'missing' | 'unusable' | undefined;
-  #next = 0;
-  #wrong = false;
+/** Compares the entries of an index file with the batches of its segment. */
+abstract class IndexCheck<Entry> {
+  protected readonly entries: Entry[] = [];
+  protected readonly state: 'missing' | 'unusable' | undefined;
+  protected next = 0;
+  protected wrong = false;
 
-  private constructor(bytes: Buffer | undefined, look: SegmentLook) {
-    if (bytes === undefined) {
-      this.#state = 'missing';
-      return;
-    }
+  constructor(index: typeof OffsetIndex | typeof TimeIndex, bytes: Buffer | undefined, look: SegmentLook) {
     const limits = { baseOffset: look.base, endOffset: look.end, sizeBytes: look.length };
-    this.#state = OffsetIndex.fromBytes(bytes, limits) === undefined ? 'unusable' : undefined;
-    if (this.#state !== undefined) return;
+    if (bytes === undefined) this.state = 'missing';
+    else if (index.fromBytes(bytes, limits) === undefined) this.state = 'unusable';
+  }
+
+  /** @param whole whether all batches were seen */
+  result(whole: boolean): IndexInspection {
+    const entries = this.entries.length;
+    if (this.state !== undefined) return { state: this.state, entries };
+    if (!whole) return { state: 'unchecked', entries };
+    return { state: this.wrong || this.next < entries ? 'wrong' : 'right', entries };
+  }
+}
+
+/** Checks that each `.index` entry matches a batch's position and its last or base offset. */
+class OffsetCheck extends IndexCheck<{ readonly position: number; readonly offset: number }> {
+  private constructor(bytes: Buffer | undefined, look: SegmentLook) {
+    super(OffsetIndex, bytes, look);
+    if (bytes === undefined || this.state !== undefined) return;
     for (let at = 0; at < bytes.length; at += OFFSET_INDEX_ENTRY_BYTES) {
-      this.#entries.push({ offset: look.base + bytes.readUInt32BE(at), position: bytes.readUInt32BE(at + 4) });
+      this.entries.push({ offset: look.base + bytes.readUInt32BE(at), position: bytes.readUInt32BE(at + 4) });
     }
   }
 
@@ -255,10 +267,10 @@ class OffsetCheck {
   }
 
   see(position: number, batch: Buffer): void {
-    for (let entry = this.#entries[this.#next]; entry !== undefined; entry = this.#entries[this.#next]) {
+    for (let entry = this.entries[this.next]; entry !== undefined; entry = this.entries[this.next]) {
       if (entry.position > position) return;
-      if (entry.position !== position || !entryMatches(entry.offset, batch, 0)) this.#wrong = true;
-      this.#next++;
+      if (entry.position !== position || !entryMatches(entry.offset, batch, 0)) this.wrong = true;
+      this.next++;
     }
   }
 
@@ -268,7 +280,7 @@ class OffsetCheck {
     path: string,
     position: number,
   ): Promise<{ readonly position: number; readonly offset: number } | undefined> {
-    for (const entry of this.#entries) {
+    for (const entry of this.entries) {
       if (entry.position <= position) continue;
       const header = await files.readFile(path, entry.position, BATCH_HEADER_BYTES);
       if (header?.length !== BATCH_HEADER_BYTES) return undefined;
@@ -276,35 +288,18 @@ class OffsetCheck {
     }
     return undefined;
   }
-
-  /** @param whole whether all batches were seen */
-  result(whole: boolean): IndexInspection {
-    const entries = this.#entries.length;
-    if (this.#state !== undefined) return { state: this.#state, entries };
-    if (!whole) return { state: 'unchecked', entries };
-    return { state: this.#wrong || this.#next < entries ? 'wrong' : 'right', entries };
-  }
 }
 
 /** Checks that each `.timeindex` entry has the largest timestamp up to the batch that ends at the entry's offset. */
-class TimeCheck {
-  readonly #entries: { readonly timestamp: number; readonly offset: number }[] = [];
-  readonly #state: 'missing' | 'unusable' | undefined;
-  #next = 0;
+class TimeCheck extends IndexCheck<{ readonly timestamp: number; readonly offset: number }> {
   #largest = -1;
-  #wrong = false;
 
   private constructor(bytes: Buffer | undefined, look: SegmentLook) {
-    if (bytes === undefined) {
-      this.#state = 'missing';
-      return;
-    }
-    const limits = { baseOffset: look.base, endOffset: look.end, sizeBytes: look.length };
-    this.#state = TimeIndex.fromBytes(bytes, limits) === undefined ? 'unusable' : undefined;
-    if (this.#state !== undefined) return;
+    super(TimeIndex, bytes, look);
+    if (bytes === undefined || this.state !== undefined) return;
     for (let at = 0; at < bytes.length; at += TIME_INDEX_ENTRY_BYTES) {
       const timestamp = bytes.readInt32BE(at) * TWO_32 + bytes.readUInt32BE(at + 4);
-      this.#entries.push({ timestamp, offset: look.base + bytes.readUInt32BE(at + 8) });
+      this.entries.push({ timestamp, offset: look.base + bytes.readUInt32BE(at + 8) });
     }
   }
 
@@ -314,17 +309,10 @@ class TimeCheck {
 
   see(lastOffset: number, maxTimestamp: number): void {
     this.#largest = Math.max(this.#largest, maxTimestamp);
-    for (let entry = this.#entries[this.#next]; entry !== undefined; entry = this.#entries[this.#next]) {
+    for (let entry = this.entries[this.next]; entry !== undefined; entry = this.entries[this.next]) {
       if (entry.offset > lastOffset) return;
-      if (entry.offset !== lastOffset || entry.timestamp !== this.#largest) this.#wrong = true;
-      this.#next++;
+      if (entry.offset !== lastOffset || entry.timestamp !== this.#largest) this.wrong = true;
+      this.next++;
     }
-  }
-
-  result(whole: boolean): IndexInspection {
-    const entries = this.#entries.length;
-    if (this.#state !== undefined) return { state: this.#state, entries };
-    if (!whole) return { state: 'unchecked', entries };
-    return { state: this.#wrong || this.#next < entries ? 'wrong' : 'right', entries };
   }
 }
