@@ -289,9 +289,8 @@ export class ClusterClient {
     partition: number,
     type: number,
     header: readonly unknown[] | ((topicId: string) => readonly unknown[]),
-    timeoutMs = this.#options.requestTimeoutMs,
   ): Promise<Reply> {
-    return this.withLeader(topic, partition, timeoutMs, (link, topicId, leftMs) =>
+    return this.withLeader(topic, partition, this.#options.requestTimeoutMs, (link, topicId, leftMs) =>
       link.request(type, typeof header === 'function' ? header(topicId) : header, leftMs),
     );
   }

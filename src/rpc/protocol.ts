@@ -165,9 +165,6 @@ export type HandshakeHeader = [
 /** [protocol version, cluster id, node id, directory id, incarnation id, feature level] */
 export type HandshakeReplyHeader = [number, string, number, string, string, number];
 
-/** An error code from errors.ts ('' for success), and a message. */
-export type Outcome = [string, string];
-
 /**
  * A produce request; acks is 0, 1 or −1 (all). Each part is a run of whole batches of one partition, and is appended
  * atomically. The body holds the parts' bytes in order. A part that names a topic id (KIP-516) or a leader epoch is

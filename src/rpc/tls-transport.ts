@@ -35,10 +35,6 @@ export class TlsTransport implements Transport {
     this.#credentials = credentials;
   }
 
-  get credentials(): TlsCredentials {
-    return this.#credentials;
-  }
-
   /** New connections use these credentials; open ones are not affected. */
   renew(credentials: TlsCredentials): void {
     for (const server of this.#servers) server.setSecureContext(contextOf(credentials));

@@ -8,7 +8,7 @@ import { Node } from '../../src/cluster/node/node.js';
 import { type Dialled, dial } from '../../src/rpc/dial.js';
 import type { Handshake } from '../../src/rpc/handshake.js';
 import { Listener } from '../../src/rpc/listener.js';
-import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
+import type { TlsCredentials, TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport, TlsTransport } from '../../src/rpc/tls-transport.js';
 import type { Transport } from '../../src/rpc/transport.js';
 import { batchOf, CLIENT, startCluster, TestCluster, until } from '../cluster/harness.js';
@@ -34,7 +34,7 @@ function dialFirst(cluster: TestCluster, transport: Transport, handshake = CLIEN
 /** A transport that presents the files unchecked. `readTlsCredentials` would refuse some of them. */
 function shameless({ certFile, keyFile, caFile }: TlsOptions): Transport {
   const [cert, key, ca] = [certFile, keyFile, caFile].map((path) => readFileSync(path)) as [Buffer, Buffer, Buffer];
-  return new TlsTransport({ ...({} as TlsTransport['credentials']), cert, key, ca });
+  return new TlsTransport({ ...({} as TlsCredentials), cert, key, ca });
 }
 
 test("a cluster with the guide's openssl certificates replicates, and serves clients with a certificate from its CA", async () => {

@@ -112,10 +112,6 @@ export class PartitionQueue {
     this.#builder = this.#newBuilder();
   }
 
-  get inFlight(): number {
-    return this.#sent.length;
-  }
-
   /** True with idempotence, where each batch is sent as its own part. */
   get isNumbered(): boolean {
     return this.#numbers !== undefined;
