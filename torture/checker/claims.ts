@@ -2,7 +2,7 @@
  * A claim says that a record is at an offset: it was acknowledged there, read there, or implied by its batch. This file sorts a
  * partition's claims and finds the polls that skipped them, once the history is complete.
  */
-import { Integers, Numbers } from './columns.js';
+import { firstWhere, Integers, Numbers } from './columns.js';
 import { FAILED, type HistoryState, type Missed, type Partition, type Sighting } from './history-state.js';
 import type { Transactions } from './transactions.js';
 
@@ -45,19 +45,7 @@ export class Claims {
     return this.#order[place] as number;
   }
 
-  addSeen(record: number, offset: number): void {
-    this.#add(record, offset, SEEN, -1);
-  }
-
-  addAcknowledged(record: number, offset: number, send: number): void {
-    this.#add(record, offset, ACKNOWLEDGED, send);
-  }
-
-  addExpected(record: number, offset: number): void {
-    this.#add(record, offset, EXPECTED, -1);
-  }
-
-  #add(record: number, offset: number, kind: number, send: number): void {
+  add(record: number, offset: number, kind: number, send = -1): void {
     this.offset.push(offset);
     this.record.push(record);
     this.kind.push(kind);
@@ -86,16 +74,11 @@ export class Claims {
 
   /** The index, in sorted order, of the first claim at or after (offset, record). */
   lowerBound(offset: number, record = -1): number {
-    let low = 0;
-    let high = this.#order.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const claim = this.#order[middle] as number;
+    return firstWhere(this.length, (place) => {
+      const claim = this.inOrder(place);
       const at = this.offset.at(claim);
-      if (at < offset || (at === offset && this.record.at(claim) < record)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+      return at > offset || (at === offset && this.record.at(claim) >= record);
+    });
   }
 
   /** The index of the claim that `record` is at `offset`; −1 if there is none. */
@@ -278,8 +261,8 @@ export function collectClaims(state: HistoryState, transactions: Transactions): 
   for (let record = 0; record < records.length; record += 1) {
     const claims = all[records.partition.at(record)] as Claims;
     if (records.offset.at(record) >= 0) {
-      claims.addSeen(record, records.offset.at(record));
-      for (const { offset } of records.moreSightings.get(record) ?? []) claims.addSeen(record, offset);
+      claims.add(record, records.offset.at(record), SEEN);
+      for (const { offset } of records.moreSightings.get(record) ?? []) claims.add(record, offset, SEEN);
     }
     addAcknowledged(state, claims, record);
   }
@@ -299,7 +282,7 @@ function addAcknowledged({ records, sends }: HistoryState, claims: Claims, recor
     added ??= [];
     if (added.includes(offset)) continue;
     added.push(offset);
-    claims.addAcknowledged(record, offset, send);
+    claims.add(record, offset, ACKNOWLEDGED, send);
   }
 }
 
@@ -308,7 +291,7 @@ function addExpected(state: HistoryState, claims: Claims, send: number): void {
     for (let index = 0; index < state.sends.count.at(send); index += 1) {
       const record = state.sends.record(send, index);
       if (base + index < 0 || state.records.sightingsOf(record).some((one) => one.offset === base + index)) continue;
-      claims.addExpected(record, base + index);
+      claims.add(record, base + index, EXPECTED);
     }
   }
 }

@@ -1,15 +1,28 @@
-/** Growable typed arrays: the columns of the checker's tables. */
+/** Growable typed arrays, which are the columns of the checker's tables, and lookups in those tables. */
 const INITIAL = 1024;
 
-abstract class Column<A extends Float64Array | Int32Array> {
-  protected data: A;
+/** Binary search: the first index below `length` from which on `holds` is true, or `length`. */
+export function firstWhere(length: number, holds: (index: number) => boolean): number {
+  let low = 0;
+  let high = length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(middle)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
+
+/** The map's value for a key, which is created if there is none. */
+export function entryOf<K, V>(map: Map<K, V>, key: K, create: () => NoInfer<V>): V {
+  return map.get(key) ?? map.set(key, create()).get(key)!;
+}
+
+abstract class Column {
+  protected abstract data: Float64Array | Int32Array;
   length = 0;
 
-  protected constructor(data: A) {
-    this.data = data;
-  }
-
-  protected abstract larger(length: number): A;
+  protected abstract larger(length: number): Float64Array | Int32Array;
 
   /** Returns the index of the new value. */
   push(value: number): number {
@@ -32,20 +45,16 @@ abstract class Column<A extends Float64Array | Int32Array> {
   }
 }
 
-export class Numbers extends Column<Float64Array> {
-  constructor() {
-    super(new Float64Array(INITIAL));
-  }
+export class Numbers extends Column {
+  protected data = this.larger(INITIAL);
 
   protected larger(length: number): Float64Array {
     return new Float64Array(length);
   }
 }
 
-export class Integers extends Column<Int32Array> {
-  constructor() {
-    super(new Int32Array(INITIAL));
-  }
+export class Integers extends Column {
+  protected data = this.larger(INITIAL);
 
   protected larger(length: number): Int32Array {
     return new Int32Array(length);
@@ -109,13 +118,7 @@ export class RunningMaximum {
 
   /** The maximum over operations completed before `begin`. */
   before(begin: number): { readonly value: number; readonly line: number } | undefined {
-    let low = 0;
-    let high = this.#times.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#times[middle] as number) < begin) low = middle + 1;
-      else high = middle;
-    }
+    const low = firstWhere(this.#times.length, (i) => this.#times[i]! >= begin);
     return low === 0 ? undefined : { value: this.#values[low - 1] as number, line: this.#lines[low - 1] as number };
   }
 
@@ -124,6 +127,10 @@ export class RunningMaximum {
       yield { time, value: this.#values[i] as number, line: this.#lines[i] as number };
     }
   }
+}
+
+export function maximumOf<K>(all: Map<K, RunningMaximum>, key: K): RunningMaximum {
+  return entryOf(all, key, () => new RunningMaximum());
 }
 
 /** The maximum of a range of positions, each of which can be raised: a segment tree. Positions begin at −Infinity. */

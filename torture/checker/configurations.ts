@@ -1,4 +1,5 @@
 /** Checks committed memberships: one per offset, and the majorities of consecutive ones must overlap. */
+import { entryOf } from './columns.js';
 import type { HistoryState, Partition } from './history-state.js';
 import type { Config } from './operation.js';
 import { majorityOf } from './settings.js';
@@ -22,11 +23,7 @@ export class Configurations {
   add({ offset, voters, outgoing }: Config, partition: Partition, line: number): void {
     const sets = [voters, ...(outgoing === undefined ? [] : [outgoing])].map((set) => set.map(String).sort());
     const membership = { offset, line, sets, text: sets.map((set) => `{${set.join(', ')}}`).join(' from ') };
-    let known = this.#memberships.get(partition);
-    if (known === undefined) {
-      known = new Map();
-      this.#memberships.set(partition, known);
-    }
+    const known = entryOf(this.#memberships, partition, () => new Map());
     const other = known.get(offset);
     if (other === undefined) {
       known.set(offset, membership);

@@ -2,6 +2,7 @@
  * Records what polls returned, each consumer's position, and the offsets it skipped. Skips are checked at the end, when all sends
  * are known.
  */
+import { entryOf } from './columns.js';
 import type { HistoryState, Partition, Sighting } from './history-state.js';
 import type { Poll, Seek } from './operation.js';
 
@@ -88,11 +89,7 @@ export class Consumers {
     const { records, permittedLoss } = this.#state;
     const [offset, value, epoch, timestamp] = one;
     const text = String(value);
-    let record = partition.values.get(text);
-    if (record === undefined) {
-      record = records.add(partition.number, text);
-      partition.values.set(text, record);
-    }
+    const record = entryOf(partition.values, text, () => records.add(partition.number, text));
     const isFirstPlace = records.offset.at(record) < 0 || records.offset.at(record) === offset;
     if (epoch !== undefined && epoch !== null) {
       permittedLoss.addEpoch(partition.name, epoch);
@@ -127,11 +124,7 @@ export class Consumers {
       }
       return known < 0;
     }
-    let more = records.moreSightings.get(record);
-    if (more === undefined) {
-      more = [];
-      records.moreSightings.set(record, more);
-    }
+    const more = entryOf(records.moreSightings, record, () => []);
     const same = more.find((sighting: Sighting) => sighting.offset === offset);
     // A few copies are enough to report the duplicate.
     if (same === undefined && more.length === SIGHTINGS_MAX) return false;

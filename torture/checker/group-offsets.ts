@@ -1,4 +1,5 @@
 /** Committed offsets of consumer groups: one register per group and partition. */
+import { entryOf, firstWhere } from './columns.js';
 import type { HistoryState, Partition } from './history-state.js';
 import type { CommitOffset, FetchOffset } from './operation.js';
 
@@ -57,14 +58,7 @@ class Commits {
 
   /** Index of the first commit completed at or after `time`. */
   #firstFrom(time: number): number {
-    let low = 0;
-    let high = this.known.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.known[middle]!.time < time) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstWhere(this.known.length, (i) => this.known[i]!.time >= time);
   }
 }
 
@@ -83,12 +77,7 @@ export class GroupOffsets {
     line: number,
   ): void {
     if (outcome === 'failed') return;
-    const key = `${partition.number} ${group}`;
-    let commits = this.#commits.get(key);
-    if (commits === undefined) {
-      commits = new Commits();
-      this.#commits.set(key, commits);
-    }
+    const commits = entryOf(this.#commits, `${partition.number} ${group}`, () => new Commits());
     commits.add({ offset, begin, time, line }, outcome === 'ok');
   }
 

@@ -3,7 +3,7 @@
  * partition and value; a send carries one or more of them. Rows are numbers, columns typed arrays: about 150 bytes a record.
  */
 import type { Findings } from './anomaly.js';
-import { Integers, Numbers, OffsetPages, RunningMaximum } from './columns.js';
+import { entryOf, Integers, Numbers, OffsetPages, RunningMaximum } from './columns.js';
 import type { Name, Outcome, Send } from './operation.js';
 import { ACKS_ALL, type PermittedLoss } from './permitted-loss.js';
 import type { ResolvedSettings } from './settings.js';
@@ -15,21 +15,11 @@ export class Names {
 
   number(name: Name): number {
     const text = String(name);
-    let number = this.#numbers.get(text);
-    if (number === undefined) {
-      number = this.#names.length;
-      this.#names.push(text);
-      this.#numbers.set(text, number);
-    }
-    return number;
+    return entryOf(this.#numbers, text, () => this.#names.push(text) - 1);
   }
 
   name(number: number): string {
     return this.#names[number] as string;
-  }
-
-  get size(): number {
-    return this.#names.length;
   }
 }
 

@@ -1,6 +1,6 @@
 /** Checks timestamp lookups, epoch-end lookups and the order of leader epochs against the known records. */
 import { type Claims, EXPECTED, SEEN } from './claims.js';
-import { RangeMaximum } from './columns.js';
+import { entryOf, firstWhere, RangeMaximum } from './columns.js';
 import { type HistoryState, OK, type Partition } from './history-state.js';
 import type { EpochEnd, OffsetForTime } from './operation.js';
 import { ACKS_ALL } from './permitted-loss.js';
@@ -22,11 +22,11 @@ export class Lookups {
   }
 
   addTime(question: OffsetForTime, partition: Partition, line: number): void {
-    ask(this.#times, partition.number, { question, line, begin: question.begin ?? question.time });
+    entryOf(this.#times, partition.number, () => []).push({ question, line, begin: question.begin ?? question.time });
   }
 
   addEnd(question: EpochEnd, partition: Partition, line: number): void {
-    ask(this.#ends, partition.number, { question, line, begin: question.begin ?? question.time });
+    entryOf(this.#ends, partition.number, () => []).push({ question, line, begin: question.begin ?? question.time });
     this.#state.permittedLoss.addEpoch(partition.name, question.epoch);
   }
 
@@ -146,12 +146,6 @@ export class Lookups {
   }
 }
 
-function ask<T>(all: Map<number, Asked<T>[]>, partition: number, asked: Asked<T>): void {
-  const list = all.get(partition);
-  if (list === undefined) all.set(partition, [asked]);
-  else list.push(asked);
-}
-
 /**
  * The records certainly in a partition, by offset, with epoch (−1: unknown), timestamp (NaN: unknown) and the time they became
  * known.
@@ -204,14 +198,7 @@ class KnownLog {
   }
 
   lowerBound(offset: number): number {
-    let low = 0;
-    let high = this.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.offsets[middle]! < offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstWhere(this.length, (place) => this.offsets[place]! >= offset);
   }
 
   #highestEpochs: Int32Array | undefined;
@@ -226,14 +213,7 @@ class KnownLog {
         this.#highestEpochs[i] = highest;
       }
     }
-    let low = 0;
-    let high = this.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#highestEpochs[middle]! <= epoch) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstWhere(this.length, (place) => this.#highestEpochs![place]! > epoch);
   }
 
   /** Calls `answer` for each lookup after calling `learn` for exactly the records known before it started. */

@@ -2,7 +2,7 @@
  * Checks what nodes report: leaders of epochs, log ends after recovery, truncations, replica contents, and acknowledgements after
  * a disk failure.
  */
-import { RunningMaximum } from './columns.js';
+import { entryOf, maximumOf, type RunningMaximum } from './columns.js';
 import type { Configurations } from './configurations.js';
 import { type HistoryState, OK, type Partition } from './history-state.js';
 import type { Observers } from './observers.js';
@@ -77,27 +77,18 @@ export class Nodes {
     if (fault.fault === 'sync-error') for (const node of nodes) this.#failed.set(node, { time: fault.time, line });
     if (fault.fault === 'bit-rot') {
       const { number } = partitionOf(fault.partition!);
-      const rot = this.#rot.get(number) ?? [];
+      const rot = entryOf(this.#rot, number, () => []);
       for (const node of nodes) rot.push({ node, offset: fault.offset!, line });
-      this.#rot.set(number, rot);
     }
     this.#forgetDumps(fault);
     if (fault.fault === 'disk-lost') for (const node of nodes) this.#forget(node);
     if (fault.fault === 'disk-lost' || fault.fault === 'power-cut') {
-      for (const node of nodes) {
-        const losses = this.#losses.get(node) ?? [];
-        losses.push({ fault, line });
-        this.#losses.set(node, losses);
-      }
+      for (const node of nodes) entryOf(this.#losses, node, () => []).push({ fault, line });
     }
     if (fault.fault !== 'kill' && fault.fault !== 'power-cut') return;
     const stop = { fault, line, nodes, failed: new Set(this.#failed.keys()), ends: new Map() };
     this.#stops.push(stop);
-    for (const node of nodes) {
-      const stops = this.#stopsOf.get(node);
-      if (stops === undefined) this.#stopsOf.set(node, [stop]);
-      else stops.push(stop);
-    }
+    for (const node of nodes) entryOf(this.#stopsOf, node, () => []).push(stop);
   }
 
   /** Discards the earlier replica snapshots, since after a fault that may lose committed data later ones may differ. */
@@ -134,11 +125,7 @@ export class Nodes {
     const line = sends.line.at(send);
     const partition = partitions[sends.partition.at(send)] as Partition;
     if (this.#isForGood(send, partition)) {
-      let promised = this.#promised.get(partition.number);
-      if (promised === undefined) {
-        promised = new RunningMaximum();
-        this.#promised.set(partition.number, promised);
-      }
+      const promised = maximumOf(this.#promised, partition.number);
       promised.add(sends.time.at(send), sends.offset.at(send) + sends.count.at(send), line);
     }
     if (sends.node.at(send) < 0) return;
@@ -210,10 +197,7 @@ export class Nodes {
     this.#opened.set(key, found.line);
     const stops = this.#stopsOf.get(node) ?? [];
     for (let i = stops.length - 1; i >= 0 && stops[i]!.line > opened; i -= 1) {
-      const { ends } = stops[i]!;
-      const known = ends.get(partition.number);
-      if (known === undefined) ends.set(partition.number, new Map([[node, found]]));
-      else known.set(node, found);
+      entryOf(stops[i]!.ends, partition.number, () => new Map()).set(node, found);
     }
   }
 
@@ -317,11 +301,7 @@ export class Nodes {
   }
 
   #compare({ node, batches, highWatermark, logStart }: Replica, partition: Partition, line: number): void {
-    let dumps = this.#dumps.get(partition.number);
-    if (dumps === undefined) {
-      dumps = { batches: new Map(), ranges: [] };
-      this.#dumps.set(partition.number, dumps);
-    }
+    const dumps = entryOf(this.#dumps, partition.number, () => ({ batches: new Map(), ranges: [] }));
     const from = logStart ?? batches[0]?.[0] ?? highWatermark;
     let isReported = false;
     for (const [base, last, epoch, hash] of batches) {

@@ -3,7 +3,7 @@
  * what was committed before it was asked for, and a log start moves only as far as retention permits.
  */
 import type { Claims } from './claims.js';
-import { RunningMaximum } from './columns.js';
+import { entryOf, maximumOf, type RunningMaximum } from './columns.js';
 import { FAILED, type HistoryState, OK, type Partition } from './history-state.js';
 import type { DeleteRecords, EndOffset, Poll } from './operation.js';
 import { ACKS_ALL } from './permitted-loss.js';
@@ -127,9 +127,7 @@ export class Observers {
   deleteRecords({ offset, outcome = 'ok', time, begin = time }: DeleteRecords, partition: Partition): void {
     if (outcome === 'failed') return;
     partition.askedToDelete = Math.max(partition.askedToDelete, offset);
-    const requests = this.#requests.get(partition.number);
-    if (requests === undefined) this.#requests.set(partition.number, [{ begin, offset }]);
-    else requests.push({ begin, offset });
+    entryOf(this.#requests, partition.number, () => []).push({ begin, offset });
   }
 
   judge(all: readonly Claims[]): void {
@@ -187,13 +185,4 @@ export class Observers {
       return;
     }
   }
-}
-
-function maximumOf<K>(all: Map<K, RunningMaximum>, key: K): RunningMaximum {
-  let maximum = all.get(key);
-  if (maximum === undefined) {
-    maximum = new RunningMaximum();
-    all.set(key, maximum);
-  }
-  return maximum;
 }

@@ -1,4 +1,5 @@
 /** Adds each send of the history to the checker's tables. */
+import { entryOf } from './columns.js';
 import { acksNumber, type HistoryState, OK, OUTCOMES, type Partition } from './history-state.js';
 import type { Name, Send } from './operation.js';
 
@@ -59,16 +60,11 @@ function addRecord(
   value: string,
 ): number {
   const { records, keys } = state;
-  let record = partition.values.get(value);
-  if (record === undefined) {
-    record = records.add(partition.number, value);
-    partition.values.set(value, record);
-  }
+  const record = entryOf(partition.values, value, () => records.add(partition.number, value));
   if (records.send.at(record) >= 0) {
-    const more = records.moreSends.get(record);
-    if (more === undefined) records.moreSends.set(record, [{ send: number, index }]);
-    else if (more.length < SENDS_MAX) more.push({ send: number, index });
-    else throw new SameValueError(value);
+    const more = entryOf(records.moreSends, record, () => []);
+    if (more.length >= SENDS_MAX) throw new SameValueError(value);
+    more.push({ send: number, index });
     return record;
   }
   records.send.set(record, number);

@@ -1,5 +1,5 @@
 /** Checks the order of sends against the log, and the fencing of producer epochs. */
-import { RunningMaximum } from './columns.js';
+import { maximumOf, RunningMaximum } from './columns.js';
 import { FAILED, type HistoryState, OK, type Partition } from './history-state.js';
 import type { Fence } from './operation.js';
 import type { RecordVerdict } from './record-verdict.js';
@@ -14,7 +14,7 @@ export class SendOrder {
   }
 
   fence({ producerId, producerEpoch, time }: Fence, line: number): void {
-    this.#fence(`${this.#state.producerIds.number(producerId)}`, time, producerEpoch, line);
+    maximumOf(this.#fences, `${this.#state.producerIds.number(producerId)}`).add(time, producerEpoch, line);
   }
 
   /** Registers a send. Call this when its line is read. */
@@ -22,16 +22,7 @@ export class SendOrder {
     const { sends } = this.#state;
     if (sends.producerId.at(send) < 0 || sends.outcome.at(send) !== OK || sends.acks.at(send) === 0) return;
     const key = `${sends.producerId.at(send)} ${sends.partition.at(send)}`;
-    this.#fence(key, sends.time.at(send), sends.producerEpoch.at(send), sends.line.at(send));
-  }
-
-  #fence(key: string, time: number, epoch: number, line: number): void {
-    let fences = this.#fences.get(key);
-    if (fences === undefined) {
-      fences = new RunningMaximum();
-      this.#fences.set(key, fences);
-    }
-    fences.add(time, epoch, line);
+    maximumOf(this.#fences, key).add(sends.time.at(send), sends.producerEpoch.at(send), sends.line.at(send));
   }
 
   judge(verdict: RecordVerdict): void {

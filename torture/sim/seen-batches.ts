@@ -3,6 +3,7 @@
  * offsets are computed by counting batches from the beginning, independently of the nodes' offset map.
  */
 import type { TransactionResult } from '../../src/record/transaction-marker.js';
+import { firstWhere } from '../checker/columns.js';
 
 export interface SeenBatch {
   readonly start: number;
@@ -26,7 +27,7 @@ export interface SeenBatch {
 
 /** Index of the batch that holds the offset, or the first one after it. */
 export function indexOf(batches: readonly SeenBatch[], offset: number): number {
-  return firstWhere(batches, ({ end }) => end > offset);
+  return firstWhere(batches.length, (i) => batches[i]!.end > offset);
 }
 
 /** The number of hidden batches up to and including this one. */
@@ -40,13 +41,13 @@ export function toDense(batches: readonly SeenBatch[], raw: number): number {
 
 /** The lowest raw offset that maps to the given dense offset. Hidden batches may follow it. */
 export function lowestRaw(batches: readonly SeenBatch[], dense: number): number {
-  const batch = batches[firstWhere(batches, (each) => each.end - hiddenThrough(each) >= dense)];
+  const batch = batches[firstWhere(batches.length, (i) => batches[i]!.end - hiddenThrough(batches[i]) >= dense)];
   return dense + (batch?.hiddenBelow ?? hiddenThrough(batches.at(-1)));
 }
 
 /** The index of the visible batch that holds a dense offset. */
 export function indexOfDense(batches: readonly SeenBatch[], dense: number): number {
-  return firstWhere(batches, (each) => each.end - hiddenThrough(each) > dense);
+  return firstWhere(batches.length, (i) => batches[i]!.end - hiddenThrough(batches[i]) > dense);
 }
 
 /** How the transaction of the batch at `index` ended; undefined: it is open. */
@@ -57,15 +58,4 @@ export function resultOf(batches: readonly SeenBatch[], index: number): Transact
     if (batch.producerId === producerId && batch.result !== undefined) return batch.result;
   }
   return undefined;
-}
-
-function firstWhere(batches: readonly SeenBatch[], holds: (batch: SeenBatch) => boolean): number {
-  let low = 0;
-  let high = batches.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (holds(batches[middle]!)) high = middle;
-    else low = middle + 1;
-  }
-  return low;
 }
