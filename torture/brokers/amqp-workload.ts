@@ -67,7 +67,6 @@ class AmqpWorkload implements Workload {
   readonly #notBefore = new Map<string, number>();
   /** The output message of each committed transaction, keyed by the input message that it consumed. */
   readonly #outputs = new Map<string, string>();
-  readonly #clients: ModelClient[] = [];
   #lastId = 0;
   #isDrained = false;
 
@@ -88,28 +87,30 @@ class AmqpWorkload implements Workload {
   };
 
   async run(): Promise<void> {
-    const admin = this.#client('admin');
+    const admin = this.#world.client('admin');
     await this.#use(admin, (channel) => this.#declare(channel));
     const consumers = Promise.all([
-      ...[1, 2].map((i) => this.#consume(this.#client(`consumer ${i}`), CONSUMED)),
-      this.#consume(this.#client('transformer'), ['input']),
+      ...[1, 2].map((i) => this.#consume(this.#world.client(`consumer ${i}`), CONSUMED)),
+      this.#consume(this.#world.client('transformer'), ['input']),
       this.#declareLate(admin).then(() => this.#consume(admin, ['late'])),
     ]);
-    const drained = Promise.all([1, 2].map((i) => this.#publish(this.#client(`publisher ${i}`)))).then(async () => {
-      while (this.#checker.owed > 0) await admin.sleep(500);
-      this.#isDrained = true;
-    });
+    const drained = Promise.all([1, 2].map((i) => this.#publish(this.#world.client(`publisher ${i}`)))).then(
+      async () => {
+        while (this.#checker.owed > 0) await admin.sleep(500);
+        this.#isDrained = true;
+      },
+    );
     await Promise.all([consumers, drained]);
   }
 
   waitsFor(): string {
     if (this.#checker.owed > 0) return `a delivery (${this.#checker.losses().message})`;
-    return `an answer (${this.#clients.map(({ name, lastOutage }) => `${name}: ${lastOutage}`).join('; ')})`;
+    return `an answer (${this.#world.outages})`;
   }
 
   /** Exercises declarations, a confirm, a timer, a dead letter, a delivery and a transaction, in both shards. */
   probe(healthyIds: readonly number[]): Promise<void> {
-    return AmqpChannel.use(this.#client('probe'), healthyIds, async (channel) => {
+    return AmqpChannel.use(this.#world.client('probe'), healthyIds, async (channel) => {
       const [first, second] = ['expiring', 'dead'].map((name) => `${name} ${++this.#lastId}`) as [string, string];
       await declare(channel, second, {});
       await declare(channel, first, { 'x-message-ttl': 0, ...toQueue(second) });
@@ -246,11 +247,6 @@ class AmqpWorkload implements Workload {
     this.#outputs.set(input, output);
     for (const queue of OUTPUTS) this.#checker.confirmed(queue, output);
     this.#checker.settling('input', input);
-  }
-
-  #client(name: string): ModelClient {
-    this.#clients.push(this.#world.client(name));
-    return this.#clients.at(-1)!;
   }
 
   #use(client: ModelClient, work: (channel: AmqpChannel) => Promise<void>): Promise<void> {

@@ -18,7 +18,7 @@ import { SimMachine } from '../sim/sim-machine.js';
 import { SimNetwork } from '../sim/sim-network.js';
 import { SimNode } from '../sim/sim-node.js';
 import type { Witness } from '../sim/witness.js';
-import { BROKER_PORT, ModelClient } from './model-client.js';
+import { BROKER_PORT, ModelClient, NODE_PORT } from './model-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const KIB = 1024;
@@ -46,6 +46,7 @@ export class BrokerSimulation implements World {
   readonly #network: SimNetwork;
   readonly #nodes: SimNode[];
   readonly #clients: SimMachine[] = [];
+  readonly #models: ModelClient[] = [];
   readonly #faults: ClusterFaults;
   readonly #workload: Workload;
   readonly #happened: Record<string, number> = { acknowledged: 0 };
@@ -85,6 +86,10 @@ export class BrokerSimulation implements World {
     return jumped.length > this.#nodes.length / 2;
   }
 
+  get outages(): string {
+    return this.#models.map(({ name, lastOutage }) => `${name}: ${lastOutage}`).join('; ');
+  }
+
   get position(): Pick<SimulationReport, 'simulatedMs' | 'struck' | 'acknowledged'> & { readonly step: number } {
     const acknowledged = this.#happened['acknowledged']!;
     return { step: this.#loop.count, simulatedMs: this.now, struck: this.#faults.struck, acknowledged };
@@ -116,7 +121,8 @@ export class BrokerSimulation implements World {
     this.#network.add(machine);
     this.#clients.push(machine);
     const process = machine.startProcess();
-    return new ModelClient(name, process.environment, this.#network.transportOf(process), this.#fork());
+    this.#models.push(new ModelClient(name, process.environment, this.#network.transportOf(process), this.#fork()));
+    return this.#models.at(-1)!;
   }
 
   sending(): void {
@@ -179,7 +185,7 @@ export class BrokerSimulation implements World {
   }
 
   #createNode(id: number): SimNode {
-    const peers = this.nodeIds.map((peer) => ({ id: peer, host: `n${peer}`, port: 1000 }));
+    const peers = this.nodeIds.map((peer) => ({ id: peer, host: `n${peer}`, port: NODE_PORT }));
     const { host, port } = peers[id - 1]!;
     const machine = new SimMachine(this.#loop, host, id, this.#fork());
     machine.clockRate = 1 + (this.random.next() - 0.5) * (this.#workload.clockDrift ?? 0.002);

@@ -8,13 +8,12 @@
  */
 import assert from 'node:assert/strict';
 import { Admin, Consumer, type ConsumerOptions, type ConsumerRecord, Producer, VarveError } from '../../src/main.js';
-import { type ModelClient, Outage } from './model-client.js';
+import { brokersOf, type ModelClient, Outage } from './model-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const TOPIC = 'events';
 const GROUP = 'readers';
 const PARTITIONS = [0, 1];
-const NODE_PORT = 1000;
 const PRODUCERS = 2;
 /** Errors expected under faults. The clients hide elections and lost connections. */
 const OUTAGES = ['TIMEOUT', 'OUTCOME_UNKNOWN', 'DISK_FULL', 'NOT_ENOUGH_NODES'];
@@ -217,10 +216,6 @@ class ClientsWorkload implements Workload {
       lastOffsets.set(producer, offset);
     }
   }
-}
-
-function brokersOf(ids: readonly number[]): string[] {
-  return ids.map((id) => `n${id}:${NODE_PORT}`);
 }
 
 function seen({ offset, value }: ConsumerRecord): Seen {

@@ -41,7 +41,6 @@ export class JmsWorkload implements Workload {
   readonly #sent = new Map<string, Sent>();
   /** The output message of each committed transaction, keyed by the input message that it consumed. */
   readonly #outputs = new Map<string, string>();
-  readonly #clients: ModelClient[] = [];
   #lastId = 0;
   #isDrained = false;
 
@@ -56,16 +55,16 @@ export class JmsWorkload implements Workload {
     Promise.all([openQueues(node, { shards: 2 }), this.#protocol.listen(node, options)]);
 
   async run(): Promise<void> {
-    const subscriber = this.#client('subscriber');
+    const subscriber = this.#world.client('subscriber');
     await this.#use(subscriber, (session) => subscribe(session, [TOPIC], 1));
     const consumers = [
       ...[1, 2].map((i) =>
-        this.#consume(this.#client(`consumer${i}`), ['ordered', 'shared', 'rejected', DEAD, 'output']),
+        this.#consume(this.#world.client(`consumer${i}`), ['ordered', 'shared', 'rejected', DEAD, 'output']),
       ),
-      this.#consume(this.#client('transformer'), ['input']),
+      this.#consume(this.#world.client('transformer'), ['input']),
       this.#consume(subscriber, [TOPIC]),
     ];
-    const drained = Promise.all([1, 2].map((i) => this.#produce(this.#client(`producer${i}`)))).then(async () => {
+    const drained = Promise.all([1, 2].map((i) => this.#produce(this.#world.client(`producer${i}`)))).then(async () => {
       for (const [identity, { to, end = to, timer }] of this.#world.haveClocksJumped ? this.#sent : []) {
         // Do not require delivery of messages with timers, since the clocks may have been set back by an hour.
         if (timer !== undefined) this.#checker.settling(end, identity);
@@ -77,7 +76,7 @@ export class JmsWorkload implements Workload {
   }
 
   waitsFor(): string {
-    const outages = this.#clients.map(({ name, lastOutage }) => `${name}: ${lastOutage}`).join('; ');
+    const { outages } = this.#world;
     return this.#checker.owed > 0
       ? `a delivery (${this.#checker.losses().message}; ${outages})`
       : `an answer (${outages})`;
@@ -95,7 +94,7 @@ export class JmsWorkload implements Workload {
       while (message === undefined) message = await session.receive();
       await session.request(message.ack()).sync();
     };
-    return this.#use(this.#client(`probe${++this.#lastId}`), work, healthyIds);
+    return this.#use(this.#world.client(`probe${++this.#lastId}`), work, healthyIds);
   }
 
   /** Sends in bursts. Without failover, each connection is a new producer. */
@@ -229,11 +228,6 @@ export class JmsWorkload implements Workload {
 
   #message(to: string, text: string): Outgoing {
     return { destination: destinationOf(to), text, sequence: ++this.#lastId };
-  }
-
-  #client(name: string): ModelClient {
-    this.#clients.push(this.#world.client(name));
-    return this.#clients.at(-1)!;
   }
 
   /** Runs the work on a new connection, and starts over after each outage. */

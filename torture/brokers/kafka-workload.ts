@@ -60,7 +60,6 @@ class KafkaWorkload implements Workload {
   readonly #restored = new Set<string>();
   readonly #identities = new Set<string>();
   readonly #members = new Set<Member>();
-  readonly #clients: KafkaClient[] = [];
   #phase: 'input' | 'output' | 'end of the transactions' = 'input';
   #haveClocksJumped = false;
   #leftOpen: { client: KafkaClient; producer: KafkaProducer } | undefined;
@@ -94,8 +93,7 @@ class KafkaWorkload implements Workload {
   }
 
   waitsFor(): string {
-    const outages = this.#clients.map(({ process }) => `${process.name}: ${process.lastOutage}`);
-    return `the ${this.#phase} (last errors: ${outages.join('; ')})`;
+    return `the ${this.#phase} (last errors: ${this.#world.outages})`;
   }
 
   async run(): Promise<void> {
@@ -147,8 +145,7 @@ class KafkaWorkload implements Workload {
   }
 
   #client(name: string): KafkaClient {
-    this.#clients.push(new KafkaClient(this.#world.client(name), this.#world.nodeIds));
-    return this.#clients.at(-1)!;
+    return new KafkaClient(this.#world.client(name), this.#world.nodeIds);
   }
 
   async #produce(client: KafkaClient): Promise<void> {

@@ -2,13 +2,28 @@
 import type { Prng } from '../../harness/prng.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import type { ByteStream, Transport } from '../../src/rpc/transport.js';
+import { RunError } from '../outcome/outcome.js';
 
 /** Every node listens on this port. Node 2 is the host `n2`. */
 export const BROKER_PORT = 2000;
+/** The port for other nodes and for Varve's own clients. */
+export const NODE_PORT = 1000;
 const CONNECT_MS = 1000;
 
 /** An error expected under faults: the connection has ended, an answer is overdue, or the broker has said to try again. */
 export class Outage extends Error {}
+
+export function unlessOutage(error: unknown): undefined {
+  if (!(error instanceof Outage)) throw error;
+}
+
+export function check(holds: boolean, anomaly: string): asserts holds {
+  if (!holds) throw new RunError('correctness', anomaly);
+}
+
+export function brokersOf(ids: readonly number[]): string[] {
+  return ids.map((id) => `n${id}:${NODE_PORT}`);
+}
 
 /** The length of the frame that starts the bytes, or 0 if more are needed to tell. */
 export type FrameLength = (bytes: Buffer) => number;

@@ -15,7 +15,7 @@ import type { BrokerConnection, FrameHandler } from '../../src/brokers/shared/co
 import { startListener } from '../../src/brokers/shared/start-listener.js';
 import type { Node } from '../../src/main.js';
 import { RunError } from '../outcome/outcome.js';
-import { type ModelClient, type ModelConnection, Outage } from './model-client.js';
+import type { ModelClient, ModelConnection } from './model-client.js';
 
 const NAMES = [...METHODS.keys()];
 const END = 255;
@@ -128,8 +128,4 @@ export class GrpcClient {
       this.#connection.write(frame(TELEMETRY_CALL, NAMES.indexOf('Telemetry'), encode('Command', { settings })));
     return this.#connection;
   }
-}
-
-export function unlessOutage(error: unknown): undefined {
-  if (!(error instanceof Outage)) throw error;
 }

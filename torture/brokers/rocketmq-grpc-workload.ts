@@ -12,8 +12,8 @@ import { rocketmqMachines } from '../../src/brokers/rocketmq/listener.js';
 import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
 import type { Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
-import { RunError } from '../outcome/outcome.js';
-import { GrpcClient, listenWithoutHttp2, unlessOutage } from './rocketmq-grpc-client.js';
+import { check, unlessOutage } from './model-client.js';
+import { GrpcClient, listenWithoutHttp2 } from './rocketmq-grpc-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const ROUTE = ['QueryRoute', 'RouteRequest', 'RouteResponse'] as const;
@@ -55,10 +55,6 @@ interface Sent {
   isDead?: boolean;
 }
 
-function check(holds: boolean, anomaly: string): asserts holds {
-  if (!holds) throw new RunError('correctness', anomaly);
-}
-
 async function send(client: GrpcClient, text: string, system: Wire<'System'> = {}): Promise<Wire<'Sent'>> {
   const messages = [{ topic, body: Buffer.from(text), system: { ...system, messageId: text } }];
   return (await client.call(SEND, { messages }))[0]!.entries![0]!;
@@ -86,7 +82,6 @@ export const rocketmqGrpcWorkload: WorkloadFactory = (world) => new RocketmqGrpc
 class RocketmqGrpcWorkload implements Workload {
   readonly nodeOptions = { machines: rocketmqMachines };
   readonly #world: World;
-  readonly #clients: GrpcClient[] = [];
   readonly #sent = new Map<string, Sent>();
   /** Messages overtaken by a later one of their group, which must be dead letters. */
   readonly #passed = new Set<string>();
@@ -121,9 +116,8 @@ class RocketmqGrpcWorkload implements Workload {
   }
 
   waitsFor(): string {
-    const outages = this.#clients.map(({ model }) => `${model.name}: ${model.lastOutage}`);
     const passed = [...this.#passed].filter((id) => !this.#sent.get(id)!.isDead);
-    return `[${this.#owed().slice(0, 10)}], of which [${passed}] were overtaken, or an answer (${outages.join('; ')})`;
+    return `[${this.#owed().slice(0, 10)}], of which [${passed}] were overtaken, or an answer (${this.#world.outages})`;
   }
 
   async probe(healthyIds: readonly number[]): Promise<void> {
@@ -138,9 +132,7 @@ class RocketmqGrpcWorkload implements Workload {
   }
 
   #client(name: string, nodeIds = this.#world.nodeIds, settings?: Wire<'Settings'>): GrpcClient {
-    const client = new GrpcClient(this.#world.client(name), nodeIds, settings);
-    this.#clients.push(client);
-    return client;
+    return new GrpcClient(this.#world.client(name), nodeIds, settings);
   }
 
   #owed(): string[] {

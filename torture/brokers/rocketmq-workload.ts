@@ -14,8 +14,7 @@ import { SysFlag } from '../../src/brokers/rocketmq/protocol/message.js';
 import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
 import type { Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
-import { RunError } from '../outcome/outcome.js';
-import { Outage } from './model-client.js';
+import { check, Outage } from './model-client.js';
 import { type Delivered, deliveredIn, type Fields, RocketmqClient } from './rocketmq-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
@@ -49,10 +48,6 @@ interface Expected {
   /** Offsets at which the message was acknowledged or delivered. */
   readonly offsets: Set<number>;
   isDelivered?: boolean;
-}
-
-function check(holds: boolean, anomaly: string): asserts holds {
-  if (!holds) throw new RunError('correctness', anomaly);
 }
 
 const keyOf = ({ text, reconsumeTimes }: Delivered): string => `${text}/${reconsumeTimes}`;
@@ -92,7 +87,6 @@ class RocketmqWorkload implements Workload {
   readonly nodeOptions = { machines: rocketmqMachines };
   readonly #world: World;
   readonly #shards: number;
-  readonly #clients: RocketmqClient[] = [];
   /** The expected deliveries, by text and number of retries. */
   readonly #expected = new Map<string, Expected>();
   #isDrained = false;
@@ -126,8 +120,7 @@ class RocketmqWorkload implements Workload {
   }
 
   waitsFor(): string {
-    const outages = this.#clients.map(({ model }) => `${model.name}: ${model.lastOutage}`);
-    return `the delivery of [${this.#owed().slice(0, 10)}], or an answer (last outages: ${outages.join('; ')})`;
+    return `the delivery of [${this.#owed().slice(0, 10)}], or an answer (last outages: ${this.#world.outages})`;
   }
 
   async probe(healthyIds: readonly number[]): Promise<void> {
@@ -152,9 +145,7 @@ class RocketmqWorkload implements Workload {
   }
 
   #client(name: string, nodeIds = this.#world.nodeIds): RocketmqClient {
-    const client = new RocketmqClient(this.#world.client(name), nodeIds, (error) => this.#world.fail(error));
-    this.#clients.push(client);
-    return client;
+    return new RocketmqClient(this.#world.client(name), nodeIds, (error) => this.#world.fail(error));
   }
 
   #expect(key: string, known: Omit<Expected, 'offsets'>): Expected {

@@ -55,7 +55,6 @@ class ShareWorkload implements Workload {
   readonly #world: World;
   /** The jobs by partition and offset. */
   readonly #jobs = PARTITIONS.map(() => new Map<number, Job>());
-  readonly #clients: KafkaClient[] = [];
   #isDone = false;
 
   constructor(world: World) {
@@ -74,8 +73,7 @@ class ShareWorkload implements Workload {
   }
 
   waitsFor(): string {
-    const outages = this.#clients.map(({ process }) => `${process.name}: ${process.lastOutage}`);
-    return `the acknowledgement of ${this.#unfinished()} (last errors: ${outages.join('; ')})`;
+    return `the acknowledgement of ${this.#unfinished()} (last errors: ${this.#world.outages})`;
   }
 
   async run(): Promise<void> {
@@ -113,8 +111,7 @@ class ShareWorkload implements Workload {
   }
 
   #client(name: string): KafkaClient {
-    this.#clients.push(new KafkaClient(this.#world.client(name), this.#world.nodeIds));
-    return this.#clients.at(-1)!;
+    return new KafkaClient(this.#world.client(name), this.#world.nodeIds);
   }
 
   #job(partition: number, offset: number): Job {

@@ -37,7 +37,6 @@ class StreamsWorkload implements Workload {
   readonly #streamOfKey = new Map<string, string>();
   /** The last sequence number by stream, producer and path. */
   readonly #lastSequences = new Map<string, number>();
-  readonly #clients: ModelClient[] = [];
   #lastId = 0;
   #isDrained = false;
 
@@ -54,24 +53,24 @@ class StreamsWorkload implements Workload {
   };
 
   async run(): Promise<void> {
-    const admin = this.#client('admin');
+    const admin = this.#world.client('admin');
     await this.#whenUpgraded(admin);
     await this.#use(admin, (channel) => this.#declare(channel));
-    const publishers = [1, 2].map((i) => this.#publish(this.#client(`publisher ${i}`)));
+    const publishers = [1, 2].map((i) => this.#publish(this.#world.client(`publisher ${i}`)));
     const drained = Promise.all([...publishers, this.#transact(admin)]).then(async () => {
       while (this.#owed.size > 0) await admin.sleep(500);
       this.#isDrained = true;
     });
-    await Promise.all([drained, ...[1, 2].map((i) => this.#consume(this.#client(`consumer ${i}`)))]);
+    await Promise.all([drained, ...[1, 2].map((i) => this.#consume(this.#world.client(`consumer ${i}`)))]);
   }
 
   waitsFor(): string {
     if (this.#owed.size > 0) return `confirmed messages (${[...this.#owed].slice(0, 5).join(', ')})`;
-    return `an answer (${this.#clients.map(({ name, lastOutage }) => `${name}: ${lastOutage}`).join('; ')})`;
+    return `an answer (${this.#world.outages})`;
   }
 
   probe(healthyIds: readonly number[]): Promise<void> {
-    return AmqpChannel.use(this.#client('probe'), healthyIds, async (channel) => {
+    return AmqpChannel.use(this.#world.client('probe'), healthyIds, async (channel) => {
       await channel.call('basic.qos', { prefetchCount: 10 });
       for (const queue of STREAMS) await channel.call('basic.consume', { queue, consumerTag: queue });
       for (const queue of STREAMS) channel.publish('', queue, 'probe');
@@ -178,11 +177,6 @@ class StreamsWorkload implements Workload {
     assert(Number(sequence) > (this.#lastSequences.get(source) ?? -1), `${identity} is out of order in ${stream}`);
     this.#lastSequences.set(source, Number(sequence));
     this.#world.count(path!);
-  }
-
-  #client(name: string): ModelClient {
-    this.#clients.push(this.#world.client(name));
-    return this.#clients.at(-1)!;
   }
 
   #use(client: ModelClient, work: (channel: AmqpChannel) => Promise<void>): Promise<void> {

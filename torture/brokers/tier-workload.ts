@@ -12,13 +12,12 @@ import type { Replica } from '../../src/cluster/replica/replica.js';
 import { Admin, Consumer, type ConsumerRecord, Producer, VarveError } from '../../src/main.js';
 import { decodePage, endOf, keyOf, type RemoteObject } from '../../src/tier/remote-log.js';
 import { TwinObjectStore } from '../twin/twin-object-store.js';
-import { type ModelClient, Outage } from './model-client.js';
+import { brokersOf, type ModelClient, Outage, unlessOutage } from './model-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const TOPIC = 'tiered';
 const PASSING_TOPIC = 'passing';
 const PARTITIONS = [0, 1];
-const NODE_PORT = 1000;
 /** Errors expected under faults. */
 const OUTAGES = ['TIMEOUT', 'OUTCOME_UNKNOWN', 'DISK_FULL', 'NOT_ENOUGH_NODES', 'CHANGE_FAILED'];
 const COUNTED = [
@@ -153,7 +152,7 @@ class TierWorkload implements Workload {
       const attempt = random.chance(0.5)
         ? this.#read(client, this.#world.nodeIds, partition, 20)
         : this.#search(admin, partition, 1000 * random.below(this.#sent + 1));
-      await attempt.catch(ignoreOutage);
+      await attempt.catch(unlessOutage);
     }
     await admin.close();
   }
@@ -246,7 +245,7 @@ class TierWorkload implements Workload {
     };
     for (; !world.isStopped; await client.sleep(random.below(10_000))) {
       const attempt = random.pick([deleteOld, move, recreate])(random.pick(PARTITIONS));
-      await attempt.catch((error) => outage(error, 'UNKNOWN_TOPIC')).catch(ignoreOutage);
+      await attempt.catch((error) => outage(error, 'UNKNOWN_TOPIC')).catch(unlessOutage);
     }
   }
 
@@ -268,7 +267,7 @@ class TierWorkload implements Workload {
       const transfer = admin.transferLeadership(TOPIC, Number(key.split('/')[2]), random.pick(world.nodeIds));
       const count = (): void => world.count('transfers during uploads');
       // Tolerate INVALID_ARGUMENT, since the randomly chosen target might not be a voter.
-      transfers.push(transfer.then(count, (error) => outage(error, 'INVALID_ARGUMENT')).catch(ignoreOutage));
+      transfers.push(transfer.then(count, (error) => outage(error, 'INVALID_ARGUMENT')).catch(unlessOutage));
       transfers.at(-1)!.catch((error) => world.fail(error));
       return 'hang';
     };
@@ -329,10 +328,6 @@ class TierWorkload implements Workload {
   }
 }
 
-function brokersOf(ids: readonly number[]): string[] {
-  return ids.map((id) => `n${id}:${NODE_PORT}`);
-}
-
 /** @param also one more code that is expected */
 function outage(error: unknown, also?: string): never {
   const isExpected = error instanceof VarveError && (error.code === also || OUTAGES.includes(error.code));
@@ -342,8 +337,4 @@ function outage(error: unknown, also?: string): never {
 /** Returns an error handler for a repeated request, which ignores the code that means an earlier attempt succeeded. */
 function unlessDone(code: string): (error: VarveError) => void {
   return (error) => (error.code === code ? undefined : outage(error));
-}
-
-function ignoreOutage(error: unknown): void {
-  if (!(error instanceof Outage)) throw error;
 }

@@ -13,6 +13,8 @@ export interface World {
   readonly now: number;
   /** The clocks of a majority of the nodes have jumped, and the cluster's time may have followed them. */
   readonly haveClocksJumped: boolean;
+  /** The last outage of each client, for `waitsFor`. */
+  readonly outages: string;
   /** A running node; undefined while it is down. Use it only for checks and waits, not to generate load. */
   node(id: number): Node | undefined;
   /** Creates a client process on a machine of its own, whose links can be cut. */
