@@ -47,26 +47,17 @@ const echo =
     };
   };
 
+const echoes = (probed) => new BrokerSimulation(1, OPTIONS, echo(probed)).run();
+
 test('a listener runs on the simulated network, and a seed decides the whole run', async () => {
-  const run = () =>
-    new BrokerSimulation(
-      1,
-      OPTIONS,
-      echo((healthy) => healthy),
-    ).run();
-  const [first, second] = [await run(), await run()];
+  const [first, second] = [await echoes((healthy) => healthy), await echoes((healthy) => healthy)];
   expect(first.acknowledged).toBeGreaterThan(10);
   expect(first.struck).not.toEqual([]);
   expect(second).toEqual(first);
 });
 
 test('a client that waits for the frozen node fails the run', async () => {
-  const simulation = new BrokerSimulation(
-    1,
-    OPTIONS,
-    echo((_, all) => all),
-  );
-  await expect(simulation.run()).rejects.toMatchObject({
+  await expect(echoes((_, all) => all)).rejects.toMatchObject({
     kind: 'liveness',
     message: expect.stringMatching(/is frozen/),
   });
