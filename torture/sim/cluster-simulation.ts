@@ -584,21 +584,9 @@ export class ClusterSimulation {
   #report(): SimulationReport {
     const happened: Record<string, number> = {};
     const keyed = this.#keyed ?? { happened: { 'compacted logs': 0 } };
-    const trial = this.#trial ?? { happened: {} };
-    const all = [
-      this,
-      ...this.#referees,
-      ...this.#modelled,
-      ...this.#nodes,
-      this.#operator,
-      this.#topics,
-      keyed,
-      trial,
-      this.#moved ?? { happened: {} },
-      this.#reader ?? { happened: {} },
-    ];
-    for (const { happened: counts } of all) {
-      for (const [what, count] of Object.entries(counts)) happened[what] = (happened[what] ?? 0) + count;
+    const always = [this, ...this.#referees, ...this.#modelled, ...this.#nodes, this.#operator, this.#topics, keyed];
+    for (const part of [...always, this.#trial, this.#moved, this.#reader]) {
+      for (const [what, count] of Object.entries(part?.happened ?? {})) happened[what] = (happened[what] ?? 0) + count;
     }
     return {
       seed: this.seed,

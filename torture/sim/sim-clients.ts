@@ -50,7 +50,7 @@ const REFUSED: ReadonlySet<string> = new Set([
   'DISK_FULL',
   'DISK_FAILED',
 ]);
-const PASSING: ReadonlySet<string> = new Set([...REFUSED, 'OUTCOME_UNKNOWN', 'TIMEOUT']);
+export const PASSING: ReadonlySet<string> = new Set([...REFUSED, 'OUTCOME_UNKNOWN', 'TIMEOUT']);
 
 /** The connections of one client process. */
 export class SimClient {

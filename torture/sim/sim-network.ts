@@ -100,10 +100,6 @@ export class SimNetwork {
     return link;
   }
 
-  get links(): Iterable<Link> {
-    return this.#links.values();
-  }
-
   /** Restores all links. */
   heal(): void {
     for (const link of this.#links.values()) {

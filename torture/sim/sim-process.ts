@@ -81,17 +81,15 @@ export class SimProcess implements EventOwner {
     const { machine } = this;
     const startedAt = loop.now;
     // Schedules a timer by the machine's clock. Timers of a killed process never fire.
-    const after = (ms: number, task: () => void): Timer => {
-      const delayMs = Math.max(1, ms) / machine.clockRate + random.next();
-      return new SimTimer(loop.schedule(delayMs, EventKind.Timer, this, task));
-    };
+    const schedule = (ms: number, task: () => void): SimEvent =>
+      loop.schedule(Math.max(1, ms) / machine.clockRate + random.next(), EventKind.Timer, this, task);
     return {
       now: () => Math.floor(machine.wallClock()),
       monotonic: () => 1000 + (loop.now - startedAt) * machine.clockRate,
-      after,
+      after: (ms, task) => new SimTimer(schedule(ms, task)),
       every: (ms, task) => {
         const again = (): SimEvent =>
-          loop.schedule(Math.max(1, ms) / machine.clockRate + random.next(), EventKind.Timer, this, () => {
+          schedule(ms, () => {
             timer.event = again();
             task();
           });

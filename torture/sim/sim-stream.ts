@@ -86,12 +86,7 @@ export class SimStream implements ByteStream {
   }
 
   fail(code: string): void {
-    this.#later(() => {
-      if (this.#isDestroyed) return;
-      const text = `${code}: the simulated connection to ${this.remoteAddress}:${this.remotePort}`;
-      this.#emit('error', Object.assign(new Error(text), { code }));
-      this.#close();
-    });
+    this.#later(() => this.#failNow(code));
   }
 
   /** Called when the machine loses power. */
@@ -258,9 +253,7 @@ export class SimStream implements ByteStream {
     while (this.#arrived.length > 0 && !this.#isDestroyed) {
       if (this.#arrived.at(-1) === 'reset') {
         this.#arrived = [];
-        const text = `ECONNRESET: the simulated connection to ${this.remoteAddress}:${this.remotePort}`;
-        this.#emit('error', Object.assign(new Error(text), { code: 'ECONNRESET' }));
-        this.#close();
+        this.#failNow('ECONNRESET');
         return;
       }
       if (this.#isReadingPaused) return;
@@ -283,7 +276,11 @@ export class SimStream implements ByteStream {
     this.#drop();
   };
 
-  #close(): void {
+  #failNow(code: string): void {
+    if (this.#isDestroyed) return;
+    const text = `${code}: the simulated connection to ${this.remoteAddress}:${this.remotePort}`;
+    this.#emit('error', Object.assign(new Error(text), { code }));
+    // A listener may have destroyed the stream.
     if (this.#isDestroyed) return;
     this.#drop();
     this.#emit('close');

@@ -29,7 +29,7 @@ import {
   type ProduceReplyHeader,
 } from '../../src/rpc/protocol.js';
 import type { Prng } from '../../harness/prng.js';
-import type { SimClient } from './sim-clients.js';
+import { PASSING, type SimClient } from './sim-clients.js';
 import { readRecords } from './sim-history.js';
 import type { SimNode } from './sim-node.js';
 
@@ -58,15 +58,9 @@ const REPLICAS = 3;
 const EVERY_MS = 1500;
 const SETTLING_MS = 300;
 const FETCH_BYTES = 100_000;
-const PASSING: ReadonlySet<string> = new Set([
-  'NOT_LEADER',
-  'CONNECTION_LOST',
-  'OUTCOME_UNKNOWN',
-  'OVERLOADED',
-  'TIMEOUT',
-  'CLOSED',
-  'DISK_FULL',
-  'DISK_FAILED',
+const EXPECTED: ReadonlySet<string> = new Set([
+  ...PASSING,
+  'NOT_ENOUGH_NODES',
   // A node that has not learned of the topic yet returns this error.
   'UNKNOWN_TOPIC',
   'UNKNOWN_PARTITION',
@@ -291,7 +285,7 @@ export class SimTopics {
 
   #passing(error: unknown): string {
     const code = error instanceof VarveError ? error.code : '';
-    if (!PASSING.has(code) && code !== 'NOT_ENOUGH_NODES') throw error;
+    if (!EXPECTED.has(code)) throw error;
     return code;
   }
 

@@ -85,11 +85,6 @@ export class TwinDisk implements Disk {
     return this.#fileSystem.afterPowerCut(how.choose, { torn: how.torn ?? false });
   }
 
-  /** Content of every file, as a process sees it, by path; directories are paths that end in '/'. */
-  files(): Map<string, Buffer> {
-    return this.#fileSystem.files();
-  }
-
   async readDirectory(path: string): Promise<DirectoryEntry[]> {
     const target = this.#locate(path);
     try {

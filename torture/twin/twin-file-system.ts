@@ -10,9 +10,7 @@
 import type { FreeSpace, VolatileFile } from '../../src/disk/disk.js';
 import { type Choose, PAGE_BYTES, TwinFile } from './twin-file.js';
 
-export type { Choose, CrashUnit } from './twin-file.js';
-
-const UNLIMITED_BYTES = 2 ** 40;
+const TOTAL_BYTES = 2 ** 40;
 
 export class TwinDirectory {
   readonly entries = new Map<string, TwinNode>();
@@ -87,7 +85,6 @@ export class TwinFileSystem {
   #sequence = 0;
   /** The process that has the data directory open. */
   lockedBy: object | undefined;
-  capacityBytes = Number.POSITIVE_INFINITY;
   /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
   /** The machine's shared memory, which a power cut does not keep. */
@@ -188,7 +185,7 @@ export class TwinFileSystem {
   /** Returns the file system as a power cut could leave it. This one is unchanged, so many outcomes can be sampled. */
   afterPowerCut(choose: Choose, options: { readonly torn?: boolean } = {}): TwinFileSystem {
     const survivors = this.#pending.filter(({ changes }) => {
-      return choose(2, { kind: 'entry', path: changes.at(-1)!.path, index: 0 }) === 1;
+      return choose(2, { kind: 'entry', path: changes.at(-1)!.path }) === 1;
     });
     const copies = new Map<TwinNode, TwinNode>();
     const copy = (directory: TwinDirectory, path: string): TwinDirectory => {
@@ -213,39 +210,30 @@ export class TwinFileSystem {
       return left;
     };
     const left = new TwinFileSystem(copy(this.#root, ''));
-    left.capacityBytes = this.capacityBytes;
     left.foreignBytes = this.foreignBytes;
     return left;
   }
 
   /** Content of every file, as a process sees it, by path; directories are paths that end in '/'. */
   files(): Map<string, Buffer> {
-    const found = new Map<string, Buffer>();
-    const visit = (directory: TwinDirectory, prefix: string): void => {
-      for (const [name, node] of [...directory.entries].sort(([a], [b]) => (a < b ? -1 : 1))) {
-        const path = prefix + name;
-        if (node instanceof TwinDirectory) {
-          found.set(`${path}/`, Buffer.alloc(0));
-          visit(node, `${path}/`);
-        } else {
-          found.set(path, Buffer.from(node.bytes.subarray(0, node.size)));
-        }
-      }
-    };
-    visit(this.#root, '');
-    return found;
+    return this.#list(Buffer.alloc(0), ({ bytes, size }) => Buffer.from(bytes.subarray(0, size)));
   }
 
   /** Size of every file by path; −1 for directories. */
   sizes(): Map<string, number> {
-    const found = new Map<string, number>();
+    return this.#list(-1, ({ size }) => size);
+  }
+
+  #list<T>(ofDirectory: T, ofFile: (file: TwinFile) => T): Map<string, T> {
+    const found = new Map<string, T>();
     const visit = (directory: TwinDirectory, prefix: string): void => {
-      for (const [name, node] of directory.entries) {
-        if (node instanceof TwinFile) {
-          found.set(prefix + name, node.size);
+      for (const [name, node] of [...directory.entries].sort(([a], [b]) => (a < b ? -1 : 1))) {
+        const path = prefix + name;
+        if (node instanceof TwinDirectory) {
+          found.set(`${path}/`, ofDirectory);
+          visit(node, `${path}/`);
         } else {
-          found.set(`${prefix}${name}/`, -1);
-          visit(node, `${prefix}${name}/`);
+          found.set(path, ofFile(node));
         }
       }
     };
@@ -254,17 +242,13 @@ export class TwinFileSystem {
   }
 
   freeSpace(): FreeSpace {
-    const totalBytes = Math.min(this.capacityBytes, UNLIMITED_BYTES);
-    return {
-      freeBytes: Math.max(0, totalBytes - usedBytes(this.#root) - this.foreignBytes),
-      totalBytes,
-      blockBytes: PAGE_BYTES,
-    };
+    const freeBytes = Math.max(0, TOTAL_BYTES - usedBytes(this.#root) - this.foreignBytes);
+    return { freeBytes, totalBytes: TOTAL_BYTES, blockBytes: PAGE_BYTES };
   }
 
   /** Throws ENOSPC unless `bytes` more fit. */
   takeSpace(bytes: number, syscall: string): void {
-    if (bytes <= 0 || (this.capacityBytes === Number.POSITIVE_INFINITY && this.foreignBytes === 0)) return;
+    if (bytes <= 0 || this.foreignBytes === 0) return;
     if (bytes > this.freeSpace().freeBytes) throw new TwinSystemError('ENOSPC', syscall);
   }
 

@@ -21,8 +21,6 @@ export const SECTOR_BYTES = 512;
 export interface CrashUnit {
   readonly kind: 'page' | 'sector' | 'size' | 'entry';
   readonly path: string;
-  /** Number of the page or sector; 0 for the others. */
-  readonly index: number;
 }
 
 /** @returns which of `count` versions survives: 0 is the durable one, count − 1 the newest */
@@ -179,7 +177,7 @@ export class TwinFile {
 
   /** The file as a power cut leaves it. This one is not changed. */
   afterPowerCut(path: string, choose: Choose, torn: boolean): TwinFile {
-    const size = this.#sizes[choose(this.#sizes.length, { kind: 'size', path, index: 0 })]!.size;
+    const size = this.#sizes[choose(this.#sizes.length, { kind: 'size', path })]!.size;
     const content = Buffer.alloc(size);
     content.set(this.bytes.subarray(0, Math.min(size, this.#zeroFrom)));
     for (const [page, writes] of [...this.#writesByPage()].sort(([a], [b]) => a - b)) {
@@ -187,18 +185,17 @@ export class TwinFile {
       if (from >= size) continue;
       const versions = writes.length + 1;
       // Keep or lose the whole page, or one time in four each sector separately.
-      if (!torn || choose(4, { kind: 'page', path, index: page }) > 0) {
-        const kept = choose(versions, { kind: 'page', path, index: page });
+      if (!torn || choose(4, { kind: 'page', path }) > 0) {
+        const kept = choose(versions, { kind: 'page', path });
         undo(content, from, from + PAGE_BYTES, writes, kept);
         continue;
       }
       for (let at = from; at < from + PAGE_BYTES; at += SECTOR_BYTES) {
-        const kept = choose(versions, { kind: 'sector', path, index: at / SECTOR_BYTES });
+        const kept = choose(versions, { kind: 'sector', path });
         undo(content, at, at + SECTOR_BYTES, writes, kept);
       }
     }
-    const left = TwinFile.durable(content);
-    return left;
+    return TwinFile.durable(content);
   }
 
   /** Silent corruption: changes the durable bytes. */

@@ -26,7 +26,7 @@ export type ObjectFault = 'refused' | 'lost-reply' | 'hang';
 type CallOptions = { signal?: AbortSignal };
 
 export class TwinObjectStore implements ObjectStore {
-  readonly location: string;
+  readonly location = 'memory://objects';
   readonly objects = new Map<string, { readonly bytes: Buffer; readonly modifiedMs: number }>();
   /** Calls that were made, whatever their outcome. */
   readonly calls: Record<ObjectOperation, number> = { put: 0, get: 0, list: 0, delete: 0 };
@@ -41,9 +41,8 @@ export class TwinObjectStore implements ObjectStore {
   readonly #hanging: (() => void)[] = [];
 
   /** @param environment must outlive the nodes, or a call would end with its caller's process */
-  constructor(environment: Environment, location = 'memory://objects') {
+  constructor(environment: Environment) {
     this.#environment = environment;
-    this.location = location;
   }
 
   get hangingCalls(): number {

@@ -30,7 +30,7 @@ export class PromptScheduler implements TwinScheduler {
 export class SteppedScheduler implements TwinScheduler {
   readonly #pick: (count: number) => number;
   #now = 0;
-  #pending: { readonly call: TwinCall; readonly task: () => void }[] = [];
+  readonly #pending: (() => void)[] = [];
   #timers: { readonly at: number; readonly task: () => void }[] = [];
 
   /** @param pick which of `count` pending calls completes next */
@@ -42,23 +42,19 @@ export class SteppedScheduler implements TwinScheduler {
     return this.#now;
   }
 
-  complete(call: TwinCall, task: () => void): void {
-    this.#pending.push({ call, task });
+  complete(_call: TwinCall, task: () => void): void {
+    this.#pending.push(task);
   }
 
   after(ms: number, task: () => void): void {
     this.#timers.push({ at: this.#now + ms, task });
   }
 
-  get pending(): readonly TwinCall[] {
-    return this.#pending.map(({ call }) => call);
-  }
-
   /** Completes one call, or else advances the clock to the next timer. @returns false if neither is pending */
   step(): boolean {
     if (this.#pending.length > 0) {
       const [next] = this.#pending.splice(this.#pick(this.#pending.length), 1);
-      next!.task();
+      next!();
       return true;
     }
     if (this.#timers.length === 0) return false;
