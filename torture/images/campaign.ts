@@ -124,7 +124,7 @@ export function replayed(events: readonly TraceEvent[], count: number): { model:
   return { model, history };
 }
 
-function step(model: DiskModel, history: History, event: TraceEvent): void {
+export function step(model: DiskModel, history: History, event: TraceEvent): void {
   if (event.kind === 'note') history.add(JSON.parse(event.text) as Note);
   else model.apply(event);
 }

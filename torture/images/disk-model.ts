@@ -218,17 +218,11 @@ export class DiskModel {
       for (const { change } of node.changes.slice(0, due)) applyName(node.durable, change);
       node.changes.splice(0, due);
     } else {
-      const gone = node.changes.splice(0, due);
       // After a failed sync, in the worst case the pages are lost for good, though every process still sees them.
-      if (error === undefined) {
-        let owned = false;
-        for (const change of gone) {
-          node.durable = applied(node.durable, change, owned);
-          owned = true;
-        }
-      }
+      if (error === undefined) node.durable = node.content((_, index) => index < due);
+      node.changes.splice(0, due);
     }
-    if (node instanceof ModelFile || error === undefined) node.settled += due;
+    node.settled += due;
     if (error === undefined) this.committedNames = this.#order;
   }
 

@@ -120,10 +120,9 @@ function filesDiffer(directory: string, shown: ReadonlyMap<string, Shown>): stri
     if (found === undefined) return [`${name}: the checkpoint does not name it`];
     const { row } = found;
     const batches = found.batches.filter((batch) => batch.end > row.logStart);
-    const generation = expected.generation;
     const { end, term, vote } = row;
-    const asShown: Shown = { ...expected, start: row.logStart, end, term, vote, generation, batches };
-    const difference = firstDifference({ ...expected, generation }, asShown);
+    const asShown: Shown = { ...expected, start: row.logStart, end, term, vote, batches };
+    const difference = firstDifference(expected, asShown);
     return difference === undefined ? [] : [`${name}: files after close: ${difference}`];
   });
 }

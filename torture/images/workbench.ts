@@ -97,22 +97,13 @@ export class Workbench {
     await this.attempt(() => this.#opened().whenSpace());
   }
 
-  async close(): Promise<void> {
+  /** Closes one log, or else the store. */
+  async close(log?: Log): Promise<void> {
     const seq = this.#seq;
     const before = this.errors.length;
     await this.attempt(async () => {
-      await this.#opened().close();
+      await (log ?? this.#opened()).close();
       // A failed store also closes, but guarantees nothing.
-      if (this.#opened().failed === undefined) this.note({ note: 'ack', seq });
-    });
-    this.closeErrors.push(...this.errors.slice(before));
-  }
-
-  async closeLog(log: Log): Promise<void> {
-    const seq = this.#seq;
-    const before = this.errors.length;
-    await this.attempt(async () => {
-      await log.close();
       if (this.#opened().failed === undefined) this.note({ note: 'ack', seq });
     });
     this.closeErrors.push(...this.errors.slice(before));
@@ -317,7 +308,7 @@ export class BenchLog {
   }
 
   async close(): Promise<void> {
-    if (this.#log !== undefined) await this.#bench.closeLog(this.#log);
+    if (this.#log !== undefined) await this.#bench.close(this.#log);
   }
 
   #submitAppend<T>(log: Log, batches: readonly BatchMark[], call: () => T): T | undefined {

@@ -5,7 +5,7 @@
  */
 import { Trace, type TraceEvent, type TraceFault } from '../../../src/disk/trace.js';
 import { VarveError } from '../../../src/errors.js';
-import { DiskModel } from '../../../torture/images/disk-model.js';
+import { replayed, step } from '../../../torture/images/campaign.js';
 import { History, type Note } from '../../../torture/images/history.js';
 import { makeImage } from '../../../torture/images/image-kinds.js';
 import { seeded } from '../../../torture/images/random.js';
@@ -137,13 +137,7 @@ async function judgeRewriting(
   scratch: Scratch,
 ): Promise<string[]> {
   const { logs, options } = workload;
-  const model = new DiskModel(new Map());
-  const history = new History();
-  const step = (event: TraceEvent): void => {
-    if (event.kind === 'note') history.add(JSON.parse(event.text) as Note);
-    else model.apply(event);
-  };
-  events.forEach(step);
+  const { model, history } = replayed(events, events.length);
   const directory = scratch.directory(killed);
   const trace = new Trace();
   const problems = await verify({ directory, logs, options, history, bootId: BOOT, trace });
@@ -152,7 +146,7 @@ async function judgeRewriting(
   model.nextTrace(killed.keys());
   const recovery = trace.take();
   const shown = recovery.findLastIndex(({ kind }) => kind === 'note');
-  recovery.slice(0, shown + 1).forEach(step);
+  for (const event of recovery.slice(0, shown + 1)) step(model, history, event);
   const image = makeImage(model, 'none', { below: () => 0 })!;
   const cut = scratch.directory(image);
   const lost = await verify({ directory: cut, logs, options, history, bootId: NEXT_BOOT });

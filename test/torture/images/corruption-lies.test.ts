@@ -4,9 +4,6 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import type { Log, ReadOptions } from '../../../src/log/log.js';
 import { CorruptionCampaign } from './corruption-campaign.js';
-import type { Lie } from './corruption-check.js';
-import type { DamageKind } from './damage.js';
-import type { FileKind } from './file-regions.js';
 import { Scratch } from '../../../torture/images/scratch.js';
 import { recordsOf } from './true-batches.js';
 import { fastDirectory } from '../../temporary-directory.js';
@@ -54,14 +51,7 @@ const readWithoutErrors = (log: Log) => async (offset: number, options: ReadOpti
   }
 };
 
-interface KnownLie {
-  readonly what: string;
-  readonly file: FileKind;
-  readonly damage: DamageKind;
-  readonly lie: Lie;
-}
-
-const lies: readonly KnownLie[] = [
+const lies = [
   {
     what: 'a reader skips the CRC',
     file: 'log (sealed)',

@@ -32,8 +32,6 @@ export interface TrueLog {
   readonly spec: LogSpec;
   readonly start: number;
   readonly end: number;
-  /** The end offset acknowledged as durable when the store was killed. */
-  readonly promised: number;
   readonly term: number;
   readonly vote: number;
   readonly batches: readonly BatchOnDisk[];
@@ -50,7 +48,6 @@ export interface TrueLog {
 }
 
 export interface Recording {
-  readonly seed: number;
   readonly workload: CorruptionWorkload;
   readonly logs: readonly TrueLog[];
   readonly left: Readonly<Record<Left, Files>>;
@@ -120,7 +117,7 @@ export async function recordStore(scratch: Scratch, seed: number): Promise<Recor
   const left = { killed: withLock(killed), cut: withLock(cut), closed: withLock(imageOf(directory)) };
   scratch.remove(directory);
   const logs = await withEnds(scratch, workload, truths, promised, left, work.now);
-  return { seed, workload, logs, left, older, now: work.now };
+  return { workload, logs, left, older, now: work.now };
 }
 
 function applyTo(model: DiskModel, events: readonly TraceEvent[]): void {
@@ -131,7 +128,7 @@ function withLock(files: Files): Files {
   return new Map(files).set('LOCK', Buffer.alloc(0));
 }
 
-type Truth = Omit<TrueLog, 'promised' | 'ends' | 'known'>;
+type Truth = Omit<TrueLog, 'ends' | 'known'>;
 
 async function truthOf(work: Work, { logs }: CorruptionWorkload): Promise<Truth[]> {
   return Promise.all(
@@ -186,6 +183,6 @@ async function withEnds(
     if (found.closed !== truth.end || found.killed !== truth.end || found.cut < least || found.cut > truth.end) {
       throw new Error(`${name}: undamaged, ends at ${JSON.stringify(found)}; ${truth.end} appended, ${least} durable`);
     }
-    return { ...truth, promised: least, ends: found, known: of((how) => journalledEnds(left[how], name)) };
+    return { ...truth, ends: found, known: of((how) => journalledEnds(left[how], name)) };
   });
 }

@@ -147,12 +147,8 @@ export abstract class Work {
 }
 
 class BasicWork extends Work {
+  override readonly producing = new Set(['t']);
   readonly #sequences = [0, 0, 0];
-
-  constructor(specs: readonly LogSpec[], random: Random) {
-    super(specs, random);
-    this.producing.add('t');
-  }
 
   async round(round: number): Promise<void> {
     if (round === 2 || round === 5) {

@@ -12,8 +12,7 @@
  *   symlink                        a link in its place: to the same bytes elsewhere, to nothing, or to itself
  *   unreadable                     its mode forbids everything (root is not held up by that)
  */
-import type { Files, Left, Recording } from './corruption-store.js';
-import { LEFT } from './corruption-store.js';
+import { type Files, LEFT, type Left, type Recording } from './corruption-store.js';
 import { type FileKind, fileKindOf, isDirectory, regionsOf } from './file-regions.js';
 import { isLostAtTheEnd } from './journal-groups.js';
 import type { Random } from '../../../torture/images/random.js';
@@ -65,37 +64,22 @@ export function makeDamage(
   kind: DamageKind,
   random: Random,
 ): Damage | undefined {
-  if (isDirectory(fileKind) && kind !== 'truncate' && !isOfWholeFile(kind)) return undefined;
+  if (isDirectory(fileKind) && kind !== 'truncate' && !FILE_DAMAGES.includes(kind)) return undefined;
   for (let i = 0; i < TRIES; i++) {
     const left = LEFT[random.below(LEFT.length)]!;
-    const files = recording.left[left];
-    const damage =
-      kind === 'comes back'
-        ? comeBack(recording, files, fileKind, random)
-        : isDirectory(fileKind)
-          ? damageDirectory(recording, other, left, fileKind, kind, random)
-          : damageFile(recording, other, left, fileKind, kind, random);
+    const apply = kind === 'comes back' ? comeBack : isDirectory(fileKind) ? damageDirectory : damageFile;
+    const damage = apply({ recording, files: recording.left[left], foreign: other.left[left], fileKind, kind, random });
     if (damage === undefined) continue;
     return { link: undefined, kind, left, fileKind, isUnreadable: kind === 'unreadable', ...damage };
   }
   return undefined;
 }
 
-function isOfWholeFile(kind: DamageKind): boolean {
-  return FILE_DAMAGES.some((each) => each === kind);
-}
-
+/** `files` is the directory to damage, and `foreign` another data directory whose store ended in the same way. */
+type Attempt = Pick<Damage, 'files' | 'fileKind' | 'kind'> & { recording: Recording; foreign: Files; random: Random };
 type Done = Pick<Damage, 'path' | 'where' | 'files'> & { readonly link?: Link };
 
-function damageFile(
-  recording: Recording,
-  other: Recording,
-  left: Left,
-  fileKind: FileKind,
-  kind: DamageKind,
-  random: Random,
-): Done | undefined {
-  const files = recording.left[left];
+function damageFile({ recording, files, foreign, fileKind, kind, random }: Attempt): Done | undefined {
   const same = pathsOf(files, fileKind);
   const path = one(same, random);
   if (path === undefined) return undefined;
@@ -107,11 +91,38 @@ function damageFile(
     if (bytes === undefined || first < 0) return undefined;
     return { path, where: `${region.name}, byte ${first}`, files: withFile(files, path, bytes) };
   };
+  const changed = (change: (bytes: Buffer) => void): Done | undefined => {
+    const bytes = Buffer.from(old);
+    change(bytes);
+    return replaced(bytes);
+  };
+  const page = position - (position % PAGE);
   switch (kind) {
+    case 'bit':
+      return changed((bytes) => flip(bytes, position, 1 << random.below(8)));
+    case 'byte':
+      return changed((bytes) => flip(bytes, position, 1 + random.below(255)));
+    case 'sector':
+      return changed((bytes) => overwrite(bytes, position - (position % SECTOR), ZEROS.subarray(0, SECTOR), 0));
+    case 'page':
+      return changed((bytes) => overwrite(bytes, page, ZEROS, 0));
+    case 'truncate':
+      return replaced(Buffer.from(old.subarray(0, position)));
+    case 'stale file':
+      return replaced(one(versions(recording, path), random));
+    case 'stale page': {
+      const version = one(versions(recording, path), random);
+      return version && changed((bytes) => overwrite(bytes, page, version, page));
+    }
+    case 'misdirect': {
+      const source = one(sources(files, path, random), random);
+      const from = source === undefined ? 0 : PAGE * random.below(Math.ceil(source.length / PAGE));
+      return source && changed((bytes) => overwrite(bytes, page, source, from));
+    }
     case 'remove':
       return { path, where: 'whole', files: withFile(files, path, undefined) };
     case 'foreign':
-      return replaced(foreignFile(other.left[left], path, fileKind, random));
+      return replaced(foreignFile(foreign, path, fileKind, random));
     case 'swap': {
       const twin = one(
         same.filter((each) => !files.get(each)!.equals(old)),
@@ -138,20 +149,10 @@ function damageFile(
       return linked(path, files, random);
     case 'unreadable':
       return { path, where: 'whole', files };
-    default:
-      return replaced(damagedBytes(kind, { path, old, position, recording, files, random }));
   }
 }
 
-function damageDirectory(
-  recording: Recording,
-  other: Recording,
-  left: Left,
-  fileKind: FileKind,
-  kind: DamageKind,
-  random: Random,
-): Done | undefined {
-  const files = recording.left[left];
+function damageDirectory({ recording, files, foreign, fileKind, kind, random }: Attempt): Done | undefined {
   const same = pathsOf(files, fileKind);
   const path = one(same, random)!;
   const below = [...files].filter(([name]) => name.startsWith(path) && name !== path);
@@ -172,9 +173,9 @@ function damageDirectory(
       return content && { path, where: 'an older one', files: content };
     }
     case 'foreign': {
-      const [from, source] = [other.left[left], one(pathsOf(other.left[left], fileKind), random)];
+      const source = one(pathsOf(foreign, fileKind), random);
       if (source === undefined) return undefined;
-      const found = [...from].filter(([name]) => name.startsWith(source));
+      const found = [...foreign].filter(([name]) => name.startsWith(source));
       const where = `${source} of another data directory`;
       return { path, where, files: new Map([...without, ...moved(found, source, path)]) };
     }
@@ -212,7 +213,7 @@ function damageDirectory(
   }
 }
 
-function comeBack(recording: Recording, files: Files, fileKind: FileKind, random: Random): Done | undefined {
+function comeBack({ recording, files, fileKind, random }: Attempt): Done | undefined {
   const older = one(recording.older, random)!;
   const path = one(
     pathsOf(older, fileKind).filter((each) => !files.has(each) && !each.endsWith('/')),
@@ -273,50 +274,6 @@ function strayNames(path: string): string[] {
   const folder = path.slice(0, path.lastIndexOf('/') + 1);
   const ours = ['17.log', '00000000000000000001.log.bak', '00000000000000000001.log.3.truncated', 'clean.tmp'];
   return [`${path}~`, `${path}.tmp`, `${path}.bak`, `${folder}.DS_Store`, ...ours.map((name) => folder + name)];
-}
-
-interface Place {
-  readonly path: string;
-  readonly old: Buffer;
-  readonly position: number;
-  readonly recording: Recording;
-  readonly files: Files;
-  readonly random: Random;
-}
-
-function damagedBytes(kind: DamageKind, place: Place): Buffer | undefined {
-  const { old, position, path, recording, files, random } = place;
-  const changed = (change: (bytes: Buffer) => void): Buffer => {
-    const bytes = Buffer.from(old);
-    change(bytes);
-    return bytes;
-  };
-  const page = position - (position % PAGE);
-  switch (kind) {
-    case 'bit':
-      return changed((bytes) => flip(bytes, position, 1 << random.below(8)));
-    case 'byte':
-      return changed((bytes) => flip(bytes, position, 1 + random.below(255)));
-    case 'sector':
-      return changed((bytes) => overwrite(bytes, position - (position % SECTOR), ZEROS.subarray(0, SECTOR), 0));
-    case 'page':
-      return changed((bytes) => overwrite(bytes, page, ZEROS, 0));
-    case 'truncate':
-      return Buffer.from(old.subarray(0, position));
-    case 'stale file':
-      return one(versions(recording, path), random);
-    case 'stale page': {
-      const version = one(versions(recording, path), random);
-      return version && changed((bytes) => overwrite(bytes, page, version, page));
-    }
-    case 'misdirect': {
-      const source = one(sources(files, path, random), random);
-      const from = source === undefined ? 0 : PAGE * random.below(Math.ceil(source.length / PAGE));
-      return source && changed((bytes) => overwrite(bytes, page, source, from));
-    }
-    default:
-      return undefined;
-  }
 }
 
 function flip(bytes: Buffer, position: number, mask: number): void {

@@ -6,22 +6,8 @@ import { type Image, type ImageKind, makeImage } from '../../../torture/images/i
 import { seeded } from '../../../torture/images/random.js';
 
 function event(kind: TraceKind, path: string, more: Partial<TraceEvent> = {}): TraceEvent {
-  const bytes = more.bytes;
-  const length = bytes?.length ?? 0;
-  return {
-    kind,
-    path,
-    file: 1,
-    directory: false,
-    asked: true,
-    sync: 0,
-    error: undefined,
-    position: 0,
-    text: '',
-    ...more,
-    length: more.length ?? length,
-    bytes,
-  };
+  const plain = { file: 1, directory: false, asked: true, sync: 0, position: 0, text: '' };
+  return { kind, path, ...plain, length: more.bytes?.length ?? 0, ...more };
 }
 
 function play(events: readonly TraceEvent[], base: Image = new Map()): DiskModel {
