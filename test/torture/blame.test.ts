@@ -3,10 +3,8 @@
  * counts.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Cleanup } from '../../harness/cleanup.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { allLevelsText } from '../../torture/all-levels.js';
 import { HistoryChecker } from '../../torture/checker/history-checker.js';
@@ -25,6 +23,7 @@ import { playSeeds } from '../../torture/seeds.js';
 import { PartitionReferee } from '../../torture/sim/cluster-referee.js';
 import { resolveSimulation, SimulationError, simulate } from '../../torture/simulate.js';
 import { temporaryDirectory } from '../temporary-directory.js';
+import { cleanupOfTest, programOf } from './processes/stand-in.js';
 
 const OPTIONS = { level: 'kill', strikes: 2, records: 500, nodes: 1, partitions: 1, nemeses: ['pause'] } as const;
 
@@ -33,16 +32,9 @@ function campaign(plan: Partial<CampaignPlan> = {}) {
   return playCampaign({ ...once, options: OPTIONS, out: temporaryDirectory(), onProgress: () => {}, ...plan });
 }
 
-function programOf(script: string): string {
-  const program = join(temporaryDirectory(), 'program.mjs');
-  writeFileSync(program, script);
-  return program;
-}
-
 /** Runs `script` in place of a node. */
 function attackScript(script: string, patienceMs?: number): Promise<AttackReport> {
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
+  const cleanup = cleanupOfTest();
   const plan = planOf(1, { ...OPTIONS, ...(patienceMs && { patienceMs }) });
   return attack(plan, { folder: cleanup.folder(), cleanup, program: programOf(script), onProgress: () => {} });
 }

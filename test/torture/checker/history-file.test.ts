@@ -1,6 +1,7 @@
 // Invalid history lines: each is refused with file, line, what is wrong, and what to do.
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 import { HistoryChecker, checkHistory } from '../../../torture/checker/history-checker.js';
 import { checkHistoryFile, checkHistoryStream } from '../../../torture/checker/history-file.js';
@@ -12,69 +13,50 @@ const HEADER = '{"op":"history","version":1}';
 const poll = (rest: string): string => `{"op":"poll","partition":"p","consumer":"c","time":1,${rest}}`;
 const send = (rest: string): string => `{"op":"send","partition":"p","producer":"w","time":1,${rest}}`;
 
-test.each([
-  ['no header', `${send('"value":"a"')}`, 1, 'a history begins with {"op":"history","version":1}'],
-  ['two headers', `${HEADER}\n${HEADER}`, 2, 'one header'],
-  ['another version', '{"op":"history","version":2}', 1, 'version must be one of 1, not 2'],
-  ['no JSON', `${HEADER}\n{"op":}\n`, 2, 'invalid JSON'],
-  ['a line that was cut off', `${HEADER}\n{"op":"poll","par`, 2, 'the file ends inside this line'],
-  ['no object', `${HEADER}\n[1]`, 2, 'is not an object'],
-  ['no op', `${HEADER}\n\n{"time":1}`, 3, 'missing "op"'],
-  ['a misspelled op', `${HEADER}\n{"op":"pol","time":1}`, 2, `unknown operation 'pol'; did you mean "poll"?`],
-  ['a misspelled field', `${HEADER}\n${poll('"hihgWatermark":1')}`, 2, 'did you mean "highWatermark"?'],
-  ['a name of Object', `${HEADER}\n${poll('"constructor":1')}`, 2, 'poll has no field "constructor"'],
-  ['a field that is missing', `${HEADER}\n{"op":"poll","partition":"p","time":1}`, 2, 'poll needs "consumer"'],
-  ['a wrong offset', `${HEADER}\n${poll('"from":-1')}`, 2, 'from must be a non-negative integer, not -1'],
-  [
-    'wrong records',
-    `${HEADER}\n${poll('"records":[[1]]')}`,
-    2,
-    'records must be a list of [offset, value, epoch?, timestamp?]',
-  ],
-  ['next before from', `${HEADER}\n${poll('"from":2,"next":1')}`, 2, 'poll goes back'],
-  ['a record behind next', `${HEADER}\n${poll('"next":1,"records":[[1,"a"]]')}`, 2, 'record at 1, and its next is 1'],
-  ['a final poll without ends', `${HEADER}\n${poll('"final":true')}`, 2, 'a final poll needs'],
-  [
-    'records of a failed poll',
-    `${HEADER}\n${poll('"outcome":"failed","records":[[1,"a"]]')}`,
-    2,
-    'its outcome is failed',
-  ],
-  ['value and values', `${HEADER}\n${send('"value":1,"values":[1]')}`, 2, 'either "value" or "values"'],
-  ['too few keys', `${HEADER}\n${send('"values":[1,2],"keys":[1]')}`, 2, '2 values and 1 keys'],
+/** Lines that are refused after a valid header. */
+const SECOND_LINES = [
+  ['two headers', HEADER, 'one header'],
+  ['no JSON', '{"op":}\n', 'invalid JSON'],
+  ['a line that was cut off', '{"op":"poll","par', 'the file ends inside this line'],
+  ['no object', '[1]', 'is not an object'],
+  ['a misspelled op', '{"op":"pol","time":1}', `unknown operation 'pol'; did you mean "poll"?`],
+  ['a misspelled field', poll('"hihgWatermark":1'), 'did you mean "highWatermark"?'],
+  ['a name of Object', poll('"constructor":1'), 'poll has no field "constructor"'],
+  ['a field that is missing', '{"op":"poll","partition":"p","time":1}', 'poll needs "consumer"'],
+  ['a wrong offset', poll('"from":-1'), 'from must be a non-negative integer, not -1'],
+  ['wrong records', poll('"records":[[1]]'), 'records must be a list of [offset, value, epoch?, timestamp?]'],
+  ['next before from', poll('"from":2,"next":1'), 'poll goes back'],
+  ['a record behind next', poll('"next":1,"records":[[1,"a"]]'), 'record at 1, and its next is 1'],
+  ['a final poll without ends', poll('"final":true'), 'a final poll needs'],
+  ['records of a failed poll', poll('"outcome":"failed","records":[[1,"a"]]'), 'its outcome is failed'],
+  ['value and values', send('"value":1,"values":[1]'), 'either "value" or "values"'],
+  ['too few keys', send('"values":[1,2],"keys":[1]'), '2 values and 1 keys'],
   [
     'an offset without an answer',
-    `${HEADER}\n${send('"value":1,"offset":1,"outcome":"unknown"')}`,
-    2,
+    send('"value":1,"offset":1,"outcome":"unknown"'),
     'only an acknowledged send has one',
   ],
-  [
-    'half an identity',
-    `${HEADER}\n${send('"value":1,"producerId":1')}`,
-    2,
-    'all of producerId, producerEpoch, sequence',
-  ],
-  ['begin after time', `${HEADER}\n${send('"value":1,"begin":2')}`, 2, 'begin (2) is after time (1)'],
+  ['half an identity', send('"value":1,"producerId":1'), 'all of producerId, producerEpoch, sequence'],
+  ['begin after time', send('"value":1,"begin":2'), 'begin (2) is after time (1)'],
+  ['an unknown fault', '{"op":"fault","fault":"fire","time":1}', "fault must be one of 'kill'"],
+  ['a kill of nobody', '{"op":"fault","fault":"kill","time":1}', 'fault kill needs "nodes"'],
+  ['rot nowhere', '{"op":"fault","fault":"bit-rot","nodes":[1],"time":1}', 'needs "partition" and "offset"'],
+];
+
+test.each([
+  ['no header', `${send('"value":"a"')}`, 1, 'a history begins with {"op":"history","version":1}'],
+  ['another version', '{"op":"history","version":2}', 1, 'version must be one of 1, not 2'],
+  ['no op', `${HEADER}\n\n{"time":1}`, 3, 'missing "op"'],
   ['lines out of order', `${HEADER}\n${send('"value":1')}\n{"op":"heal","time":0.5}`, 3, 'before 1 of line 2'],
   ['late settings', `${HEADER}\n${send('"value":1')}\n{"op":"partition","partition":"p"}`, 3, 'before its operations'],
-  ['an unknown fault', `${HEADER}\n{"op":"fault","fault":"fire","time":1}`, 2, "fault must be one of 'kill'"],
-  ['a kill of nobody', `${HEADER}\n{"op":"fault","fault":"kill","time":1}`, 2, 'fault kill needs "nodes"'],
-  [
-    'rot nowhere',
-    `${HEADER}\n{"op":"fault","fault":"bit-rot","nodes":[1],"time":1}`,
-    2,
-    'needs "partition" and "offset"',
-  ],
+  ...SECOND_LINES.map(([what, line, message]) => [what, `${HEADER}\n${line}`, 2, message]),
 ])('an invalid history is refused with its line: %s', async (_, text, line, message) => {
   const path = join(temporaryDirectory(), 'history.jsonl');
   writeFileSync(path, text);
-  const error = await checkHistoryFile(path).then(
-    () => undefined,
-    (thrown: Error) => thrown,
-  );
+  const error = await checkHistoryFile(path).catch((thrown) => thrown);
   expect(error).toMatchObject({ code: 'INVALID_HISTORY' });
-  expect(error!.message).toContain(`${path}:${line}: `);
-  expect(error!.message).toContain(message);
+  expect(error.message).toContain(`${path}:${line}: `);
+  expect(error.message).toContain(message);
 });
 
 test('a missing, empty or non-UTF-8 file is refused', async () => {
@@ -93,11 +75,7 @@ test('lines may be cut anywhere between the chunks of a stream', async () => {
     const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, i) =>
       bytes.subarray(i * size, (i + 1) * size),
     );
-    const verdict = await checkHistoryStream(
-      (async function* () {
-        yield* chunks;
-      })(),
-    );
+    const verdict = await checkHistoryStream(Readable.from(chunks));
     expect(verdict.counts).toEqual({ 'corrupt-served': 1 });
     expect(verdict.anomalies[0]!.lines).toEqual([4]);
   }

@@ -3,12 +3,13 @@
 //   CHECKER_RUNS=100000 npx vitest run test/torture/checker/oracle.test.ts
 //   CHECKER_SEED=4711 CHECKER_RUNS=1 npx vitest run test/torture/checker/oracle.test.ts    replays one
 import { expect, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import { ANOMALIES } from '../../../torture/checker/anomaly.js';
 import { HistoryChecker } from '../../../torture/checker/history-checker.js';
 import type { Operation } from '../../../torture/checker/operation.js';
 import { faultOfOperation } from '../../../torture/checker/operation-fields.js';
 import { judgeNaively } from './oracle.js';
-import { type Random, randomHistory } from './random-history.js';
+import { randomHistory } from './random-history.js';
 
 const runs = Number(process.env['CHECKER_RUNS'] ?? 1000);
 const firstSeed = Number(process.env['CHECKER_SEED'] ?? 1);
@@ -24,18 +25,6 @@ const SEEN_LEAST = Math.min(5, runs / FEW_RUNS);
 const OTHERS = ['replica-divergence', 'silent-repair-by-truncation', 'stuck', 'unbounded-retry'];
 const EXPECTED = Object.keys(ANOMALIES).filter((kind) => !OTHERS.includes(kind));
 const EXTRA_RUNS_MAX = 20_000;
-
-/** The Mulberry32 pseudo-random number generator. */
-function randomFrom(seed: number): Random {
-  let state = seed | 0;
-  const next = (): number => {
-    state = (state + 0x6d2b79f5) | 0;
-    let t = Math.imul(state ^ (state >>> 15), 1 | state);
-    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t;
-    return ((t ^ (t >>> 14)) >>> 0) / 2 ** 32;
-  };
-  return { below: (count) => Math.floor(next() * count), chance: (probability) => next() < probability };
-}
 
 /** Returns the checker's anomaly counts, keyed by `anomaly partition`. */
 function judge(history: readonly Operation[]): Record<string, number> {
@@ -58,7 +47,7 @@ test(`checker and oracle agree about ${runs} random histories from seed ${firstS
     seed < firstSeed + runs || (isRare() && seed < firstSeed + runs + EXTRA_RUNS_MAX);
     seed += 1
   ) {
-    const made = randomHistory(randomFrom(seed)).map((line) => JSON.parse(JSON.stringify(line)) as Operation);
+    const made = randomHistory(new Prng(seed)).map((line) => JSON.parse(JSON.stringify(line)) as Operation);
     const history = made.filter((line) => faultOfOperation(line) === undefined);
     const expected = judgeNaively(history);
     const found = judge(history);

@@ -3,13 +3,8 @@
  * faults and lookups. A few mutations then change numbers by one or two, or alter values, outcomes and records. Most results are
  * invalid, and the oracle says where.
  */
+import type { Prng } from '../../../harness/prng.js';
 import type { Operation, ReadRecord } from '../../../torture/checker/operation.js';
-
-export interface Random {
-  /** Returns an integer in [0, count). */
-  below(count: number): number;
-  chance(probability: number): boolean;
-}
 
 interface Log {
   readonly name: string;
@@ -20,7 +15,7 @@ interface Log {
 
 type Loose = Record<string, unknown> & { time: number; begin?: number };
 
-export function randomHistory(random: Random): Operation[] {
+export function randomHistory(random: Prng): Operation[] {
   const logs = ['p', 'q']
     .slice(0, 1 + random.below(2))
     .map((name): Log => ({ name, records: [], epoch: 1, positions: new Map() }));
@@ -67,7 +62,7 @@ export function randomHistory(random: Random): Operation[] {
 }
 
 /** A majority of the nodes stop at once, and may return one by one with slightly shorter logs. */
-function outage(random: Random, { name, records }: Log, began: number, lines: Loose[]): number {
+function outage(random: Prng, { name, records }: Log, began: number, lines: Loose[]): number {
   const nodes = random.chance(0.7) ? [1, 2, 3] : [2, 3];
   lines.push({
     op: 'fault',
@@ -92,8 +87,8 @@ function outage(random: Random, { name, records }: Log, began: number, lines: Lo
   return time;
 }
 
-function randomSettings(random: Random, partition: string): Operation {
-  const flush = (['sync', 'async', 'none'] as const)[random.below(3)]!;
+function randomSettings(random: Prng, partition: string): Operation {
+  const flush = random.pick(['sync', 'async', 'none']);
   return {
     op: 'partition',
     partition,
@@ -107,7 +102,7 @@ function randomSettings(random: Random, partition: string): Operation {
 }
 
 function randomOperation(
-  random: Random,
+  random: Prng,
   log: Log,
   number: number,
   time: number,
@@ -126,14 +121,14 @@ function randomOperation(
     case 2:
       return { op: 'epoch-end', epoch: log.epoch, offset: at };
     case 3:
-      return { op: 'delete-records', offset: random.below(3), outcome: ['ok', 'failed', 'unknown'][random.below(3)] };
+      return { op: 'delete-records', offset: random.below(3), outcome: random.pick(['ok', 'failed', 'unknown']) };
     case 4:
       return {
         op: 'end-transaction',
         partition: undefined,
         transaction: random.below(2),
         decision: random.chance(0.6) ? 'commit' : 'abort',
-        outcome: ['ok', 'failed', 'unknown'][random.below(3)],
+        outcome: random.pick(['ok', 'failed', 'unknown']),
       };
     case 5:
       return { op: 'fence', partition: undefined, producerId: 1, producerEpoch: 1 + random.below(2) };
@@ -159,27 +154,27 @@ function randomOperation(
     case 10:
       return { op: 'fault', partition: undefined, fault: 'sync-error', nodes: [1 + random.below(3)] };
     default: {
-      const fault = (['kill', 'power-cut', 'disk-lost', 'unclean-recovery', 'network'] as const)[random.below(5)]!;
+      const fault = random.pick(['kill', 'power-cut', 'disk-lost', 'unclean-recovery', 'network']);
       if (fault === 'unclean-recovery') return { op: 'fault', fault, offset: at };
       return { op: 'fault', partition: undefined, fault, nodes: [1, 2, 3].slice(random.below(3)) };
     }
   }
 }
 
-function randomGroupOperation(random: Random, { name }: Log, at: number): Record<string, unknown> {
+function randomGroupOperation(random: Prng, { name }: Log, at: number): Record<string, unknown> {
   const partition = random.chance(0.8) ? 'p' : name;
   if (random.chance(0.4)) return { op: 'fetch-offset', partition, group: 'g', offset: random.chance(0.2) ? null : at };
-  return { op: 'commit-offset', partition, group: 'g', offset: at, outcome: ['ok', 'ok', 'unknown'][random.below(3)] };
+  return { op: 'commit-offset', partition, group: 'g', offset: at, outcome: random.pick(['ok', 'ok', 'unknown']) };
 }
 
 function randomSend(
-  random: Random,
+  random: Prng,
   log: Log,
   number: number,
   time: number,
   lines: readonly Loose[],
 ): Record<string, unknown> {
-  const outcome = (['ok', 'ok', 'ok', 'ok', 'failed', 'unknown'] as const)[random.below(6)]!;
+  const outcome = random.pick(['ok', 'ok', 'ok', 'ok', 'failed', 'unknown']);
   const earlier = lines.filter((line) => line['op'] === 'send' && line['partition'] === log.name);
   const again = random.chance(0.2) ? earlier[random.below(Math.max(1, earlier.length))] : undefined;
   const values =
@@ -200,7 +195,7 @@ function randomSend(
     values,
     outcome,
     attempts,
-    acks: ['all', 'all', 1, 0][random.below(4)],
+    acks: random.pick(['all', 'all', 1, 0]),
     ...(isIdempotent && {
       producerId: 1,
       producerEpoch: identity['producerEpoch'] ?? 0,
@@ -215,7 +210,7 @@ function randomSend(
   };
 }
 
-function randomPoll(random: Random, log: Log): Record<string, unknown> {
+function randomPoll(random: Prng, log: Log): Record<string, unknown> {
   const consumer = random.below(2);
   const from = Math.min(log.positions.get(consumer) ?? random.below(2), log.records.length);
   const next = Math.min(log.records.length, from + 1 + random.below(5));
@@ -234,7 +229,7 @@ function randomPoll(random: Random, log: Log): Record<string, unknown> {
 }
 
 /** Mutates one line. The caller discards results that are no longer well-formed. */
-function plant(random: Random, lines: Loose[]): void {
+function plant(random: Prng, lines: Loose[]): void {
   const line = lines[random.below(lines.length)];
   if (line === undefined) return;
   const records = line['records'] as unknown[][] | undefined;

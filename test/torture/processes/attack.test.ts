@@ -1,27 +1,23 @@
 /** How a failed run on real processes ends. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { Cleanup } from '../../../harness/cleanup.js';
+import { expect, test, vi } from 'vitest';
 import { whyNoPowerCut } from '../../../harness/power/powered-disk.js';
 import { type AttackReport, attack } from '../../../torture/processes/attack.js';
 import type { NemesisName } from '../../../torture/processes/nemeses.js';
 import { planOf } from '../../../torture/processes/plan.js';
 import { ProcessCluster } from '../../../torture/processes/cluster/process-cluster.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
+import { cleanupOfTest, programOf } from './stand-in.js';
 
 const noDisks = await whyNoPowerCut();
 if (noDisks !== undefined) console.warn(`disks of their own skipped: ${noDisks}`);
 
 /** @param script the program that runs in place of each node */
 async function attackNodes(folder: string, script: string, nemesis: NemesisName): Promise<AttackReport> {
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
-  const program = join(folder, 'program.mjs');
-  writeFileSync(program, script);
   const plan = planOf(1, { level: 'power', strikes: 1, records: 1, nodes: 3, nemeses: [nemesis] });
-  return attack(plan, { folder, cleanup, program, onProgress: () => {} });
+  return attack(plan, { folder, cleanup: cleanupOfTest(), program: programOf(script), onProgress: () => {} });
 }
 
 test.skipIf(noDisks)('the data of a failed run is kept, even when each node had its own disk', async () => {

@@ -7,16 +7,10 @@ import { FrameType } from '../../../src/rpc/protocol.js';
 import { Prng } from '../../../harness/prng.js';
 import { FaultyNetwork, PROXY_HOST } from '../../../harness/cluster/faulty-network.js';
 
-interface Ground {
-  readonly network: FaultyNetwork;
-  /** The messages that node 1 received, with their senders' ids. */
-  readonly heard: unknown[];
-  connect(nodeId: number): Promise<Connection>;
-}
-
 /** Starts node 1 as an echo server behind the faulty network. */
-async function start(): Promise<Ground> {
+async function start() {
   const identity = { clusterId: 'test', nodeId: 1, directoryId: '01', incarnation: '1' };
+  /** The messages that node 1 received, with their senders' ids. */
   const heard: unknown[] = [];
   const listener = await Listener.open({
     host: '127.0.0.1',

@@ -1,17 +1,16 @@
 /** Which of a node's files the damage fault may touch, and that it changes one. */
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { damageFile, damageSealedFile, keepOldFile } from '../../../torture/processes/injection/file-damage.js';
 import { Prng } from '../../../harness/prng.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
 
 const FILES = ['t-0/000.log', 't-0/000.index', 't-0/010.log', 'checkpoint', 'journal/1.wal', 'directory-id'];
 const RUNS = 30;
 
 function node(): { readonly folder: string; readonly changed: () => string[] } {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const folder = temporaryDirectory();
   mkdirSync(join(folder, 't-0'));
   mkdirSync(join(folder, 'journal'));
   const contents = new Map(

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { Cleanup } from '../../../harness/cleanup.js';
+import { expect, test, vi } from 'vitest';
 import { ServerProcess } from '../../../harness/server-process.js';
 import { killAtCall } from '../../../torture/processes/injection/kill-at-call.js';
 import { slowSyncs, trace, whyNoTracer } from '../../../torture/processes/injection/tracer.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+import { cleanupOfTest, programOf } from './stand-in.js';
 
 const reason = await whyNoTracer();
 if (reason !== undefined) console.warn(`faults at system calls skipped: ${reason}`);
@@ -24,18 +24,9 @@ setInterval(() => {
 `;
 
 function nodeProcess(): ServerProcess {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  const cleanup = new Cleanup();
-  onTestFinished(async () => {
-    await cleanup.finish();
-    rmSync(folder, { recursive: true });
-  });
-  const program = join(folder, 'program.mjs');
-  writeFileSync(program, PROGRAM);
-  const node = new ServerProcess(
-    { name: 'node 1', command: process.execPath, args: [program, join(folder, 'file')], folder },
-    cleanup,
-  );
+  const folder = temporaryDirectory();
+  const args = [programOf(PROGRAM), join(folder, 'file')];
+  const node = new ServerProcess({ name: 'node 1', command: process.execPath, args, folder }, cleanupOfTest());
   node.start();
   return node;
 }

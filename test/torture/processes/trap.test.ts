@@ -1,9 +1,8 @@
 /** Crash traps stop a process at the requested crash point, and a real node reaches every named crash point. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { Cleanup } from '../../../harness/cleanup.js';
 import { ServerProcess } from '../../../harness/server-process.js';
 import { compiled } from '../../../harness/package-root.js';
 import { crashPoints, RECOVERY_POINTS } from '../../../src/crash-points.js';
@@ -16,25 +15,16 @@ import { POINT_NEMESES } from '../../../torture/processes/point-nemeses.js';
 import { Trap } from '../../../torture/processes/injection/trap.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { notAsked } from './real-cluster.js';
-
-function cleanupOfTest(): Cleanup {
-  const cleanup = new Cleanup();
-  onTestFinished(() => cleanup.finish());
-  return cleanup;
-}
+import { cleanupOfTest, programOf } from './stand-in.js';
 
 test('a process stops the nth time that it reaches its crash point', async () => {
   const folder = temporaryDirectory();
-  const program = join(folder, 'program.mjs');
-  writeFileSync(
-    program,
-    `
+  const program = programOf(`
 import { crashPoint } from '${pathToFileURL(compiled('src/crash-points.js'))}';
 for (const point of ['vote', 'roll', 'roll', 'vote', 'vote']) {
   console.log(point);
   crashPoint(point);
-}`,
-  );
+}`);
   const trap = new Trap(join(folder, 'a name with ?, & and #'));
   trap.set({ point: 'vote', nth: 2, afterMs: 0 });
   expect(trap.isSprung).toBe(false);

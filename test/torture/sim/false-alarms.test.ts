@@ -260,7 +260,6 @@ describe('false alarms of the watched core', () => {
 // Regression (sim 20350): a leader sent a batch that had just been corrupted. A real consumer refuses it, but the simulated one
 // trusted its header.
 describe('fetch of a corrupted batch', () => {
-  const LAST_OFFSET_DELTA_AT = 23;
   const ASKED_AGAIN = new Error('asked again');
 
   function consumerOfRot(): SimConsumer {

@@ -10,13 +10,7 @@ import { SimMachine } from '../../../torture/sim/sim-machine.js';
 import { SimNetwork } from '../../../torture/sim/sim-network.js';
 import { SimNode } from '../../../torture/sim/sim-node.js';
 
-interface LoneNode {
-  readonly node: SimNode;
-  readonly events: readonly string[];
-  runTo(simulatedMs: number): Promise<void>;
-}
-
-function loneNode(): LoneNode {
+function loneNode() {
   const loop = new EventLoop();
   const machine = new SimMachine(loop, 'n1', 1, new Prng(1));
   const network = new SimNetwork(loop, new Prng(2));

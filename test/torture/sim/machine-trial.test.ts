@@ -43,10 +43,10 @@ function trialOf(create: () => Sum, more: Partial<MachineTrial<Sum>> = {}): Mach
   };
 }
 
-async function failureOf(seeds: number, trial: MachineTrial<Sum>): Promise<SimulationError['run'] | undefined> {
+async function failureOf(seeds: number, create: () => Sum, more?: Partial<MachineTrial<Sum>>) {
   for (let seed = 1; seed <= seeds; seed++) {
     try {
-      await simulateMachine(seed, trial, SHORT);
+      await simulateMachine(seed, trialOf(create, more), SHORT);
     } catch (error) {
       return (error as SimulationError).run;
     }
@@ -80,7 +80,7 @@ test('a machine whose state depends on more than its log is detected', async () 
     machine.value = machines++;
     return machine;
   };
-  expect(await failureOf(3, trialOf(create))).toMatchObject({
+  expect(await failureOf(3, create)).toMatchObject({
     kind: 'correctness',
     message: expect.stringContaining('have applied the same log, and differ'),
   });
@@ -143,22 +143,14 @@ test('a machine that throws is detected, and a failed check reports its message'
       return super.apply(add);
     }
   }
-  expect(
-    await failureOf(
-      1,
-      trialOf(() => new Fragile()),
-    ),
-  ).toMatchObject({
+  expect(await failureOf(1, () => new Fragile())).toMatchObject({
     kind: 'crash',
     message: expect.stringMatching(/the machine of node \d has ended: .*too much/),
   });
   const check = ({ value }: Sum): void => {
     if (value > 50) throw new Error(`${value} is above 50`);
   };
-  const found = await failureOf(
-    1,
-    trialOf(() => new Sum(), { check }),
-  );
+  const found = await failureOf(1, () => new Sum(), { check });
   expect(found).toMatchObject({ kind: 'correctness', message: expect.stringContaining('is above 50') });
 });
 

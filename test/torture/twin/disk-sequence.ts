@@ -41,24 +41,13 @@ interface OpenJournal extends Pair<Journal> {
 }
 
 /** @throws Error with the calls that led to the difference */
-export function runDiskSequence(seed: number): Promise<DiskCoverage> {
+export function runDiskSequence(seed: number) {
   return runSequence(seed, new DiskSequence(seed));
-}
-
-/** Counts of what a sequence exercised. */
-export interface DiskCoverage {
-  readonly journalBytes: number;
-  readonly journalSyncs: number;
-  readonly fileRolls: number;
-  readonly recycledFiles: number;
-  readonly directFlushes: number;
-  readonly refusedCalls: number;
-  readonly failedJournals: number;
-  readonly reopenings: number;
 }
 
 class DiskSequence {
   readonly calls: string[] = [];
+  /** Counts of what the sequence exercised. */
   readonly coverage = {
     journalBytes: 0,
     journalSyncs: 0,
@@ -467,15 +456,13 @@ class DiskSequence {
     return difference(sizesOf(this.#root), this.#fileSystem.sizes());
   }
 
-  async #compare(what: string, run: (disk: Disk) => unknown): Promise<void> {
-    this.calls.push(what);
-    // Run both sides concurrently.
-    const [native, twin] = await Promise.all([outcome(() => run(this.#native)), outcome(() => run(this.#twin))]);
-    this.#check(native, twin);
+  #compare(what: string, run: (disk: Disk) => unknown): Promise<void> {
+    return this.#compareOn(what, { native: this.#native, twin: this.#twin }, run);
   }
 
   async #compareOn<T>(what: string, pair: Pair<T>, run: (each: T) => unknown): Promise<void> {
     this.calls.push(what);
+    // Run both sides concurrently.
     const [native, twin] = await Promise.all([outcome(() => run(pair.native)), outcome(() => run(pair.twin))]);
     this.#check(native, twin);
   }

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
+import { JOURNAL } from './twin-pair.js';
 
 /** Resolves when the simulated machine has finished all immediate work. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -15,19 +16,8 @@ test('a simulated journal waits for the space that a long append needs, and repo
   await disk.makeDirectory('journal');
   const said: unknown[] = [];
   const journal = disk.openJournal({
-    path: 'journal',
-    directoryId: Buffer.alloc(16, 7),
-    firstFileNumber: 1,
-    startLsn: 0,
-    previousChecksum: 0,
+    ...JOURNAL,
     fileBytes: 65_536,
-    maxGroupBytes: 1024 * 1024,
-    asyncMaxMs: 600_000,
-    asyncMaxBytes: 1024 * 1024,
-    directFlushBytes: 0,
-    relaxedDirectFlushBytes: 0,
-    directMarkMaxMs: 600_000,
-    spareFiles: [],
     onDurable: (ticket) => said.push(ticket),
     onFailure: (error) => said.push(error),
     onSpace: (space) => said.push(space),

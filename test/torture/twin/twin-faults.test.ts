@@ -13,7 +13,7 @@ import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import type { TwinOperation } from '../../../torture/twin/twin-process.js';
 import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
 import { fastDirectory, removeDirectory } from '../../temporary-directory.js';
-import { difference, filesOf, JournalWatch, outcome, settle, sizesOf } from './twin-pair.js';
+import { difference, filesOf, JOURNAL, JournalWatch, outcome, settle, sizesOf } from './twin-pair.js';
 
 interface Fault {
   readonly kind: FailingKind;
@@ -93,19 +93,8 @@ const STEPS: readonly (readonly [string, (side: Side) => unknown])[] = [
 
 function openJournal(side: Side): void {
   side.journal = side.disk.openJournal({
-    path: 'journal',
-    directoryId: Buffer.alloc(16, 7),
-    firstFileNumber: 1,
-    startLsn: 0,
-    previousChecksum: 0,
+    ...JOURNAL,
     fileBytes: 20_480,
-    maxGroupBytes: 1024 * 1024,
-    asyncMaxMs: 600_000,
-    asyncMaxBytes: 1024 * 1024,
-    directFlushBytes: 0,
-    relaxedDirectFlushBytes: 0,
-    directMarkMaxMs: 600_000,
-    spareFiles: [],
     onDurable: (ticket) => {
       side.said = `durable ${ticket}`;
     },

@@ -11,6 +11,22 @@ import { VarveError } from '../../../src/errors.js';
 /** This deadline only keeps a broken test from hanging. */
 const SETTLE_DEADLINE_MS = 20_000;
 
+/** The options of a new journal that runs no timer and flushes nothing directly. */
+export const JOURNAL = {
+  path: 'journal',
+  directoryId: Buffer.alloc(16, 7),
+  firstFileNumber: 1,
+  startLsn: 0,
+  previousChecksum: 0,
+  maxGroupBytes: 1024 * 1024,
+  asyncMaxMs: 600_000,
+  asyncMaxBytes: 1024 * 1024,
+  directFlushBytes: 0,
+  relaxedDirectFlushBytes: 0,
+  directMarkMaxMs: 600_000,
+  spareFiles: [],
+};
+
 export type Outcome = { readonly value: unknown } | { readonly code: string };
 
 /** The value of a call, or the code of its error. Errors other than VarveError fail the test. */
@@ -24,30 +40,19 @@ export async function outcome(run: () => unknown): Promise<Outcome> {
 }
 
 /** Content of a real directory in the form of `TwinFileSystem.files`. */
-export function filesOf(root: string): Map<string, Buffer> {
-  const found = new Map<string, Buffer>();
-  visit(root, '', (path, isDirectory) => {
-    found.set(isDirectory ? `${path}/` : path, isDirectory ? Buffer.alloc(0) : readFileSync(join(root, path)));
-  });
-  return found;
-}
+export const filesOf = (root: string) => list(root, Buffer.alloc(0), readFileSync);
 
 /** Sizes by path; −1 for directories. */
-export function sizesOf(root: string): Map<string, number> {
-  const found = new Map<string, number>();
-  visit(root, '', (path, isDirectory) => {
-    found.set(isDirectory ? `${path}/` : path, isDirectory ? -1 : statSync(join(root, path)).size);
-  });
-  return found;
-}
+export const sizesOf = (root: string) => list(root, -1, (file) => statSync(file).size);
 
-function visit(root: string, prefix: string, see: (path: string, isDirectory: boolean) => void): void {
+function list<T>(root: string, ofDirectory: T, ofFile: (file: string) => T, prefix = '', found = new Map<string, T>()) {
   const entries = readdirSync(join(root, prefix), { withFileTypes: true });
   for (const entry of entries.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const path = prefix === '' ? entry.name : `${prefix}/${entry.name}`;
-    see(path, entry.isDirectory());
-    if (entry.isDirectory()) visit(root, path, see);
+    const path = prefix + entry.name;
+    if (entry.isDirectory()) list(root, ofDirectory, ofFile, `${path}/`, found.set(`${path}/`, ofDirectory));
+    else found.set(path, ofFile(join(root, path)));
   }
+  return found;
 }
 
 /** Describes the first difference, or returns undefined if there is none. */
