@@ -1,5 +1,5 @@
 /** Bugs planted in the queue engine. The table has the form of store-mutants.mjs. */
-const model = { files: ['test/queue/shard.test.ts'], test: 'random commands' };
+const model = { files: ['test/queue/shard.test.ts'], test: 'random commands', env: { QUEUE_SEEDS: '5' } };
 const simulation = { workload: 'queues', seeds: [1, 8] };
 
 export const queueMutants = [
