@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { isatty } from 'node:tty';
 import { Command } from 'commander';
 import { definedLoginOf, loginOf } from '../declarations/apply.js';
 import { clientUrl, clientUrls } from '../declarations/client-urls.js';
@@ -151,7 +152,8 @@ async function runAgainst(
   const variables = Object.entries(urls).map(([name, url]) => [PROTOCOLS[name]!.variable, url]);
   const { child, exitCode } = await runCommand(words, Object.fromEntries(variables));
   // Do not forward SIGINT on a terminal: the child already gets Ctrl-C, and a second signal would abort its cleanup.
-  const hasTerminal = process.stdin.isTTY || process.stderr.isTTY;
+  // Using `process.stdin` would make a pipe non-blocking for the child too, whose reads would then fail.
+  const hasTerminal = isatty(0) || isatty(2);
   for (const signal of SIGNALS) if (signal !== 'SIGINT' || !hasTerminal) process.on(signal, () => child.kill(signal));
   try {
     return await Promise.race([exitCode, cluster.failed]);

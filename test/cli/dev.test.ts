@@ -123,7 +123,8 @@ test('records survive a killed node and SIGINT, the AMQP URL works for a declare
 test('a command finds what was declared and Kafka on every node, its exit code is passed on, and the folder is removed', async () => {
   const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
   const args = `--json --no-http --nodes 2 --port ${port} --kafka ${kafkaPorts[0]}`.split(' ');
-  const command = ['sh', '-c', 'echo "$AMQP_URL"; read -r code; exit "$code"'];
+  // The shell's second `read` fails if `varve dev` has made their common standard input non-blocking.
+  const command = ['sh', '-c', 'read -r _; echo "$AMQP_URL"; read -r code; exit "$code"'];
   const { child, line, output } = await startVarve(
     'dev',
     ...args,
@@ -134,6 +135,8 @@ test('a command finds what was declared and Kafka on every node, its exit code i
   const { kafka, urls, data } = JSON.parse(line);
   expect(urls.amqp).toMatch(/^amqp:\/\/app:p%40ss@[\d.:]+\/shop$/);
   await expectMailQueue(urls.amqp);
+  child.stdin.write('\n');
+  await expect.poll(() => output.stdout).toContain(`\n${urls.amqp}`);
 
   expect(kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
   const client = await RawClient.connect(kafkaPorts[1]!);
