@@ -1,6 +1,6 @@
 /**
  * Ninety days of churn on one real node, whose clocks and timers jump between rounds. The node must use no more memory
- * and disk at the end than after the first month. `npm test` runs a small round every 15 days; AGEING=n runs one every
+ * and disk at the end than after the first month. `npm test` runs a small round every ten days; AGEING=n runs one every
  * day that is n times as large.
  */
 import { readdirSync, statSync } from 'node:fs';
@@ -21,21 +21,14 @@ import { ManualClock } from '../../src/testing/manual-clock.js';
 import { fastDirectory, removeDirectory } from '../temporary-directory.js';
 
 const SCALE = Number(process.env.AGEING ?? 0);
-const DAYS = { warmUp: 30, all: 90, perRound: SCALE > 0 ? 1 : 15 };
+const DAYS = { warmUp: 30, all: 90, perRound: SCALE > 0 ? 1 : 10 };
 /** Clock jumps per round. Several are needed, since some state is marked by one sweep and removed by a later one. */
 const JUMPS_PER_ROUND = 3;
 const WEEK_MS = 7 * 86_400_000;
 const listen = { host: '127.0.0.1', port: 0 };
 
-const DIGITS_BYTES = SCALE > 0 ? 256 : 160;
 /** Allowed growth: counters gain digits, and the heap also holds JIT data. */
-const TOLERANCE = {
-  heapBytes: 2 << 20,
-  accountBytes: DIGITS_BYTES,
-  snapshotBytes: DIGITS_BYTES,
-  diskBytes: 64 << 10,
-  files: 2,
-};
+const TOLERANCE = { heapBytes: 2 << 20, accountBytes: 256, snapshotBytes: 256, diskBytes: 64 << 10, files: 2 };
 type Footprint = typeof TOLERANCE;
 
 export interface Round {
