@@ -16,6 +16,7 @@
  *     [start=3] [count=durable]                              2×3: a batch of 3 records; start: its log start; count: unlike the others
  *   start [2]                                                  starts one node, or all
  *   elect 1                                                    lets node 1 campaign and settles; one line of trace: what came of it
+ *   setup <command>                                            runs the command, and leaves its messages out of the trace
  *   tick 1 [n]                                                 n ticks
  *   deliver [1->2] [type]                                      the oldest matching message, or all of 1->2 with `all`
  *   duplicate 1->2                                             delivers the oldest message and keeps it
@@ -95,6 +96,7 @@ class ScriptCluster {
   #reads = 0;
 
   run(command: string): string[] {
+    if (command.startsWith('setup ')) return this.run(command.slice(6)).filter((line) => !/^(send|recv) /.test(line));
     this.#trace = [];
     const words = command.split(' ');
     const [name, ...rest] = words;
