@@ -53,7 +53,7 @@ async function checkRecords(log: Log, from: number): Promise<void> {
 }
 
 /** Three kills cover each flush mode and each backend, and six cover each pair of them. */
-const KILLS = Number(process.env['ALTERNATING_KILLS'] ?? sized(3, 12));
+const KILLS = sized(3, 12);
 const BACKENDS = ['native', 'portable'] as const;
 
 test('kill -9 loses nothing that was acknowledged, and each backend recovers what the other wrote', async () => {
