@@ -286,31 +286,31 @@ test('bad arguments are refused before they reach a log', async () => {
 
 test('filters find their messages deep in a backlog, on any node, and leave the others in place', async () => {
   const queue = await declare();
-  // A scan covers 512 messages.
-  await publish(queue, ...range(600));
-  const filterOf = (i: number) => (message: Message) => Number(`${message.body}`) % 300 === 299 - i;
+  // A scan covers 1,024 messages, so the first one finds no match.
+  await publish(queue, ...range(1100));
+  const filterOf = (i: number) => (message: Message) => [1039, 1099, 1199].includes(Number(`${message.body}`) + i);
   const consumers = await Promise.all(engines.map((on, i) => consume(queue, { filter: filterOf(i) }, on)));
-  await publish(queue, ...range(4).map((i) => `${899 - +i}`));
+  await publish(queue, ...range(4).map((i) => `${1199 - +i}`));
   for (const [i, { got, has }] of consumers.entries()) {
     await has(3);
-    expect(bodies(got)).toEqual([299, 599, 899].map((number) => `${number - i}`));
+    expect(bodies(got)).toEqual([1039, 1099, 1199].map((number) => `${number - i}`));
   }
   const { got, has } = consumers[0]!;
   await Promise.all([got[1]!.release(), got[0]!.requeue()]);
   await has(5);
   expect(got.slice(3).map(({ message, redeliveries }) => `${message.body}:${redeliveries}`)).toEqual([
-    '299:0',
-    '599:1',
+    '1039:0',
+    '1099:1',
   ]);
 
   const only = (body: string) => ({ filter: (message: Message) => `${message.body}` === body });
-  expect(await engine.get(queue, only('599'))).toBeUndefined();
-  await (await engine.get(queue, only('550')))!.delivery.ack();
+  expect(await engine.get(queue, only('1099'))).toBeUndefined();
+  await (await engine.get(queue, only('1050')))!.delivery.ack();
   const browsed: string[] = [];
   for await (const { message } of engines[3]!.browse(queue)) {
     if (browsed.push(`${message.body}`) === 1) await publish(queue, 'later');
   }
-  expect(browsed).toEqual([...range(600).filter((body) => body !== '550'), '899', '898', '897', '896']);
+  expect(browsed).toEqual([...range(1100).filter((body) => body !== '1050'), '1199', '1198', '1197', '1196']);
   await engine.delete(queue);
 });
 

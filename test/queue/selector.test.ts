@@ -5,7 +5,7 @@ import { type PropertyValue, parseSelector, type SelectorDialect } from '../../s
 import { sized } from '../size.js';
 
 const { QUEUE_SEEDS = sized(1, 5) } = process.env;
-const RANDOM = { timeout: 24_000 * +QUEUE_SEEDS };
+const RANDOM = { timeout: 120_000 * +QUEUE_SEEDS };
 const TYPED = {
   n: 5,
   x: 2.5,

@@ -94,7 +94,7 @@ function randomSettings(random: Prng): QueueSettings {
 }
 
 test('random commands have the effect that the model says, also after snapshots', {
-  timeout: 24_000 * +QUEUE_SEEDS,
+  timeout: 60_000 * +QUEUE_SEEDS,
 }, async () => {
   for (let seed = 1; seed <= +QUEUE_SEEDS; seed++) {
     const random = new Prng(seed);

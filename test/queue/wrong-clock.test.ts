@@ -13,8 +13,8 @@ test.each([-3_600_000, 3_600_000])(
       await cluster.sleep(20_000);
       for (const id of [1, 2]) cluster.sim(id).start();
       await cluster.until(() => cluster.engine(1));
-      const sentAt = cluster.now;
       await cluster.engine(1).publish([queue], { body: Buffer.from('later'), delayMs: 5000 });
+      const sentAt = cluster.now;
       let waitedMs = 0;
       await cluster.engine(1).consume(queue, { onDelivery: () => (waitedMs = cluster.now - sentAt) });
       cluster.sim(3).start();
