@@ -205,7 +205,8 @@ test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive th
     expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
   };
   const size = Math.min(NODES - 3, 3 * Math.floor((0.8 * NODES) / 3));
-  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...NO_QUEUES, rack: `r${id % 3}`, topics: [] }), {
+  const queues = process.env.SCALE_NODES ? {} : NO_QUEUES;
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...queues, rack: `r${id % 3}`, topics: [] }), {
     size,
     limitMs: 3_600_000,
   });

@@ -12,7 +12,8 @@ import { startCluster, until } from './harness.js';
 import { followerOf, onLeader } from './partition/partitions.js';
 
 const MIB = 2 ** 20;
-const MAX_BYTES = sized(5, 20) * MIB;
+/** Above the frame limit of 8 MiB that applies below feature level 5. */
+const MAX_BYTES = sized(10, 20) * MIB;
 const LARGE = { maxBatchBytes: MAX_BYTES, segmentBytes: MIB };
 const VALUE = 'large'.repeat(MAX_BYTES / 5 - 100);
 const digest = (value: string | Buffer | null | undefined): string => createHash('md5').update(value!).digest('hex');

@@ -5,7 +5,8 @@ import { sized } from '../../size.js';
 import { batchOf, eventually, simulateCluster, startCluster, until } from '../harness.js';
 import { code, denseCluster, followerOf, marker, onLeader, produced, readAll, transactional } from './partitions.js';
 
-const APPENDS = sized(200, 2000);
+/** More than the 1,024 requests that a client's connection may have in flight. */
+const APPENDS = sized(1100, 2000);
 /** Denies all client requests. In-process calls must still work, since they need no authorization. */
 const NO_CLIENTS = { authorize: () => false };
 
