@@ -52,17 +52,18 @@ async function checkRecords(log: Log, from: number): Promise<void> {
   }
 }
 
-/** Three kills cover each flush mode and each backend, and six cover each pair of them. */
+/** Three kills cover each flush mode and each backend, and twelve cover each mode with each writer and reader. */
 const KILLS = sized(3, 12);
-const BACKENDS = ['native', 'portable'] as const;
+const WRITERS = ['native', 'portable', 'native', 'portable'] as const;
+const READERS = ['portable', 'native', 'native', 'portable'] as const;
 
-test('kill -9 loses nothing that was acknowledged, and each backend recovers what the other wrote', async () => {
+test('kill -9 loses nothing that was acknowledged, whichever backend writes and whichever recovers', async () => {
   const path = temporaryDirectory();
   for (let kill = 0, end = 0; kill < KILLS; kill++) {
     const flush = (['sync', 'async', 'none'] as const)[kill % 3]!;
-    const { start, acknowledged } = await appendAndKill(path, flush, BACKENDS[kill % 2]!);
+    const { start, acknowledged } = await appendAndKill(path, flush, WRITERS[kill % 4]!);
     expect(start).toBe(end);
-    const store = await openStore(path, { disk: BACKENDS[(kill + 1) % 2], journalFileBytes: 2 ** 19 });
+    const store = await openStore(path, { disk: READERS[kill % 4], journalFileBytes: 2 ** 19 });
     const log = await store.openLog('t', 0, { flush });
     expect(log.recovery, `kill ${kill}, flush ${flush}`).toMatchObject({
       clean: false,

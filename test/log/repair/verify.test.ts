@@ -134,7 +134,8 @@ test('one verification finds damage in several places, which stays known after a
   change(logs[0]!, 70);
   change(logs[0]!, 3 * size + 70);
   change(logs[0]!, 4 * size + 70);
-  change(logs[2]!, 30 * size + 3000);
+  // No CRC covers the epoch.
+  change(logs[2]!, 30 * size + 15);
   const before = readFileSync(logs[0]!);
   let { store, log } = await open(path);
   const { damaged } = await log.verify();
