@@ -15,7 +15,8 @@ const users = { root: 'secret', nobody: 'secret', writer: 'secret', guesser: 'se
 const PUBLIC = ['GET /healthz', 'GET /readyz', 'GET /v1/session', 'POST /v1/login', 'POST /v1/logout'];
 const folder = sharedDirectory();
 const events: NodeEvent[] = [];
-const agent = new Agent({ keepAlive: true });
+// Only an agent with a timeout drops an idle connection before the server closes it.
+const agent = new Agent({ keepAlive: true, timeout: 120_000 });
 let cluster: TestCluster;
 let node: Node;
 let http: HttpListener;

@@ -3,7 +3,7 @@ import { constants, deflateSync } from 'node:zlib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Pacer } from '../../../src/main.js';
 import { sized } from '../../size.js';
-import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
+import { budgetUse, expectWithinBudget, extremes, seedSized, seeds } from '../shared/extremes.js';
 import { queue, topic } from './openwire-client.js';
 import { sharedBroker } from './shared-broker.js';
 
@@ -29,9 +29,9 @@ function watchEngine() {
     return publish(queues, message);
   });
   onTestFinished(() => spy.mockRestore());
-  return () => {
+  return (maxCopies = 2 * Pacer.SLICE_STEPS) => {
     expect(peak.copies).toBeGreaterThan(0);
-    expect(peak.copies).toBeLessThanOrEqual(2 * Pacer.SLICE_STEPS);
+    expect(peak.copies).toBeLessThanOrEqual(maxCopies);
     expect(peak.bytes).toBeLessThanOrEqual(48 * MIB);
   };
 }
@@ -44,7 +44,7 @@ function requestsOf(seed: number) {
   const properties = () => ({
     ...Object.fromEntries(repeats(900, (i) => [`n${i}`, 1])),
     p: 'a'.repeat(count(4000)),
-    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(sized(100, 1000)) }]),
+    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(seedSized(100, 1000)) }]),
   });
   return { ...random, selector, properties };
 }
@@ -54,7 +54,7 @@ test.each(seeds(1))('extreme STOMP requests are handled in paced steps, seed %d'
   const expectPaced = watchEngine();
   const [producer, subscriber] = [await broker.stomp(), await broker.stomp()];
   const names = (last = '') => repeats(100, (i) => `/${i % 2 ? 'queue' : 'topic'}/s${seed}.${i % 8}${last}`).join();
-  const subscriptions = count(sized(8, 30));
+  const subscriptions = count(seedSized(8, 30));
   for (let id = 0; id < subscriptions; id++) {
     const headers = {
       id,
@@ -120,6 +120,14 @@ test.each(seeds(1))('extreme OpenWire requests are handled in paced steps, seed 
   for (const { socket } of [producer, subscriber]) socket.destroy();
   await expectWithinBudget(broker.node, 'openwire');
   expectPaced();
+});
+
+test('the repetitions of a scheduled message reach the engine over several turns of the event loop', async () => {
+  const expectPaced = watchEngine();
+  const headers = { destination: 'paced', AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: 1000 };
+  expect((await (await broker.stomp()).ask('SEND', { ...headers, p: 'a'.repeat(4000) })).command).toBe('RECEIPT');
+  // With this header, each of the 1,001 copies costs more than 30 steps.
+  expectPaced((2 * Pacer.SLICE_STEPS) / 30);
 });
 
 test('the limit on scheduled repetitions applies to all parts of a composite destination together', async () => {

@@ -9,6 +9,7 @@ import type { NodeEvent } from '../../../src/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 import { until } from '../../cluster/harness.js';
 import { hurriedClock } from '../amqp/hurried.js';
+import { withPatientNodes } from '../shared/patient-nodes.js';
 
 const MIB = 2 ** 20;
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600_000 } };
@@ -30,6 +31,7 @@ async function setUp(begin = startPlain, options = {}) {
   const broker = await begin({ authenticationTimeoutMs: 600_000, onEvent: (each) => events.push(each), ...options });
   onTestFinished(() => broker.close());
   onTestFinished(() => void vi.restoreAllMocks());
+  expect(broker.node.cluster.view.featureLevel).toBeGreaterThanOrEqual(6);
   const open = async (fields = {}, node = 0): Promise<RawMqtt> => {
     const client = await RawMqtt.open(broker.brokers[node], fields);
     onTestFinished(() => void client.socket.destroy());
@@ -50,7 +52,7 @@ async function setUp(begin = startPlain, options = {}) {
 
 describe('QoS 0 for a session that ends with its connection', () => {
   test('goes from memory to every node, in order and at any size, while one node is frozen too', async () => {
-    const { broker, open, subscriber, exchanges } = await setUp(startMqtt, { nodes: 3 });
+    const { broker, open, subscriber, exchanges } = await withPatientNodes(() => setUp(startMqtt, { nodes: 3 }));
     const [local, remote] = await Promise.all([0, 1].map((node) => subscriber('a/#', 0, {}, node)));
     await remote.subscribe('a/stored');
     const [publisher, store] = [await open(), vi.spyOn(exchanges.engine, 'publish')];

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import { until } from '../../cluster/harness.js';
+import { withPatientNodes } from '../shared/patient-nodes.js';
 import { messagesIn, propertiesText, sendFields, TestClient } from './client.js';
 
 let broker: EmbeddedRocketmq;
@@ -10,7 +11,7 @@ const connectAll = () => [1, 2, 3].map((node) => new TestClient(portOf(node))) a
 
 beforeAll(async () => {
   const topics = ['orders', 'keyed', 'requests'].map((name) => ({ name, partitions: name === 'requests' ? 1 : 3 }));
-  broker = await startRocketmq({ nodes: 3, topics });
+  broker = await withPatientNodes(() => startRocketmq({ nodes: 3, topics }));
 });
 afterAll(() => broker.close());
 
