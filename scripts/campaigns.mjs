@@ -14,13 +14,13 @@ import { Command } from 'commander';
 import { WORKLOADS } from '../dist/torture/brokers/workloads.js';
 
 const torture = 'node dist/src/cli/main.js torture';
-const vitest = 'npx vitest run --testTimeout=0';
+const vitest = 'FULL_SIZE=1 npx vitest run --testTimeout=0';
 const randomSeed = Math.floor(Math.random() * 2 ** 31);
 
 const CAMPAIGNS = {
   'full-size': {
     about: 'the tests of `npm test` with their large sizes and counts',
-    commands: [`FULL_SIZE=1 ${vitest} --project 'product*'`],
+    commands: [`${vitest} --project 'product*'`],
   },
   properties: {
     about: 'property tests and models with a new seed and more cases',
