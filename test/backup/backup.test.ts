@@ -1,7 +1,7 @@
 // Backups of a running cluster, their verification, and restores as a new cluster.
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { fileOf } from '../../src/backup/manifest.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { BatchBuilder, createBackup, restoreBackup, VarveError, verifyBackup } from '../../src/main.js';
@@ -247,8 +247,10 @@ describe('changes during the backup', () => {
     await write('committed', 1, 1);
     await partition.endTransaction({ ...producer, coordinatorEpoch: 0, result: 'commit' });
     const { log } = original.replicas()[0]!;
-    beforeRead('events', () => log.compact().then(() => log.compact()), baseOffset);
+    const compact = vi.fn(() => log.compact().then(() => log.compact()));
+    beforeRead('events', compact, baseOffset);
     const restored = await restore((await backUp(original)).directory);
+    expect(compact).toHaveBeenCalledOnce();
     expect((await consume(restored.node(1), 'events')).map(({ key }) => key)).toEqual(['plain', 'committed']);
   });
 
