@@ -21,8 +21,8 @@ export function placeOf(qualified: string): { vhost: string; name: string } | un
 }
 
 /**
- * The name in ACLs of the ActiveMQ virtual topic whose messages a queue receives. A pattern ends at its first wildcard, so that
- * later segments cannot make it match a narrower right.
+ * Returns the ACL resource name of the ActiveMQ virtual topic that feeds a consumer queue. A queue name with a wildcard, such as
+ * `Consumer.a.VirtualTopic.*.eu`, gives `VirtualTopic.>`, so the client needs a right on every topic that it might match.
  */
 export function virtualTopicResource(queue: string): string | undefined {
   const match = /^Consumer\.(?:>|[^.]+\.(?:>|(?:VirtualTopic|\*)\.(.+)))$/s.exec(queue);

@@ -79,7 +79,7 @@ export class JournalWriter {
   #awaitedTicket = 0;
   /** The ticket of the oldest sync request that is not durable yet. Later requests do not postpone it. */
   #dueTicket = 0;
-  /** The current range of `#taken` records, with the logs to flush directly in it. Stale once `#takenNext` reaches the range's end. */
+  /** The cached decision for the next records to commit: which of their logs bypass the journal and fsync their segments. */
   #nextRun: DirectRun = NO_RUN;
   /** Records up to this ticket are excluded from further direct flushes. */
   #journalTicket = 0;

@@ -70,7 +70,7 @@ test('reads share one ArrayBuffer across a segment that outgrew its first MiB, a
   expect(early!.equals(first!)).toBe(true);
 });
 
-test('the buffer behind a view grows with the segment, since V8 counts its length towards a garbage collection', async () => {
+test('zero-copy reads of a growing segment share a few buffers, each at most six times as large as the data', async () => {
   const store = await openTemporary();
   const log = await store.openLog('t', 0, { flush: 'none' });
   const batch = encodedBatch(BATCH_BYTES);
