@@ -3,7 +3,7 @@ import { constants, deflateSync } from 'node:zlib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Pacer } from '../../../src/main.js';
 import { sized } from '../../size.js';
-import { budgetUse, expectWithinBudget, extremes, seedSized, seeds } from '../shared/extremes.js';
+import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
 import { queue, topic } from './openwire-client.js';
 import { sharedBroker } from './shared-broker.js';
 
@@ -44,7 +44,7 @@ function requestsOf(seed: number) {
   const properties = () => ({
     ...Object.fromEntries(repeats(900, (i) => [`n${i}`, 1])),
     p: 'a'.repeat(count(4000)),
-    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(seedSized(100, 1000)) }]),
+    ...pick([{}, { AMQ_SCHEDULED_DELAY: 3_600_000, AMQ_SCHEDULED_REPEAT: count(sized(100, 1000)) }]),
   });
   return { ...random, selector, properties };
 }
@@ -54,7 +54,7 @@ test.each(seeds(1))('extreme STOMP requests are handled in paced steps, seed %d'
   const expectPaced = watchEngine();
   const [producer, subscriber] = [await broker.stomp(), await broker.stomp()];
   const names = (last = '') => repeats(100, (i) => `/${i % 2 ? 'queue' : 'topic'}/s${seed}.${i % 8}${last}`).join();
-  const subscriptions = count(seedSized(8, 30));
+  const subscriptions = count(sized(8, 30));
   for (let id = 0; id < subscriptions; id++) {
     const headers = {
       id,

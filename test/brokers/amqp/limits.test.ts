@@ -12,7 +12,7 @@ import { publish } from '../../clients/amqp/amqplib/session.mjs';
 import { body, header, method } from '../../clients/amqp/raw-client.mjs';
 import { type TestCluster, until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
-import { budgetUse, expectWithinBudget, extremes, seedSized, seeds } from '../shared/extremes.js';
+import { budgetUse, expectWithinBudget, extremes, seeds } from '../shared/extremes.js';
 import { hurriedClock } from './hurried.js';
 import { serveOn } from './serve.js';
 
@@ -25,7 +25,7 @@ let node: Node;
 let engine: QueueEngine;
 
 beforeAll(async () => {
-  cluster = await start(1, { machines: queueMachines({ sessionTimeoutMs: 120_000 }), queueShards: seedSized(1, 4) });
+  cluster = await start(1, { machines: queueMachines({ sessionTimeoutMs: 120_000 }), queueShards: sized(1, 4) });
   node = cluster.node(1);
   engine = await openQueues(node);
 });

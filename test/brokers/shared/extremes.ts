@@ -3,16 +3,11 @@ import { expect, vi } from 'vitest';
 import { randomFrom } from '../../../harness/statistics.js';
 import { MAX_REQUEST_BYTES, MAX_REQUEST_STEPS } from '../../../src/brokers/shared/request-budget.js';
 import { type Node, Pacer } from '../../../src/main.js';
-import { sized } from '../../size.js';
 
 /** Returns the seeds from 1 to `count`, or to `VARVE_EXTREME_SEEDS`. */
 export function seeds(count: number): number[] {
   return Array.from({ length: Number(process.env['VARVE_EXTREME_SEEDS'] ?? count) }, (_, i) => i + 1);
 }
-
-/** Like `sized`, but the campaign with `VARVE_EXTREME_SEEDS` also gets the full size. */
-export const seedSized = (small: number, full: number): number =>
-  process.env['VARVE_EXTREME_SEEDS'] === undefined ? sized(small, full) : full;
 
 export function extremes(seed: number) {
   const random = randomFrom(seed);

@@ -20,7 +20,7 @@ import { mergeRepeats } from '../../../../src/brokers/kafka/protocol/repeats.js'
 import { Writer } from '../../../../src/brokers/kafka/protocol/writer.js';
 import { Pacer } from '../../../../src/main.js';
 import { sized } from '../../../size.js';
-import { budgetUse, expectWithinBudget, extremes, seedSized, seeds } from '../../shared/extremes.js';
+import { budgetUse, expectWithinBudget, extremes, seeds } from '../../shared/extremes.js';
 import { membersOf } from '../groups/members.js';
 import { APIS } from '../protocol/tables.js';
 import { until, useKafka } from '../support/cluster.js';
@@ -141,7 +141,7 @@ test.each(seeds(sized(1, 2)))('extreme requests of every API stay within their b
     const path = pick(arrayPaths(api.request, version)) ?? '';
     // Unusual values are large, so they get small counts. A few of the largest counts suffice to find quadratic costs.
     const hasOddValues = random() < 0.3;
-    const count = countUpTo(hasOddValues ? 40 : pick([1, 1, 1, 10]) * seedSized(1000, 3000));
+    const count = countUpTo(hasOddValues ? 40 : pick([1, 1, 1, 10]) * sized(1000, 3000));
     const odd = (type: string) => (hasOddValues && random() < 0.3 ? pick(ODD[type] ?? []) : undefined);
     const extreme = { path, count, distinct: pick([1, 3, count]), odd };
     const compresses = api === Produce && count < 500;
