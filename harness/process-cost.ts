@@ -1,5 +1,5 @@
 /** Reads a process's resource usage from Linux's /proc. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 
 /** USER_HZ is 100 on every architecture that Node.js supports. */
 const SECONDS_PER_TICK = 0.01;
@@ -20,6 +20,24 @@ export function stolenMs(): number {
   } catch {
     return 0;
   }
+}
+
+/**
+ * Returns a function that gives the share of all cores' time that was idle since this call, waiting for I/O included; undefined
+ * if the OS does not report it.
+ */
+export function idleMeter(): () => number | undefined {
+  const read = (): { idle: number; all: number } => {
+    const stat = existsSync('/proc/stat') ? readFileSync('/proc/stat', 'latin1') : '';
+    // The fields are user, nice, system, idle, iowait, irq, softirq and steal.
+    const ticks = stat.split(/\s+/, 9).slice(1).map(Number);
+    return { idle: (ticks[3] ?? 0) + (ticks[4] ?? 0), all: ticks.reduce((sum, one) => sum + one, 0) };
+  };
+  const before = read();
+  return () => {
+    const { idle, all } = read();
+    return all > before.all ? (idle - before.idle) / (all - before.all) : undefined;
+  };
 }
 
 export function threadsOf(pid: number): number[] {

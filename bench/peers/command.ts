@@ -106,6 +106,7 @@ Servers and clients are kept in $VARVE_PEERS_DIR (default: ~/.cache/varve/peers)
   $ varve bench peers                           all that are installed; about 20 minutes
   $ varve bench peers nats redis --size 1k      two of them
   $ varve bench peers --table                   Varve ÷ Kafka under sustained load; 27 minutes
+  $ varve bench peers --table keyed             Varve ÷ Kafka with small batches; 18 minutes
   $ varve bench peers --table main              Varve ÷ Kafka, producing and consuming
   $ varve bench peers --faults all              speed and loss; as root for power cuts; 15 minutes
 
@@ -190,7 +191,9 @@ function tableRows(command: Command, flags: PeersFlags): TableRow[] | undefined 
           ...(isGiven('seconds') && { seconds: seconds('--seconds', flags.seconds, 0.05, 3600) }),
         });
   const stray = ['partitions', 'rate'].find(isGiven);
-  if (stray === undefined || rows?.some(({ work }) => work.sustained)) return rows;
+  if (stray === undefined || rows?.some(({ work }) => work.sustained && !work.clients)) return rows;
+  if (rows?.some(({ work }) => work.clients))
+    throw new VarveError('INVALID_CONFIG', `--${stray} does not apply to the keyed load`);
   throw new VarveError('INVALID_CONFIG', `--${stray} needs a sustained load, such as --table sustained`);
 }
 

@@ -1,6 +1,6 @@
 /** One measurement of any system: its rate and latency, and what its servers and its client used. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { cpuMeter, memoryBytes } from '../../harness/process-cost.js';
+import { cpuMeter, idleMeter, memoryBytes } from '../../harness/process-cost.js';
 import { VarveError } from '../../src/errors.js';
 import {
   loadEvents,
@@ -39,8 +39,9 @@ export async function measureLoad(
   await delay(warmUpSeconds * 1000);
   const serverPids = (): number[] => processes().flatMap((pids) => pids.filter((pid) => pid !== clientPid));
   const [serverMeter, clientMeter] = [cpuMeter(serverPids), cpuMeter(() => [clientPid])];
+  const machineMeter = idleMeter();
   const measured = await load.measure(seconds * 1000);
-  const [clientCores, serverCores] = [clientMeter(), serverMeter()];
+  const [clientCores, serverCores, idleShare] = [clientMeter(), serverMeter(), machineMeter()];
   const nodeBytes = Math.max(0, ...serverPids().map((pid) => memoryBytes(pid)));
   const { acknowledged, latency } = await load.stop();
   const recordsPerSecond = measured.records / measured.seconds;
@@ -48,6 +49,7 @@ export async function measureLoad(
     recordsPerSecond,
     ...latency,
     ...(serverCores !== undefined && { serverCpuUs: (1e6 * serverCores) / recordsPerSecond }),
+    ...(idleShare !== undefined && { idlePercent: 100 * idleShare }),
     ...(nodeBytes > 0 && { nodeBytes }),
     ...(clientCores !== undefined && { clientCpuUs: (1e6 * clientCores) / recordsPerSecond }),
   };

@@ -55,6 +55,7 @@ export function medians(rounds: readonly Figures[]) {
       median(field, milliseconds),
     ),
     device: median('deviceBytesPerByte', ratio),
+    idle: median('idlePercent', (percent) => percent.toFixed(0)),
     server: median('serverCpuUs', microseconds),
     client: median('clientCpuUs', microseconds),
   };

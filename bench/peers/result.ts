@@ -36,6 +36,8 @@ export interface Figures extends LatencyMs, Partial<TailFigures> {
   readonly serverCpuUs?: number;
   /** CPU time per record of the process that sends the records. */
   readonly clientCpuUs?: number;
+  /** The share of the machine's CPU time that was idle, in percent. Absent where the OS does not report it. */
+  readonly idlePercent?: number;
   /** Resident memory of the largest server process, without mapped files. Absent whenever `serverCpuUs` is absent. */
   readonly nodeBytes?: number;
 }

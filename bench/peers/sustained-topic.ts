@@ -10,6 +10,8 @@ import { type Entry, optionsOf, type Work } from './table-rows.js';
 const MIB = 2 ** 20;
 const REPLICAS = 3;
 const WARM_UP_SECONDS = 1;
+/** Many new producers take longer to clear the backlog of their start. */
+const KEYED_WARM_UP_SECONDS = 3;
 /** The retention time is longer than either system delays writing a segment, so that nothing is deleted before it has reached the device. */
 const RETAINED_SECONDS = 10;
 /** The rate, in records per second, that is assumed when sizing the retention of a load without a fixed rate. */
@@ -20,6 +22,7 @@ export class SustainedTopic {
   readonly #subject: ReturnType<BrokerSession['subject']>;
   readonly #shape: Parameters<DriverLog['start']>[0];
   readonly #offered: Pick<Figures, 'offeredPerSecond'>;
+  readonly #warmUpSeconds: number;
   #log: DriverLog | undefined;
   #acknowledged = 0;
 
@@ -34,6 +37,7 @@ export class SustainedTopic {
     };
     this.#subject = session.subject({ name, options });
     this.#offered = rate === undefined ? {} : { offeredPerSecond: rate };
+    this.#warmUpSeconds = work.clients ? KEYED_WARM_UP_SECONDS : WARM_UP_SECONDS;
     this.#shape = { producers: 1, window, tail: 1, ...(rate && { rate }) };
   }
 
@@ -47,7 +51,7 @@ export class SustainedTopic {
     const before = written();
     const load = await this.#log.start(this.#shape, source);
     const { figures, acknowledged } = await measureLoad(this.#subject, load, {
-      warmUpSeconds: WARM_UP_SECONDS,
+      warmUpSeconds: this.#warmUpSeconds,
       seconds,
     });
     await syncFileSystem(folder);

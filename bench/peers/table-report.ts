@@ -48,12 +48,12 @@ function ratioCells(result: TableResult, rows: readonly TableRow[]): Cells {
 function detailCells({ works }: TableResult, rows: readonly TableRow[]): Cells {
   const head = ['', 'records/s', 'p50 ms', 'p99 ms', 'server µs', 'client µs', 'node MiB'];
   const isSustained = rows.some(({ work }) => work.sustained);
-  if (isSustained) head.push('e2e p50', 'e2e p99', 'e2e p99.9', 'device');
+  if (isSustained) head.push('e2e p50', 'e2e p99', 'e2e p99.9', 'device', 'idle %');
   const lines = [...entriesByWork(rows)].flatMap(([work, entries]) => [
     [work.name, ...head.slice(1).fill('')],
     ...entries.map(({ name }) => {
       const rounds = works[work.name]![name]!.filter(({ recordsPerSecond }) => recordsPerSecond > 0);
-      const { rate, p50, p99, server, client, endToEnd, device } = medians(rounds);
+      const { rate, p50, p99, server, client, endToEnd, device, idle } = medians(rounds);
       return [
         `  ${name}`,
         rate,
@@ -61,7 +61,7 @@ function detailCells({ works }: TableResult, rows: readonly TableRow[]): Cells {
         server,
         client,
         memory(rounds),
-        ...(isSustained ? [...endToEnd, device] : []),
+        ...(isSustained ? [...endToEnd, device, idle] : []),
       ];
     }),
   ]);
@@ -96,6 +96,7 @@ function loadNotes({ works, burstSeconds }: TableResult, rows: readonly TableRow
     `${kind}: ${rounds} × ${seconds} s on one topic for each system, with retention and a consumer.`,
     'p50, p99: until the acknowledgement. e2e: until the consumer has the record, in ms.',
     'device: bytes written to the disk for each byte of record values on each replica.',
+    "idle %: the share of the machine's CPU time that no process used.",
     ...doubts,
     ...bursts,
   ];

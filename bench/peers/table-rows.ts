@@ -58,9 +58,11 @@ export interface Work {
    */
   readonly rate?: number | 'half';
   /** The measurement that a ratio compares. */
-  readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms' | 'endToEndP99Ms';
+  readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms' | 'endToEndP50Ms' | 'endToEndP99Ms' | 'serverCpuUs';
   /** Makes the load sustained: one topic with retention across rounds, a tailing consumer, and the Java client only. */
   readonly sustained?: { readonly rounds: number; readonly seconds: number };
+  /** Makes a sustained load keyed: this many producers with default batching share the records and the window. */
+  readonly clients?: number;
 }
 
 export interface TableRow {
@@ -129,11 +131,33 @@ function sustainedRows({ partitions: counts, rates, ...sustained }: SustainedOpt
   });
 }
 
+const KEYED = { clients: 20, partitions: 100, window: 20_000 };
+const KEYED_RATE = 4000;
+const KEYED_FIGURES = [
+  ['endToEndP50Ms', 'end-to-end p50'],
+  ['endToEndP99Ms', 'end-to-end p99'],
+  ['serverCpuUs', 'server CPU'],
+] as const;
+
+/** Each producer writes to every partition, as it does with keys, so a batch holds few records. */
+function keyedRows({ rounds, seconds }: SustainedOptions): TableRow[] {
+  const work = { ...KEYED, sustained: { rounds, seconds } };
+  const full = row('keyed-full', 'keyed, full rate', work);
+  const paced = row('keyed-rate', `keyed, ${KEYED_RATE.toLocaleString('en-US')} a second`, {
+    ...work,
+    rate: KEYED_RATE,
+  });
+  const costs = (one: TableRow): TableRow[] =>
+    KEYED_FIGURES.map(([figure, name]) => ({ ...one, figure, title: `${one.title}: ${name}` }));
+  return [...costs(paced), { ...full, title: `${full.title}: records/s` }, ...costs(full)];
+}
+
 export const ROW_NAMES = [
   'all',
   'main',
-  ...new Set([...BURSTS, ...sustainedRows(SUSTAINED_DEFAULTS)].map(({ id }) => id)),
+  ...new Set([...BURSTS, ...sustainedRows(SUSTAINED_DEFAULTS), ...keyedRows(SUSTAINED_DEFAULTS)].map(({ id }) => id)),
   'sustained',
+  'keyed',
 ];
 
 /** @param names row names from ROW_NAMES @throws VarveError INVALID_CONFIG */
@@ -142,16 +166,19 @@ export function rowsNamed(names: readonly string[], options = SUSTAINED_DEFAULTS
   if (unknown !== undefined) {
     throw new VarveError('INVALID_CONFIG', `--table: there is no row "${unknown}"; there are ${ROW_NAMES.join(', ')}`);
   }
-  const namesOf = (one: TableRow) => ['all', one.id, MAIN.includes(one) && 'main', one.work.sustained && 'sustained'];
-  return [...sustainedRows(options), ...BURSTS].filter((one) => names.some((name) => namesOf(one).includes(name)));
+  const groupOf = ({ clients, sustained }: Work) => (clients ? 'keyed' : sustained && 'sustained');
+  const namesOf = (one: TableRow) => ['all', one.id, MAIN.includes(one) && 'main', groupOf(one.work)];
+  return [...sustainedRows(options), ...keyedRows(options), ...BURSTS].filter((one) =>
+    names.some((name) => namesOf(one).includes(name)),
+  );
 }
 
 /**
- * The table columns that apply to a row. Consumer rows and sustained fixed-rate rows omit Kafka with fsync. Rows about one client call
- * use only Varve's client, and sustained rows only the Java client.
+ * The table columns that apply to a row. Consumer rows, keyed rows and sustained fixed-rate rows omit Kafka with fsync. Rows about one
+ * client call use only Varve's client, and sustained rows only the Java client.
  */
 export function columnsOf({ work, call }: TableRow): Column[] {
-  const hasKafkaSync = !work.consumes && !(work.sustained && work.rate);
+  const hasKafkaSync = !work.consumes && !work.clients && !(work.sustained && work.rate);
   const only = (call && 'varve') ?? (work.sustained && 'listener');
   return COLUMNS.filter(
     ({ varve, kafka }) => (hasKafkaSync || kafka !== KAFKA_SYNC) && varve.system === (only ?? varve.system),
@@ -162,12 +189,13 @@ export function columnsOf({ work, call }: TableRow): Column[] {
 const CLIENT_DEFAULTS = { 'batch.size': 16_384, 'linger.ms': 5, 'max.in.flight.requests.per.connection': 5 };
 
 /** Options for the driver's `create`. */
-export function optionsOf({ partitions, sustained, rate }: Work, setup: Setup): Fields {
-  const hasDefaults = sustained !== undefined && typeof rate === 'number';
+export function optionsOf({ partitions, sustained, rate, clients }: Work, setup: Setup): Fields {
+  const hasDefaults = clients !== undefined || (sustained !== undefined && typeof rate === 'number');
   return {
     ...setup.options,
     ...(partitions === 1 && setup.forOnePartition),
     ...(hasDefaults && CLIENT_DEFAULTS),
+    ...(clients && { clients }),
     partitions,
   };
 }

@@ -175,7 +175,7 @@ export class TableRun {
       settle: () => this.#settle(),
     });
     for (const log of [...filled.values(), ...topics.values()]) await log.remove();
-    if (sustained && rate === undefined) {
+    if (sustained && !work.clients && rate === undefined) {
       this.#kafkaRates.set(work.partitions, median(found[KAFKA.name]!.map(({ recordsPerSecond }) => recordsPerSecond)));
     }
     return found;

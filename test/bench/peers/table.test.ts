@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { DriverProcess, type Fields } from '../../../bench/peers/driver-process.js';
 import { tableMarkdown } from '../../../bench/peers/table-report.js';
-import { entriesByWork, rowsNamed } from '../../../bench/peers/table-rows.js';
+import { entriesByWork, optionsOf, rowsNamed } from '../../../bench/peers/table-rows.js';
 import type { Figures } from '../../../bench/peers/result.js';
 import type { TableResult } from '../../../bench/peers/table-run.js';
 import { compiled } from '../../../harness/package-root.js';
@@ -70,6 +70,38 @@ test('the table of a sustained load flags a missed rate and idle retention, and 
   expect(text(30).match(/.*rate was not reached/g)).toEqual([expect.stringContaining('Java client:')]);
   expect(text(30)).not.toContain('burst');
   expect(text(29)).toContain('A burst, not a sustained load');
+});
+
+test('the keyed load gives both systems 20 default producers on 100 partitions, and is no part of "sustained"', () => {
+  const plan = [...entriesByWork(rowsNamed(['keyed']))].flatMap(([work, entries]) =>
+    entries.map(({ name, setup }) => [work.rate, name, optionsOf(work, setup)]),
+  );
+  const options = {
+    ...{ clients: 20, partitions: 100, replicas: 3, 'min.insync.replicas': 2 },
+    ...{ 'batch.size': 16_384, 'linger.ms': 5, 'max.in.flight.requests.per.connection': 5 },
+  };
+  expect(plan).toEqual([
+    [4000, 'Varve, fsync, Java client', options],
+    [4000, 'Kafka', options],
+    [undefined, 'Varve, fsync, Java client', options],
+    [undefined, 'Kafka', options],
+  ]);
+  expect(rowsNamed(['sustained']).filter(({ work }) => work.clients)).toEqual([]);
+});
+
+test('the keyed table compares the rate, the end-to-end latencies and the server CPU, and shows the idle CPU', () => {
+  const varve = { recordsPerSecond: 300, endToEndP50Ms: 2, endToEndP99Ms: 10, serverCpuUs: 80, idlePercent: 35.2 };
+  const kafka = { recordsPerSecond: 200, endToEndP50Ms: 8, endToEndP99Ms: 5, serverCpuUs: 240 };
+  const works = { 'keyed, full rate': { 'Varve, fsync, Java client': [varve], Kafka: [kafka] } };
+  const result = { works, environment: { loadAverage: 0, cores: 2 }, versions: {} } as unknown as TableResult;
+  const text = tableMarkdown(result, rowsNamed(['keyed-full']));
+  expect(text.split('\n').slice(2, 6)).toEqual([
+    '| keyed, full rate: records/s | 1.50 (1.50–1.50) |',
+    '| keyed, full rate: end-to-end p50 | 4.00 (4.00–4.00) |',
+    '| keyed, full rate: end-to-end p99 | 0.50 (0.50–0.50) |',
+    '| keyed, full rate: server CPU | 3.00 (3.00–3.00) |',
+  ]);
+  expect(text).toMatch(/Java client \|.* \| 35 \|\n/);
 });
 
 test("the driver of Varve's client stores what it counts, and reads it more than once", async () => {

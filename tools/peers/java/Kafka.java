@@ -3,6 +3,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
@@ -17,12 +18,16 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's Java client. Options: {@code replicas}, {@code partitions}, and some of the producer's; others are topic configs. */
+/**
+ * Kafka's Java client. Options: {@code replicas}, {@code partitions}, {@code clients}, and some of the producer's; others are topic
+ * configs. With {@code clients}, each record goes through one of that many KafkaProducers, chosen at random.
+ */
 final class Kafka implements Client {
   private static final int CONNECT_TIMEOUT_MS = 5000;
 
   /** Only for the topics that this driver has created. */
   private final Map<String, Integer> partitionCounts = new ConcurrentHashMap<>();
+  private final Map<String, Integer> clientCounts = new ConcurrentHashMap<>();
   private final Map<String, Map<String, String>> producerConfigs = new ConcurrentHashMap<>();
 
   private String bootstrapServers;
@@ -45,6 +50,8 @@ final class Kafka implements Client {
     int partitions = Integer.parseInt(options.getOrDefault("partitions", "1"));
     options.remove("partitions");
     partitionCounts.put(topic, partitions);
+    clientCounts.put(topic, Integer.parseInt(options.getOrDefault("clients", "1")));
+    options.remove("clients");
     var producerConfig = new HashMap<>(options);
     producerConfig.keySet().retainAll(List.of("acks", "linger.ms", "batch.size", "max.in.flight.requests.per.connection"));
     options.keySet().removeAll(producerConfig.keySet());
@@ -76,24 +83,31 @@ final class Kafka implements Client {
     // A new topic has no leader for a moment.
     config.put("retry.backoff.ms", 10);
     config.putAll(producerConfigs.getOrDefault(topic, Map.of()));
-    var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
+    var clients = new ArrayList<KafkaProducer<byte[], byte[]>>();
+    for (int i = 0; i < clientCounts.getOrDefault(topic, 1); i++) {
+      clients.add(new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer()));
+    }
     // Returns when the topic is known and every partition has a leader.
     if (partitions > 1) {
-      for (int i = 0; i < partitions; i++) producer.send(new ProducerRecord<>(topic, i, null, new byte[1]));
-      producer.flush();
+      for (var producer : clients) {
+        for (int i = 0; i < partitions; i++) producer.send(new ProducerRecord<>(topic, i, null, new byte[1]));
+        producer.flush();
+      }
     }
     return new Producer() {
+      private final Random random = new Random(1);
       private int partition;
 
       @Override
       public void send(byte[] record, Completion completion) {
+        var producer = clients.get(clients.size() == 1 ? 0 : random.nextInt(clients.size()));
         producer.send(new ProducerRecord<>(topic, partition, null, record), (metadata, error) -> completion.complete(error));
         partition = (partition + 1) % partitions;
       }
 
       @Override
       public void close() {
-        producer.close();
+        clients.forEach(KafkaProducer::close);
       }
     };
   }
