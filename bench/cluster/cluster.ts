@@ -69,6 +69,8 @@ export async function readBatches(
 
 export class BenchCluster {
   readonly brokers: readonly string[];
+  /** Each node's address of the protocol listener, if one was started. */
+  readonly listeners: readonly string[];
   readonly nodes: readonly ServerProcess[];
   readonly nodeIds: readonly number[];
   readonly #launched: LaunchedCluster;
@@ -80,6 +82,7 @@ export class BenchCluster {
   private constructor(launched: LaunchedCluster) {
     this.#launched = launched;
     this.brokers = launched.brokers;
+    this.listeners = launched.listeners;
     this.nodes = launched.nodes;
     this.nodeIds = launched.nodes.map((_, i) => i + 1);
     for (const node of this.nodes) node.onUnexpectedEnd = (error) => this.#failure.fail(error);
@@ -99,12 +102,14 @@ export class BenchCluster {
 
   /** Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state. */
   async gatherLeaders(): Promise<void> {
-    for (const topic of FLUSH_MODES.map(topicOf)) {
-      await this.#until(`node 1 to lead ${topic}`, async () => {
-        if ((await this.leader(topic)) === 1) return true;
-        return void (await this.#admin.transferLeadership(topic, 0, 1));
-      });
-    }
+    for (const topic of FLUSH_MODES.map(topicOf)) await this.leadOnFirstNode(topic, 0);
+  }
+
+  async leadOnFirstNode(topic: string, partition: number): Promise<void> {
+    await this.#until(`node 1 to lead ${topic}`, async () => {
+      if ((await this.leader(topic, partition)) === 1) return true;
+      return void (await this.#admin.transferLeadership(topic, partition, 1));
+    });
   }
 
   /** Cumulative bytes written to the nodes' disk; NaN if the OS does not report them. */

@@ -78,7 +78,8 @@ async function ab(base: string | undefined, flags: AbFlags): Promise<void> {
   if (result.verdict === 'lower' && result.ratio < 1 - tolerance) process.exitCode = EXIT_SLOWER;
 }
 
-function programOf(folder: string): string {
+/** The `varve` program of a built checkout. @throws VarveError INVALID_CONFIG */
+export function programOf(folder: string): string {
   const program = join(folder, 'dist', 'src', 'cli', 'main.js');
   if (existsSync(program)) return program;
   throw new VarveError('INVALID_CONFIG', `${program} does not exist: give the folder of a built checkout`);

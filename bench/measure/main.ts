@@ -8,6 +8,7 @@ const PROGRAMS = {
   calm: 'false alarms and elections of three healthy nodes at full load',
   emulation: 'the emulated disk and link against arithmetic',
   hardware: 'a limiting volume or link, one slow disk, and CPU at a light load',
+  'lone-record': 'CPU, promises, allocations, addon calls, system calls and messages for one small batch',
   size: 'CPU, memory, checkpoints, restarts and copies of a node that stores a terabyte',
   'queue-size': 'memory and disk of a backlog, of delayed messages, of many queues and of one old message',
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',

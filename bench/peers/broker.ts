@@ -59,6 +59,7 @@ export interface Broker {
 
 /** A topic that is written and read through a load driver process. */
 export interface DriverLog extends EmptyLog {
+  readonly topic: string;
   /** @param shape the fields of the load driver's `start` request */
   start(shape: Fields, source: RecordSource): Promise<RunningLoad>;
   /** Reads the whole topic repeatedly. @param fields the fields of the load driver's `consume` request */
@@ -106,6 +107,7 @@ export class BrokerSession {
     const request = (name: string, fields?: Fields) => this.#driver.request(name, { topic, ...fields });
     await request('create', options);
     return {
+      topic,
       start: async (shape, source) => {
         await request('start', { ...shape, ...this.#records(source) });
         return runningLoad(this.#driver);
