@@ -96,7 +96,7 @@ std::optional<Failure> Journal::submit(PendingRecord&& record, uint64_t& ticket)
     if (draining_ || abandoned_) return Failure{FailureCode::closed, "the journal is closed"};
     if (auto failure = copy_short(record)) return failure;
     ticket = record.ticket = last_ticket_ = ++submitted_ticket_;
-    note_arrival();
+    arrivals_.add();
     queue_.push_back(std::move(record));
     queue_bytes_ += length;
     counters_.records++;
@@ -116,7 +116,7 @@ std::optional<Failure> Journal::submit(PendingRecord&& record, uint64_t& ticket)
       if (wake) waiting_ = false;
     }
   }
-  if (wake) wake_.notify_one();
+  if (wake) arrivals_.wake();
   return std::nullopt;
 }
 
@@ -126,7 +126,7 @@ void Journal::unplug() {
     const std::lock_guard lock(mutex_);
     if (sync_ticket_ <= durable_ticket_ || !std::exchange(waiting_, false)) return;
   }
-  wake_.notify_one();
+  arrivals_.wake();
 }
 
 // Copies a short record's bytes into the queue. The record keeps its segment, which a direct flush may sync instead.
@@ -144,9 +144,9 @@ uint64_t Journal::request_flush() {
   {
     const std::lock_guard lock(mutex_);
     sync_ticket_ = requested_ticket_ = submitted_ticket_;
-    note_arrival();
+    arrivals_.add();
   }
-  wake_.notify_one();
+  arrivals_.wake();
   return last_ticket_;
 }
 
@@ -167,9 +167,9 @@ void Journal::request_stop() {
   {
     const std::lock_guard lock(mutex_);
     draining_ = true;
-    note_arrival();
+    arrivals_.add();
   }
-  wake_.notify_one();
+  arrivals_.wake();
   files_.stop_waiting();
 }
 
@@ -251,11 +251,10 @@ bool Journal::wait_for_work() {
     const uint64_t seen = submitted_ticket_;
     auto deadline = async_deadline();
     if (const auto mark = mark_deadline(); mark && (!deadline || *mark < *deadline)) deadline = mark;
-    if (deadline) {
-      wake_.wait_until(lock, *deadline);
-    } else {
-      wake_.wait(lock);
-    }
+    const uint32_t arrivals = arrivals_.value();
+    lock.unlock();
+    arrivals_.wait(arrivals, deadline);
+    lock.lock();
     waiting_ = false;
     if (submitted_ticket_ != seen && Clock::now() - synced_at_ < kLinger) linger_credit_ = kLingerCredit;
   }
@@ -271,9 +270,9 @@ bool Journal::linger(std::unique_lock<std::mutex>& lock) {
   if (!may_linger_ || linger_credit_ == 0) return false;
   may_linger_ = false;
   const uint64_t ticket = submitted_ticket_;
-  const uint64_t seen = arrivals_.load(std::memory_order_relaxed);
+  const uint32_t seen = arrivals_.value();
   lock.unlock();
-  const auto nothing_came = [&] { return arrivals_.load(std::memory_order_relaxed) == seen; };
+  const auto nothing_came = [&] { return arrivals_.value() == seen; };
   bool is_shared = false;
   auto now = Clock::now();
   for (const auto until = now + kLinger; nothing_came() && now < until && !is_shared;) {

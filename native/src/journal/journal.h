@@ -22,7 +22,6 @@
 #include <array>
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -37,6 +36,7 @@
 #include "journal/journal_group.h"
 #include "system/aligned_buffer.h"
 #include "system/background.h"
+#include "system/event_count.h"
 #include "system/failure.h"
 #include "system/health.h"
 #include "system/parallel.h"
@@ -128,8 +128,6 @@ class Journal {
     uint64_t bytes = 0;
   };
 
-  // Signals new work to a journal thread that is polling in `linger`. The caller holds the mutex.
-  void note_arrival() { arrivals_.fetch_add(1, std::memory_order_relaxed); }
   std::optional<Failure> copy_short(PendingRecord& record);
 
   // The methods below run on the journal thread.
@@ -173,7 +171,6 @@ class Journal {
   bool is_plugged_ = false;
 
   mutable std::mutex mutex_;
-  std::condition_variable wake_;
   bool waiting_ = false;
   bool draining_ = false;
   bool abandoned_ = false;
@@ -187,7 +184,7 @@ class Journal {
   AsyncMark queue_async_;
   AsyncMark taken_async_;  // async records collected but not yet durable
   uint64_t submitted_ticket_ = 0;
-  std::atomic<uint64_t> arrivals_{0};  // counts records, flushes and stops; polled without the mutex
+  EventCount arrivals_;  // counts records, flushes and stops; polled and waited for without the mutex
   std::atomic<bool> has_backlog_{false};
   uint64_t sync_ticket_ = 0;      // all records up to this ticket are to be synced
   uint64_t requested_ticket_ = 0;  // callers wait for all records up to this ticket
