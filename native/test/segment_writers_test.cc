@@ -124,6 +124,24 @@ TEST_CASE("after a direct flush, appends use pwrite for a while, to avoid dirtyi
   CHECK(traced.append(100) == TraceKind::store);
 }
 
+TEST_CASE("short appends need no system call, except where the kernel may have read ahead in large folios") {
+  Traced traced(SegmentWriter::cheaper);
+  for (int i = 0; i < 300; i++) REQUIRE(traced.append(1000) == TraceKind::store);
+  CHECK(traced.append(5000) == TraceKind::write);
+  const auto passes_read_ahead = [&] {
+    const uint64_t end = traced.segment->allocated_bytes();
+    REQUIRE(traced.segment->size() < end);
+    while (traced.segment->size() < end) REQUIRE(traced.append(1000) == TraceKind::write);
+    CHECK(traced.append(1000) == TraceKind::store);
+  };
+  traced.segment->touch(0, 1000, [] { return false; });
+  passes_read_ahead();
+  // Prefaulting turns read-around on, and a sync ends both.
+  traced.touch_ahead();
+  CHECK(!traced.segment->sync(traced.segment->size(), kNoPause));
+  passes_read_ahead();
+}
+
 TEST_CASE("a slow segment preallocates as much as a fast one, but prefaults few pages") {
   for (const bool is_slow : {true, false}) {
     Traced traced(SegmentWriter::cheaper);

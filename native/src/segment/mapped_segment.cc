@@ -34,6 +34,8 @@ constexpr size_t kCallFromBytes = size_t{32} << 10;
 // Replaces kTouchToBytes and kCallFromBytes when appends alternate between segments, since prefaulting them all costs more CPU than it
 // saves.
 constexpr size_t kScatteredBytes = size_t{8} << 10;
+// Replaces both beyond a segment's first chunk, on pages that are not prefaulted. Shorter appends share one page fault.
+constexpr size_t kSlowLogBytes = size_t{4} << 10;
 // A store through the mapping dirties a whole folio, up to 2 MiB, which each direct flush would write again. pwrite dirties only
 // its own blocks. So this many appends after a direct flush use pwrite, however short.
 constexpr uint32_t kDirectAppends = 256;
@@ -52,6 +54,7 @@ constexpr uint64_t kStoreChunkBytes = uint64_t{1} << 30;
 // After this many bytes of sequential reads, a reader is assumed to be scanning the segment.
 constexpr uint64_t kScanBytes = uint64_t{2} << 20;
 
+constexpr uint64_t kUnbounded = UINT64_MAX;
 constexpr int kReservation = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
 
 uint64_t page_bytes() {
@@ -227,9 +230,9 @@ std::optional<Failure> MappedSegment::map_writable(FileDescriptor file, uint64_t
     return mapping_failure("mmap", errno);
   }
   if (auto failure = file_.adopt(std::move(file))) return failure;
-  read_around(false);
   if (size > 0) next_chunk_ = kReopenedChunkBytes;
   begin(size);
+  read_around(false);
   return std::nullopt;
 }
 
@@ -246,7 +249,15 @@ void MappedSegment::begin(uint64_t size) {
 // Turns the kernel's read-around on or off. Filling sixteen or more pages around a fault helps a growing segment, but wastes 64 KiB on one
 // that holds only a few bytes.
 void MappedSegment::read_around(bool wanted) {
+  const std::lock_guard lock(view_mutex_);
   if (reserved_ > 0) (void)madvise(base_, reserved_, wanted ? MADV_NORMAL : MADV_RANDOM);
+  large_folios_to_.store(wanted ? kUnbounded : allocated_bytes(), std::memory_order_relaxed);
+}
+
+// Called after a read, whose read-ahead may have reached the end of the file.
+void MappedSegment::note_read_ahead() {
+  const std::lock_guard lock(view_mutex_);
+  large_folios_to_.store(std::max(large_folios_to_.load(std::memory_order_relaxed), allocated_bytes()), std::memory_order_relaxed);
 }
 
 // ENOMEM nearly always means one of the limits named below. Like a full disk, it changed nothing and is temporary: it ends when
@@ -355,9 +366,10 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
   if (is_flushed) direct_appends_left_.fetch_sub(1, std::memory_order_relaxed);
   touches_.store(!is_flushed && length <= (is_scattered ? kScatteredBytes : kTouchToBytes), std::memory_order_relaxed);
   PooledFile::Use file;
-  // Beyond the first chunk, writing a few bytes through the mapping to a page that was not prefaulted may dirty a whole folio.
-  const bool prefers_call = is_flushed || size_ >= kMinChunkBytes;
-  if (is_written_by_call(length, prefers_call ? 0 : is_scattered ? kScatteredBytes : kCallFromBytes)) {
+  size_t call_from_bytes = is_scattered ? kScatteredBytes : kCallFromBytes;
+  // Where the kernel has read ahead, writing a few bytes through the mapping may dirty a whole large folio.
+  if (size_ >= kMinChunkBytes) call_from_bytes = size_ < large_folios_to_.load(std::memory_order_relaxed) ? 0 : kSlowLogBytes;
+  if (is_written_by_call(length, is_flushed ? 0 : call_from_bytes)) {
     const auto failure = file_.use(file);
     if (!failure) return write(file.descriptor(), source, length);
     // If the file cannot be opened, the append can go through the mapping, which needs no descriptor.
@@ -494,6 +506,7 @@ void MappedSegment::populate(uint64_t position, uint64_t end, bool is_scan, cons
     if (madvise(from, bytes, MADV_POPULATE_READ) != 0) read_pages(from, bytes);
     note_mapped_read();
   }
+  note_read_ahead();
 }
 
 // Write-behind stays one folio behind the end. The kernel writes a folio as a whole, so one that is still appended to would be
@@ -516,6 +529,7 @@ std::optional<Failure> MappedSegment::sync(uint64_t stored_bytes, const Pause& p
   if (health.failed()) return health.failure();
   // Prefault again only if the segment is still busy.
   touched_to_.store(0, std::memory_order_relaxed);
+  if (large_folios_to_.load(std::memory_order_relaxed) == kUnbounded) read_around(false);
   if (stored_bytes > written_back_.load(std::memory_order_relaxed) + kSyncPieceBytes) {
     if (auto failure = write_back_paced(stored_bytes, kSyncPieceBytes, pause)) return failure;
   }

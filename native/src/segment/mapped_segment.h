@@ -186,6 +186,7 @@ class MappedSegment {
   std::optional<Failure> map_writable(FileDescriptor file, uint64_t size);
   void begin(uint64_t size);
   void read_around(bool wanted);
+  void note_read_ahead();
   bool reads_ahead(uint64_t position, uint64_t end);
   void advise_view(int advice);
   void populate(uint64_t position, uint64_t end, bool is_scan, const std::function<bool()>& stop);
@@ -247,6 +248,7 @@ class MappedSegment {
   std::atomic<bool> prepare_posted_{false};
   std::atomic<bool> touches_{true};       // whether prefaulting pays off for appends of the last one's size
   std::atomic<uint64_t> touched_to_{0};   // pages from the end up to here are prefaulted
+  std::atomic<uint64_t> large_folios_to_{0};  // the kernel may have read ahead up to here; changed under view_mutex_
   std::atomic<uint32_t> direct_appends_left_{0};  // appends that still use pwrite after a direct flush
   std::mutex populate_mutex_;  // ensures that no page is populated once the tail was released
 };
