@@ -27,6 +27,7 @@ import {
   type TopicDefaults,
 } from '../topic-commands.js';
 import { packMembers } from '../wire/founding.js';
+import { AppendGroup } from './append-group.js';
 import { timeoutOf } from './arguments.js';
 import { type ClusterView, LiveClusterView, type TopicView } from './cluster-view.js';
 import { Compressor } from './compression-queue.js';
@@ -129,6 +130,11 @@ export class Cluster {
   /** Creates a fetch session, which long-polls many partitions at once. */
   fetchSession<Key = unknown>(): FetchSession<Key> {
     return new FetchSession(this.#environment);
+  }
+
+  /** @see AppendGroup @internal */
+  appendGroup(acks: 0 | 1 | -1, parts: number, timeoutMs: number): AppendGroup {
+    return new AppendGroup(acks, parts, this.#environment.monotonic() + timeoutMs);
   }
 
   /**

@@ -5,6 +5,7 @@
  */
 import { unboxed } from '../../record/unboxed.js';
 import { REMEMBERED_BATCHES } from '../compaction/producer-batches.js';
+import type { ProducerDescription } from '../log.js';
 
 export const NO_SEQUENCE = -1;
 export const NO_OFFSET = -1;
@@ -128,6 +129,19 @@ export class ProducerHistory {
 
   set seenAt(time: number) {
     this.#rows[this.#end - ROW + SEEN_AT] = time;
+  }
+
+  /** The latest state, read from the last row alone, since a broker asks for it before every batch. */
+  get description(): ProducerDescription {
+    const last = this.#end - ROW;
+    return {
+      producerId: this.producerId,
+      producerEpoch: this.#integer(last + EPOCH),
+      lastSequence: this.#integer(last + LAST_SEQUENCE),
+      lastTimestamp: this.#rows[last + TIMESTAMP]!,
+      coordinatorEpoch: this.#integer(last + COORDINATOR_EPOCH),
+      transactionStart: this.#integer(last + TXN_FIRST_OFFSET) - this.#integer(last + TXN_HIDDEN_BELOW),
+    };
   }
 
   #last(column: number, otherwise: number): number {

@@ -140,16 +140,9 @@ export class ProducerState {
   }
 
   describe(producerId?: number): ProducerDescription[] {
-    const ids = producerId === undefined ? [...this.#histories.keys()] : [producerId];
-    const entries = ids.flatMap((id) => this.get(id) ?? []);
-    return entries.map((entry) => ({
-      producerId: entry.producerId,
-      producerEpoch: entry.epoch,
-      lastSequence: entry.batches.at(-1)?.lastSequence ?? NO_SEQUENCE,
-      lastTimestamp: entry.timestamp,
-      coordinatorEpoch: entry.coordinatorEpoch,
-      transactionStart: entry.txnFirstOffset - entry.txnHiddenBelow,
-    }));
+    if (producerId === undefined) return Array.from(this.#histories.values(), (history) => history.description);
+    const history = this.#find(producerId);
+    return history === undefined ? [] : [history.description];
   }
 
   /**

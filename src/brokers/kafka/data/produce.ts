@@ -6,9 +6,8 @@
  *   7     zstd          8    error messages          10   leader hints          13   topics by id
  */
 import {
-  type AppendOptions,
-  type AppendResult,
   type BatchHeader,
+  type Cluster,
   Pacer,
   type Partition,
   stampLogAppendTime,
@@ -28,11 +27,7 @@ type Response = ResponseOf<typeof Produce>;
 type TopicData = Item<Request['topicData']>;
 type Result = Item<Item<Response['responses']>['partitionResponses']>;
 
-const ACKS = new Map<number, 0 | 1 | 'all'>([
-  [0, 0],
-  [1, 1],
-  [-1, 'all'],
-]);
+const isAcks = (acks: number): acks is 0 | 1 | -1 => acks >= -1 && acks <= 1;
 
 const BATCH_STEPS = 10;
 const BYTES_PER_STEP = 4096;
@@ -40,103 +35,100 @@ const MAX_VERIFYING = 256;
 
 export function serveProduce(broker: Broker): void {
   const options = { pipelined: true, quota: 'produce' } as const;
-  broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).run(), options);
+  broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).response, options);
+}
+
+/** One partition's batch of a request. */
+interface Part {
+  readonly data: TopicData;
+  readonly records: Buffer | null;
+  readonly result: Result & { readonly index: number };
+  /** Set as far as they have been found. */
+  topic: TopicView | undefined;
+  partition: Partition | undefined;
 }
 
 /** One Produce request in progress. */
 class Production {
   readonly #request: Request;
   readonly #context: RequestContext;
-  readonly #options: AppendOptions;
-  readonly #hints: LeaderHints;
-  /** The number of appends that have no result yet, plus one until all have begun. */
-  #open = 1;
-  #onSettled: (() => void) | undefined;
-  #hasFailed = false;
+  readonly #parts: Part[] = [];
+  readonly #appends: ReturnType<Cluster['appendGroup']>;
+  readonly response: Promise<Response | null>;
+  /** Created for the first error. */
+  #hints: LeaderHints | undefined;
   #recordErrorsLeft = MAX_RECORD_ERRORS;
   /** The pending checks of batches with the transaction coordinator. */
   readonly #verifying: Promise<unknown>[] = [];
 
   constructor(request: Request, context: RequestContext) {
+    if (context.version < 3) throw new KafkaError('UNSUPPORTED_VERSION', 'Produce needs version 3 or later');
     this.#request = request;
     this.#context = context;
-    this.#options = { acks: ACKS.get(request.acks) ?? 'all', timeoutMs: Math.max(1, request.timeoutMs) };
-    this.#hints = new LeaderHints(context);
-  }
-
-  run(): Promise<Response | null> {
-    if (this.#context.version < 3) throw new KafkaError('UNSUPPORTED_VERSION', 'Produce needs version 3 or later');
-    const responses = this.#request.topicData.map(({ name, topicId, partitionData }) => {
-      const partitionResponses = partitionData.map(({ index }): Result => {
-        return { index, errorCode: 0, baseOffset: -1, logAppendTimeMs: -1, logStartOffset: -1, errorMessage: null };
+    const responses = request.topicData.map((data) => {
+      const partitionResponses = data.partitionData.map(({ index, records }) => {
+        const result = {
+          index,
+          errorCode: 0,
+          baseOffset: -1,
+          logAppendTimeMs: -1,
+          logStartOffset: -1,
+          errorMessage: null,
+        };
+        this.#parts.push({ data, records, result, topic: undefined, partition: undefined });
+        return result;
       });
-      return { name, topicId, partitionResponses };
+      return { name: data.name, topicId: data.topicId, partitionResponses };
     });
-    return new Promise((resolve) => {
-      this.#onSettled = () => {
-        const isAwaited = this.#request.acks !== 0;
-        // With acks=0, closing the connection is the only way to make the producer refresh its metadata.
-        if (!isAwaited && this.#hasFailed) this.#context.connection.end();
-        resolve(isAwaited ? { responses, nodeEndpoints: this.#hints.endpoints } : null);
-      };
-      this.#proceed(this.#produceAll(responses));
-    });
+    const acks = isAcks(request.acks) ? request.acks : -1;
+    this.#appends = context.node.cluster.appendGroup(acks, this.#parts.length, Math.max(1, request.timeoutMs));
+    this.#proceed(0);
+    this.response = this.#respond(responses);
   }
 
-  /** Runs `work` until it has to wait. The connection's later requests wait too, so batches are appended in order. */
-  #proceed(work: Iterator<Promise<unknown>>): void {
-    const { done, value: waiting } = work.next();
-    if (done) this.#settle();
-    else this.#context.holdNext(waiting.then(() => this.#proceed(work)));
-  }
-
-  /** Begins every append. The results are filled in later. */
-  *#produceAll(responses: readonly { readonly partitionResponses: Result[] }[]): Iterator<Promise<unknown>> {
-    for (const [t, data] of this.#request.topicData.entries()) {
-      for (const [p, { index, records }] of data.partitionData.entries()) {
-        const waiting = this.#context.budget.pace(BATCH_STEPS + (records?.length ?? 0) / BYTES_PER_STEP);
-        if (waiting !== undefined) yield waiting;
-        if (this.#verifying.length === MAX_VERIFYING) yield Promise.allSettled(this.#verifying.splice(0));
-        this.#produce(data, index, records, responses[t]!.partitionResponses[p]!);
+  /** Begins the appends from this part on, until it has to wait. The connection's later requests wait too, so batches are appended in order. */
+  #proceed(from: number, isPaced = false): void {
+    let last: Part | undefined;
+    for (let index = from; index < this.#parts.length; index++) {
+      const part = this.#parts[index]!;
+      const waiting = isPaced && index === from ? undefined : this.#turnOf(part);
+      if (waiting !== undefined) {
+        this.#context.holdNext(waiting.then(() => this.#proceed(index, true)));
+        return;
       }
+      if (part.data === last?.data) part.topic = last.topic;
+      this.#produce(index, part);
+      last = part;
     }
+  }
+
+  /** Counts a part's work. @returns a promise if it has to wait */
+  #turnOf({ records }: Part): Promise<unknown> | undefined {
+    const paced = this.#context.budget.pace(BATCH_STEPS + (records?.length ?? 0) / BYTES_PER_STEP);
+    return this.#verifying.length < MAX_VERIFYING ? paced : Promise.allSettled([paced, ...this.#verifying.splice(0)]);
   }
 
   #topicOf({ name, topicId }: TopicData): TopicView {
     const context = this.#context;
     const topic = context.version < 13 ? topicNamed(context, 'write', name) : topicWithId(context, 'write', topicId);
-    if (!ACKS.has(this.#request.acks)) throw new KafkaError('INVALID_REQUIRED_ACKS');
+    if (!isAcks(this.#request.acks)) throw new KafkaError('INVALID_REQUIRED_ACKS');
     if (!isInternal(topic)) return topic;
     throw new KafkaError('INVALID_TOPIC_EXCEPTION', `"${topic.name}" is an internal topic: clients cannot write to it`);
   }
 
-  #produce(data: TopicData, index: number, records: Buffer | null, result: Result): void {
+  #produce(index: number, part: Part): void {
     const context = this.#context;
-    let partition: Partition | undefined;
     let inflatingSince: number | undefined;
     try {
-      const topic = this.#topicOf(data);
-      partition = partitionOf(context.node, topic, index);
-      const header = headerOf(records, context.version);
+      part.topic ??= this.#topicOf(part.data);
+      part.partition = partitionOf(context.node, part.topic, part.result.index);
+      const header = headerOf(part.records, context.version);
       if (header.codec !== 0) inflatingSince = context.node.environment.monotonic();
-      checkLeader(context.node, partition);
-      checkAgainstConfig(records!, header, produceConfigOf(topic), context);
-      const appending = this.#verifyAndAppend(topic, partition, records!, header, result);
-      this.#open++;
-      appending.then(
-        ({ baseOffset, logStart }) => {
-          result.baseOffset = baseOffset;
-          result.logStartOffset = logStart;
-          this.#settle();
-        },
-        (error: unknown) => {
-          const needsKeys = topic.settings.cleanup !== 'delete';
-          this.#fail(result, needsKeys ? withKeylessRecords(error, records!, context) : error, partition);
-          this.#settle();
-        },
-      );
+      checkLeader(context.node, part.partition);
+      checkAgainstConfig(part.records!, header, produceConfigOf(part.topic), context);
+      this.#verifyAndAppend(index, part, header);
     } catch (error) {
-      this.#fail(result, error, partition);
+      this.#refuse(index, error);
     }
     if (inflatingSince !== undefined) this.#countTimeSince(inflatingSince);
   }
@@ -147,13 +139,7 @@ class Production {
     void connection.transport.pace(Math.min(Pacer.SLICE_STEPS, 1000 * (node.environment.monotonic() - start)));
   }
 
-  #verifyAndAppend(
-    topic: TopicView,
-    partition: Partition,
-    batch: Buffer,
-    header: BatchHeader,
-    result: Result,
-  ): Promise<AppendResult> {
+  #verifyAndAppend(index: number, part: Part, header: BatchHeader): void {
     const context = this.#context;
     const { transactionalId } = this.#request;
     if (
@@ -163,40 +149,66 @@ class Production {
       throw new KafkaError('TRANSACTIONAL_ID_AUTHORIZATION_FAILED');
     }
     const verifying =
-      header.producerId < 0 ? undefined : context.broker.hooks.verifyBatch(context, transactionalId, partition, header);
-    if (verifying === undefined) return this.#append(topic, partition, batch, result);
-    // The append's promise is wrapped in an object, so that later requests wait for the append to begin, not for its acknowledgement.
-    const begun = verifying.then(async (checkAgain) => {
-      // Pace compressed batches, since one coordinator response may unblock many at once.
-      let waiting = header.codec === 0 ? undefined : context.budget.pace(0);
-      for (; waiting !== undefined; waiting = context.budget.pace(0)) await waiting;
-      checkAgain();
-      const start = context.node.environment.monotonic();
-      const appending = this.#append(topic, partition, batch, result);
-      if (header.codec !== 0) this.#countTimeSince(start);
-      return { appending };
-    });
-    const appended = begun.then(({ appending }) => appending);
-    // The next batch is checked against the transaction that this batch opens. If the topic recompresses batches, the transaction opens
-    // only after the compression, so wait for the whole append.
-    context.holdNext(topic.settings.compression === 'producer' ? begun : appended);
-    this.#verifying.push(begun);
-    return appended;
-  }
-
-  #append(topic: TopicView, partition: Partition, batch: Buffer, result: Result): Promise<AppendResult> {
-    if (produceConfigOf(topic).timestampType === 'LogAppendTime') {
-      result.logAppendTimeMs = this.#context.node.environment.now();
-      stampLogAppendTime(batch, result.logAppendTimeMs);
+      header.producerId < 0
+        ? undefined
+        : context.broker.hooks.verifyBatch(context, transactionalId, part.partition!, header);
+    if (verifying === undefined) {
+      this.#append(index, part);
+      return;
     }
-    const appending = partition.append(batch, this.#options);
-    if (partition.throttled) this.#context.holdNext(partition.whenWritable());
-    return appending;
+    const begun = verifying
+      .then(async (checkAgain) => {
+        // Pace compressed batches, since one coordinator response may unblock many at once.
+        let waiting = header.codec === 0 ? undefined : context.budget.pace(0);
+        for (; waiting !== undefined; waiting = context.budget.pace(0)) await waiting;
+        checkAgain();
+        const start = context.node.environment.monotonic();
+        this.#append(index, part);
+        if (header.codec !== 0) this.#countTimeSince(start);
+      })
+      .catch((error: unknown) => this.#refuse(index, error));
+    // The next batch is checked against the transaction that this batch opens. If the topic recompresses batches, the transaction opens
+    // only after the compression, so wait for the whole request.
+    context.holdNext(part.topic!.settings.compression === 'producer' ? begun : this.#appends.settled);
+    this.#verifying.push(begun);
   }
 
-  #fail(result: Result, error: unknown, partition?: Partition): void {
+  #append(index: number, { topic, partition, records, result }: Part): void {
+    if (produceConfigOf(topic!).timestampType === 'LogAppendTime') {
+      result.logAppendTimeMs = this.#context.node.environment.now();
+      stampLogAppendTime(records!, result.logAppendTimeMs);
+    }
+    this.#appends.append(index, partition!, records!);
+    if (partition!.throttled) this.#context.holdNext(partition!.whenWritable());
+  }
+
+  #refuse(index: number, error: unknown): void {
+    this.#fail(this.#parts[index]!, error);
+    this.#appends.skip(index);
+  }
+
+  async #respond(responses: NonNullable<Response['responses']>): Promise<Response | null> {
+    await this.#appends.settled;
+    for (let index = 0; index < this.#parts.length; index++) {
+      const part = this.#parts[index]!;
+      const outcome = this.#appends.outcomeOf(index);
+      if (outcome instanceof Error) {
+        const needsKeys = part.topic!.settings.cleanup !== 'delete';
+        this.#fail(part, needsKeys ? withKeylessRecords(outcome, part.records!, this.#context) : outcome);
+        await this.#context.budget.pace(BATCH_STEPS);
+      } else if (outcome !== undefined) {
+        part.result.baseOffset = outcome.baseOffset;
+        part.result.logStartOffset = outcome.logStart;
+      }
+    }
+    if (this.#request.acks !== 0) return { responses, nodeEndpoints: this.#hints?.endpoints };
+    // With acks=0, closing the connection is the only way to make the producer refresh its metadata.
+    if (this.#hints !== undefined) this.#context.connection.end();
+    return null;
+  }
+
+  #fail({ result, partition }: Part, error: unknown): void {
     const { errorCode, errorMessage } = this.#explain(error);
-    this.#hasFailed = true;
     result.errorCode = errorCode;
     result.errorMessage = errorMessage;
     if (error instanceof RecordsError) {
@@ -205,6 +217,7 @@ class Production {
     }
     result.logAppendTimeMs = -1;
     result.logStartOffset = partition?.start ?? -1;
+    this.#hints ??= new LeaderHints(this.#context);
     result.currentLeader = this.#hints.leaderOf(partition, errorCode);
   }
 
@@ -217,9 +230,5 @@ class Production {
       this.#context.broker.event('error', 'kafka-request-failed', { message, stack });
       return errorFieldsOf(new KafkaError('UNKNOWN_SERVER_ERROR'));
     }
-  }
-
-  #settle(): void {
-    if (--this.#open === 0) this.#onSettled!();
   }
 }

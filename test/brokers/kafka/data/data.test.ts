@@ -94,6 +94,29 @@ describe('Produce', () => {
     expect(shown(await decodeRead(await kafka.node().partition(name, 0).read(0)))).toEqual(values);
   });
 
+  test('each batch of a request gets its own outcome, whether the listener or the log refuses its neighbours', async () => {
+    const { name, client } = await setUp({ partitions: 3 });
+    const corrupted = batchOf(['x']);
+    corrupted[corrupted.length - 2] ^= 1;
+    const send = async (topicData) => {
+      const { responses } = await client.send(Produce, 9, { acks: -1, timeoutMs: 60_000, topicData });
+      return responses.map((topic) => topic.partitionResponses.map((part) => [part.errorCode, part.baseOffset]));
+    };
+    const parts = (...entries) => entries.map(([index, records]) => ({ index, records }));
+    const outcomes = await send([
+      {
+        name,
+        partitionData: parts([0, batchOf(['a', 'b'])], [1, corrupted], [7, batchOf(['c'])], [2, batchOf(['d'])]),
+      },
+      { name: 'missing', partitionData: parts([0, batchOf(['e'])], [1, batchOf(['f'])]) },
+      { name, partitionData: parts([0, batchOf(['g'])]) },
+    ]);
+    const unknown = [Errors.UNKNOWN_TOPIC_OR_PARTITION, -1];
+    expect(outcomes).toEqual([[[0, 0], [Errors.CORRUPT_MESSAGE, -1], unknown, [0, 0]], [unknown, unknown], [[0, 2]]]);
+    expect((await fetchFrom(client, name, 0)).values).toEqual(['a', 'b', 'g']);
+    expect(await send([])).toEqual([]);
+  });
+
   test.each(COMPRESSIONS)('a batch with compression %s is stored unchanged', async (compression) => {
     const { name, client } = await setUp();
     const builder = new BatchBuilder();
