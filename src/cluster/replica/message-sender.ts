@@ -12,6 +12,14 @@ import type { ReplicaHost } from './replica-host.js';
 
 type AppendMessage = Extract<Message, { readonly type: 'append' }>;
 
+/** The stored bytes of a span. */
+interface Batches {
+  readonly start: number;
+  readonly end: number;
+  readonly bytes: number;
+  readonly views: readonly Buffer[];
+}
+
 const NO_BODIES: readonly Buffer[] = [];
 
 export class MessageSender {
@@ -28,25 +36,34 @@ export class MessageSender {
     this.#later = later;
   }
 
-  send(message: Message): void {
-    if (message.type === 'append') {
-      this.#sendAppend(message);
-    } else if (message.type === 'reset') {
-      const body = encodeConfiguration(message.configuration.configuration);
-      this.#host.send(this.#log, message, [body], body.length);
-    } else {
-      this.#host.send(this.#log, message, NO_BODIES, 0);
+  /** Followers that keep up get the same span one after the other, and share one read of the log. */
+  send(messages: readonly Message[]): void {
+    let last: Batches | undefined;
+    for (const message of messages) {
+      if (message.type === 'append') {
+        last = this.#sendAppend(message, last);
+      } else if (message.type === 'reset') {
+        const body = encodeConfiguration(message.configuration.configuration);
+        this.#host.send(this.#log, message, [body], body.length);
+      } else {
+        this.#host.send(this.#log, message, NO_BODIES, 0);
+      }
     }
   }
 
-  #sendAppend(message: AppendMessage): void {
+  /** @returns the batches, if they were sent at once */
+  #sendAppend(message: AppendMessage, last: Batches | undefined): Batches | undefined {
     const to = message.to.id;
     const before = this.#reading?.get(to);
+    if (
+      before === undefined &&
+      last?.start === message.start &&
+      last.end === message.end &&
+      last.bytes === message.bytes
+    )
+      return this.#sendWith(message, last);
     const cold = before ?? this.#warm(message);
-    if (cold === undefined) {
-      this.#sendNow(message);
-      return;
-    }
+    if (cold === undefined) return this.#sendNow(message);
     const log = this.#log;
     const { generation } = log;
     const turn = cold
@@ -62,6 +79,7 @@ export class MessageSender {
       });
     this.#reading ??= new Map();
     this.#reading.set(to, turn);
+    return undefined;
   }
 
   /** The read is urgent because `ReadAhead` has already passed these bytes through the disk budget. */
@@ -69,27 +87,33 @@ export class MessageSender {
     return end === start ? undefined : this.#log.warm(start, bytes, true);
   }
 
-  #sendNow(message: AppendMessage): void {
-    if (message.end === message.start) {
+  #sendNow(message: AppendMessage): Batches | undefined {
+    const { start, end } = message;
+    if (end === start) {
       this.#host.send(this.#log, message, NO_BODIES, 0);
-      return;
+      return undefined;
     }
     let read: ReadViewsResult;
     try {
-      read = this.#log.viewsFrom(message.start, message.bytes, 'end');
+      read = this.#log.viewsFrom(start, message.bytes, 'end');
     } catch (error) {
       // Drop the message. The log has noticed the corruption, and this replica gives up leadership once that is confirmed.
-      if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return;
+      if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return undefined;
       throw error;
     }
     const { views, nextOffset } = read;
     let bytes = 0;
     for (const view of views) bytes += view.length;
     // Also drop the message if compaction or corruption has changed the span since the core chose it.
-    if (nextOffset !== message.end || bytes !== message.bytes || baseOffsetAt(views[0]!, 0) !== message.start) return;
+    if (nextOffset !== end || bytes !== message.bytes || baseOffsetAt(views[0]!, 0) !== start) return undefined;
+    return this.#sendWith(message, { start, end, bytes, views });
+  }
+
+  #sendWith(message: AppendMessage, batches: Batches): Batches {
     const { tombstonesRemovedTo } = this.#log.compaction;
     const lacksTombstones = tombstonesRemovedTo > message.start && this.#host.checksTombstones();
     const sent: SentAppend = lacksTombstones ? { ...message, tombstonesRemovedTo } : message;
-    this.#host.send(this.#log, sent, views, bytes);
+    this.#host.send(this.#log, sent, batches.views, batches.bytes);
+    return batches;
   }
 }

@@ -1,5 +1,5 @@
 // An append is sent with exactly the batches that the Raft core chose, or not at all.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { MessageSender } from '../../../src/cluster/replica/message-sender.js';
 import type { AppendRequest, Message } from '../../../src/raft/types.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
@@ -31,7 +31,7 @@ function sentOf(log: Log, message: AppendRequest): Promise<readonly Message[]> {
       run();
       resolve(sent);
     });
-    messages.send(message);
+    messages.send([message]);
   });
 }
 
@@ -63,4 +63,23 @@ test('a compacted batch that begins before the requested offset is not sent', as
   Object.defineProperty(log, 'warm', { value: () => Promise.resolve() });
   expect(await sentOf(log, appendOf({ start: 5, ...log.span(5, 1000) }))).toEqual([]);
   expect(await sentOf(log, appendOf({ start: 0, ...log.span(0, 1000) }))).toHaveLength(1);
+});
+
+test('followers that get the same span share one read, and another span is read anew', async () => {
+  const log = await openLog({ replicated: true });
+  const [first, second] = [write(log, 'one'), write(log, 'another')];
+  const reads = vi.spyOn(log, 'viewsFrom');
+  const sent = [];
+  const host = { send: (_, { to }, views) => void sent.push([to.id, Buffer.concat(views).length]) };
+  const [short, long] = [
+    appendOf({ start: 0, end: 1, bytes: first }),
+    appendOf({ start: 0, end: 2, bytes: first + second }),
+  ];
+  new MessageSender(log, host, () => {}).send([short, { ...short, to: member(3) }, { ...long, to: member(4) }]);
+  expect(sent).toEqual([
+    [2, first],
+    [3, first],
+    [4, first + second],
+  ]);
+  expect(reads).toHaveBeenCalledTimes(2);
 });
