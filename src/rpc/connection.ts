@@ -323,11 +323,11 @@ export class Connection {
     const socket = this.#socket;
     const buffers = queue.length === 1 ? queue : mergeSmall(queue);
     const last = buffers.length - 1;
-    socket.cork();
+    if (last > 0) socket.cork();
     for (let i = 0; i < last; i++) socket.write(buffers[i]!);
     if (this.#unwritten.length === 0) socket.write(buffers[last]!);
     else this.#writeAndTell(buffers[last]!, this.#framesWritten);
-    socket.uncork();
+    if (last > 0) socket.uncork();
     if (this.#blocked && socket.writableLength < this.#outgoingHighBytes / 2) this.#unblock();
   }
 

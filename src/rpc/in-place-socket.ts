@@ -45,12 +45,12 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
       wasInPlace = buffer !== shared;
       if (wasInPlace) {
         shared = SMALL;
-        return socket!.push(buffer.subarray(0, bytes));
+        return deliver(socket!, buffer.subarray(0, bytes));
       }
       if (bytes === SMALL.length) shared = LARGE;
       const chunk = Buffer.allocUnsafe(bytes);
       buffer.copy(chunk, 0, 0, bytes);
-      return socket!.push(chunk);
+      return deliver(socket!, chunk);
     },
   };
   let socket: InPlaceSocket | undefined;
@@ -58,6 +58,12 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
   // Use Duplex's `pause`: with `onread`, the socket's own stops reading at once, and would not notice the peer closing.
   socket.pause = Duplex.prototype.pause as Socket['pause'];
   return socket;
+}
+
+/** Like `push`, but a flowing socket schedules no further read, since its handle is still reading. @returns whether to keep reading */
+function deliver(socket: Socket, chunk: Buffer): boolean {
+  const isFlowing = socket.readableFlowing && socket.readableLength === 0 && socket.readableEncoding === null;
+  return (isFlowing && socket.emit('data', chunk)) || socket.push(chunk);
 }
 
 /**

@@ -233,9 +233,13 @@ export class Peers {
     this.#parts.onLinks();
   }
 
-  /** Dispatches a peer's frame. An invalid Raft message affects only its own group. */
   #onFrame(link: PeerLink, frame: Frame, connection: Connection): void {
-    const { partitions, clock, balance, care, founding, plane, isOut } = this.#parts;
+    if (frame.type === FrameType.RaftTable || frame.type === FrameType.Raft) this.#onRaftFrame(link, frame);
+    else this.#onNodeFrame(link, frame, connection);
+  }
+
+  #onNodeFrame(link: PeerLink, frame: Frame, connection: Connection): void {
+    const { clock, balance, care, founding, plane } = this.#parts;
     if (frame.type === FrameType.Founding) {
       founding().peerSaid(link.peer!, unpackMembers(unpackHeader(frame.header)));
       return;
@@ -258,9 +262,12 @@ export class Peers {
     if (this.#parts.fitness.onFrame(link, frame)) return;
     if (this.#parts.rollback.onFrame(link, frame) || this.#terms.onFrame(frame, connection)) return;
     if (care.onFrame(link, frame, connection) || plane().onFrame(link, frame, connection)) return;
-    if (frame.type !== FrameType.Raft && frame.type !== FrameType.RaftTable) {
-      throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a peer`);
-    }
+    throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a peer`);
+  }
+
+  /** An invalid Raft message affects only its own group. */
+  #onRaftFrame(link: PeerLink, frame: Frame): void {
+    const { partitions, plane, isOut } = this.#parts;
     if (isOut()) return;
     readRaftFrame(frame, (topicId, partition, packed, body) => {
       const replica = partitions.find(topicId, partition);
