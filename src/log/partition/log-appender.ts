@@ -321,6 +321,7 @@ export class LogAppender {
       this.#tail.push(baseOffset, segment.place + position, segment.lastAppend);
       if (hasProducerAt(bytes, pos)) this.#producers.apply(bytes, pos, hidden.count);
       else if (isControlAt(bytes, pos)) {
+        this.#cursors.controlEnd = Math.max(this.#cursors.controlEnd, lastOffsetAt(bytes, pos) + 1);
         hidden.noteBatches(bytes, pos, pos + size);
         this.#producers.seed(bytes, pos);
       }

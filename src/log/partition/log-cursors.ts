@@ -27,6 +27,8 @@ export class LogCursors {
   remote: string | undefined;
   /** How often the log was emptied since it was opened. */
   resets = 0;
+  /** @see Log.controlEnd */
+  controlEnd: number;
   /** If false, the `written` offset advances only with durable records (unsynced-tail.ts). */
   countsUnsynced = true;
   readonly #name: string;
@@ -50,6 +52,7 @@ export class LogCursors {
     this.remote = state.remote;
     this.#start = state.logStart;
     this.#end = state.end;
+    this.controlEnd = state.end;
     this.#lastEpoch = this.epochs.lastEpoch;
     this.#durable = state.end;
     this.#highWatermark = highWatermark;

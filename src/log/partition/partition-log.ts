@@ -245,6 +245,10 @@ export class PartitionLog implements Log, CommitTarget {
     return this.#cursors.highWatermark;
   }
 
+  get controlEnd(): number {
+    return this.#cursors.controlEnd;
+  }
+
   get lastStableOffset(): number {
     return Math.max(this.producers.lastStableOffset, this.#cursors.start);
   }
