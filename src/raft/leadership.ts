@@ -177,6 +177,10 @@ export class Leadership {
     return first;
   }
 
+  heartbeat(): void {
+    this.#replication.heartbeat();
+  }
+
   /** Called when the log grows, and when the leadership begins. */
   replicate(): void {
     this.#replication.replicate();

@@ -23,6 +23,7 @@
  *
  *   An idle group may skip ticks, and node heartbeats then replace its own (docs/internals/raft.md, Quiet groups):
  *     a leader                           while `quietFollowers` returns the followers that need no heartbeat from it
+ *                                        or for a while after `untoldFollowers` has; on waking, first: raft.announceCommit()
  *     a follower                         while its leader's process is heard; on waking, first: raft.leaderHeard(ago)
  *
  *   function drain(raft) {
@@ -200,6 +201,20 @@ export class Raft {
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
     if (this.#steady?.leads && this.#steady.isBusy) return undefined;
     return this.#leadership?.quietFollowers(isAbsent);
+  }
+
+  /**
+   * On the leader: the followers if the group is idle, except that they may not know the high watermark. The driver may skip ticks as
+   * with `quietFollowers`, but must call `announceCommit` unless it makes another call first.
+   */
+  untoldFollowers(): readonly Member[] | undefined {
+    return this.#steady?.leads ? this.#steady.untoldFollowers(this.#highWatermark) : undefined;
+  }
+
+  /** On the leader: sends every follower the high watermark. */
+  announceCommit(): void {
+    this.#enter();
+    this.#leadership?.heartbeat();
   }
 
   /** On a follower: reports that the leader's last node-level heartbeat arrived `ticksAgo`. */

@@ -124,8 +124,7 @@ export class Replication {
    */
   beat(isAsking: boolean): void {
     for (const peer of this.#peers) {
-      const isSteady = peer.state === 'replicate' && !peer.abstaining;
-      peer.isSpokenFor = isSteady && this.#options.speaksFor?.(peer.member) === true;
+      peer.isSpokenFor = this.#isCovered(peer);
       peer.owedBeats = this.#lacksAnswer(peer) ? peer.owedBeats + 1 : 0;
       // A busy follower needs no heartbeat to learn the high watermark, since the next append will carry it.
       const isBusy = peer.inflight.messages > 0 || peer.nextAtBeat !== peer.next;
@@ -134,6 +133,10 @@ export class Replication {
       if (isAsking || !this.#isSilenceFine(peer) || !isTold) this.#heartbeat(peer);
       else if (peer.next < this.#host.log.end) this.#fill(peer);
     }
+  }
+
+  #isCovered({ state, abstaining, member }: Progress): boolean {
+    return state === 'replicate' && !abstaining && this.#options.speaksFor?.(member) === true;
   }
 
   #isSilenceFine({ isSpokenFor, owedBeats }: Progress): boolean {
@@ -336,7 +339,10 @@ export class Replication {
     // heartbeat interval without appends. While a message is in flight, its acknowledgement triggers this again.
     if (peer.isSpokenFor) return;
     const told = Math.min(this.#host.highWatermark(), peer.match);
-    if (peer.inflight.messages === 0 && peer.sentHighWatermark < told) this.#heartbeat(peer);
+    if (peer.inflight.messages > 0 || peer.sentHighWatermark >= told) return;
+    // A group with rare appends may be quiet again before a heartbeat is due, so ask here too.
+    peer.isSpokenFor = this.#isCovered(peer);
+    if (!peer.isSpokenFor) this.#heartbeat(peer);
   }
 
   /** Rounds an offset down to a batch boundary. A follower that was reset may end inside a batch, which is then sent whole. */

@@ -77,6 +77,12 @@ export class SteadyLeader {
     return this.#ticksToSkip > 0;
   }
 
+  /** The followers, if they have just acknowledged the whole log, which is committed. They lack only the high watermark. */
+  untoldFollowers(highWatermark: number): readonly Member[] | undefined {
+    const isLevel = this.isBusy && this.#leastMatch === highWatermark && highWatermark === this.#log.end;
+    return isLevel ? this.#peers.map(({ member }) => member) : undefined;
+  }
+
   skipTick(): void {
     this.#ticksToSkip--;
   }

@@ -341,6 +341,20 @@ export const clusterMutants = [
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'heartbeat is refused' },
   },
   {
+    name: 'deferred-commit-never-sent',
+    says: "followers never learn that an idle group's last records are committed",
+    file: 'src/cluster/clock/group-clock.ts',
+    changes: [['for (const replica of due) replica.announceCommit();', 'due.clear();']],
+    killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'travels with the next record' },
+  },
+  {
+    name: 'control-batches-not-noted',
+    says: "Kafka's end offset counts the control batches of a new leader",
+    file: 'src/cluster/partition/without-raft-batches.ts',
+    changes: [['raw > log.controlEnd && raw > log.start', 'raw >= log.controlEnd && raw > log.start']],
+    killer: { files: ['test/brokers/kafka/data/sparse-offsets.test.ts'] },
+  },
+  {
     name: 'left-groups-sleep-on',
     says: 'followers whose leader gave the group up wait for ever to hear from it',
     file: 'src/cluster/clock/group-clock.ts',

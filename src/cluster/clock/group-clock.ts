@@ -3,6 +3,8 @@
  * (docs/internals/raft.md, "Quiet groups"):
  *
  *   a leader rests     when its followers are caught up and their nodes answer node heartbeats
+ *   a leader defers    when they lack only the high watermark, which the next append will carry. If none comes within one to two
+ *                      election timeouts, all such groups send it together
  *   a follower rests   while its leader's node heartbeats cover the group
  *
  * Any event wakes a replica, except that a resting follower stores its leader's records without waking. A silent peer
@@ -33,6 +35,9 @@ export class GroupClock {
   readonly #silenceTicks: number;
   #ticks = 0;
   readonly #awake = new Set<Replica>();
+  /** The leaders that began to defer in this election timeout, and in the one before. They get no ticks. */
+  #deferring = new Set<Replica>();
+  #deferred = new Set<Replica>();
   /** The groups that node-level heartbeats cover, for each connected peer. */
   readonly #rolls = new Map<NodeId, HeartbeatRoll>();
   readonly #alarms = new Map<Replica, number>();
@@ -43,9 +48,9 @@ export class GroupClock {
     this.#silenceTicks = Math.floor(host.electionTicks / 2);
   }
 
-  /** The number of replicas that are not quiesced, and so get ticks. */
+  /** The number of replicas that are not quiesced. */
   get awake(): number {
-    return this.#awake.size;
+    return this.#awake.size + this.#deferring.size + this.#deferred.size;
   }
 
   get awakeReplicas(): Iterable<Replica> {
@@ -61,8 +66,11 @@ export class GroupClock {
       if (roll.silentFor(this.#ticks) >= 2 * this.#host.electionTicks) this.#host.links.get(id)!.dropSilent();
     }
     if (now >= this.#nextAlarm) this.#ring(now);
+    if (this.#ticks % this.#host.electionTicks === 0) this.#announceDeferred();
     for (const replica of this.#awake) {
-      if (this.#mayRest(replica)) {
+      const defers = this.#mayDefer(replica);
+      if (defers) this.#deferring.add(replica);
+      if (defers || this.#mayRest(replica)) {
         this.#awake.delete(replica);
         replica.isAwake = false;
       } else {
@@ -79,6 +87,7 @@ export class GroupClock {
     if (replica.isAwake) return;
     replica.isAwake = true;
     this.#awake.add(replica);
+    if (!this.#deferring.delete(replica)) this.#deferred.delete(replica);
     const roll = this.#rolls.get(replica.leader);
     if (roll?.covers(replica)) replica.leaderHeard(roll.silentFor(this.#ticks));
   }
@@ -147,6 +156,18 @@ export class GroupClock {
   #wakeIfSilent(roll: HeartbeatRoll): void {
     if (roll.silentFor(this.#ticks) === this.#silenceTicks) for (const replica of roll.followed) this.wake(replica);
     if (this.#isUnanswered(roll)) for (const replica of roll.led) this.wake(replica);
+  }
+
+  #mayDefer(replica: Replica): boolean {
+    const followers = replica.isLeader ? replica.untoldFollowers() : undefined;
+    return followers?.every((follower) => this.speaksFor(replica, follower)) === true;
+  }
+
+  #announceDeferred(): void {
+    const due = this.#deferred;
+    this.#deferred = this.#deferring;
+    this.#deferring = new Set();
+    for (const replica of due) replica.announceCommit();
   }
 
   #mayRest(replica: Replica): boolean {

@@ -15,7 +15,7 @@
  * Time is counted in ticks of the node.
  *
  * A busy group also joins a follower's roll once that follower acknowledges an append in the current term. The follower then
- * learns the high watermark from the next append, or up to four times `heartbeatMs` late. It stores those appends without
+ * learns the high watermark from the next append, or up to twice `electionMs` late. It stores those appends without
  * getting ticks. Group heartbeats resume for reads, transfers and membership changes, and for a follower that rejects an append,
  * abstains or owes a reply for half an election timeout. Groups with a state machine always notify followers at once, because
  * those followers act on commits.

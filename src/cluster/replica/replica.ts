@@ -360,6 +360,18 @@ export class Replica {
     return this.#raft.quietFollowers(isAbsent);
   }
 
+  untoldFollowers(): readonly Member[] | undefined {
+    return this.#raft.untoldFollowers();
+  }
+
+  announceCommit(): void {
+    if (this.#isOut) return;
+    this.#guard(() => {
+      this.#raft.announceCommit();
+      this.#drain();
+    });
+  }
+
   leaderHeard(ticksAgo: number): void {
     this.#raft.leaderHeard(ticksAgo);
   }
@@ -664,7 +676,7 @@ export class Replica {
         if (write.type === 'leader-change') this.#leaderChangeEnd = this.log.end;
       }
       if (ready.hardState !== undefined) this.#save(ready.hardState);
-      for (const message of ready.messages) this.#messages.send(message);
+      if (ready.messages.length > 0) this.#messages.send(ready.messages);
       if (ready.highWatermark !== undefined) this.#advance(ready.highWatermark);
       if (ready.leadership !== undefined) this.#setLeadership(ready.leadership);
       if (ready.membership !== undefined) this.host.onMembership(this);

@@ -1,8 +1,8 @@
 // Many Raft groups on one event loop: idle ones get no ticks and send no messages of their own.
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { GroupClock } from '../../../src/cluster/clock/group-clock.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
-import type { PeerLink } from '../../../src/cluster/wire/peer-link.js';
+import { PeerLink } from '../../../src/cluster/wire/peer-link.js';
 import { sized } from '../../size.js';
 import { batchOf, simulateCluster, sleep, type TestCluster, until } from '../harness.js';
 
@@ -66,6 +66,7 @@ test('a leader whose heartbeat is refused for a group treats that peer as unreac
     leader: 1,
     isLeader: true,
     isAwake: false,
+    untoldFollowers: () => undefined,
     quietFollowers: () => [{ id: 2, directory: 'd' }],
     peerUnreachable: (id: number) => lost.push(id),
   };
@@ -106,4 +107,43 @@ test('idle groups are quiescent on all nodes, wake only for their own records, d
   await cluster.startNode(victim);
   await cluster.settled();
   await allRest(cluster);
+});
+
+test('a commit travels with the next record, or reaches the followers within two election timeouts', async () => {
+  const cluster = await simulateCluster(3);
+  await allRest(cluster);
+  const { electionMs, heartbeatMs } = cluster.optionsOf(1);
+  const client = await cluster.client(leaderOf(cluster, 0));
+  const send = vi.spyOn(PeerLink.prototype, 'send');
+  onTestFinished(() => send.mockRestore());
+  const { topicId } = cluster.replicas('events', 0)[0].log;
+  const sent = () => send.mock.calls.filter(([id]) => id === topicId).map(([, , { type }]) => type);
+  await client.produce(batchOf('first'));
+  await allRest(cluster);
+  send.mockClear();
+
+  for (let i = 0; i < 10; i++) {
+    await sleep(electionMs - 2 * heartbeatMs);
+    await client.produce(batchOf('lone'));
+  }
+  await sleep(heartbeatMs);
+  expect(sent().toSorted()).toEqual([...Array(20).fill('append'), ...Array(20).fill('append-reply')]);
+
+  await sleep(2 * electionMs);
+  for (const { highWatermark, log } of cluster.replicas('events', 0)) expect(highWatermark).toBe(log.end);
+});
+
+test('a leader that defers a commit notices the loss of its followers', async () => {
+  const cluster = await simulateCluster(3);
+  await allRest(cluster);
+  const leader = leaderOf(cluster, 0);
+  const client = await cluster.client(leader);
+  await client.produce(batchOf('first'));
+  await allRest(cluster);
+  await client.produce(batchOf('second'));
+  await sleep(cluster.optionsOf(1).heartbeatMs);
+  const replica = cluster.node(leader).replica('events', 0);
+  expect([replica.isAwake, replica.untoldFollowers()?.length]).toEqual([false, 2]);
+  await Promise.all([1, 2, 3].filter((id) => id !== leader).map((id) => cluster.stopNode(id)));
+  await until('the leader steps down', () => !replica.isLeader);
 });
