@@ -130,6 +130,11 @@ function int32At(buf: Buffer, at: number): number {
   return (buf[at]! << 24) | (buf[at + 1]! << 16) | (buf[at + 2]! << 8) | buf[at + 3]!;
 }
 
+function int16At(buf: Buffer, at: number): number {
+  if (!(at >= 0 && at + 2 <= buf.length)) return buf.readInt16BE(at);
+  return ((buf[at]! << 24) >> 16) | buf[at + 1]!;
+}
+
 export function baseOffsetAt(buf: Buffer, pos: number): number {
   const high = int32At(buf, pos + BASE_OFFSET_AT);
   if (high < 0 || high >= HIGH_LIMIT) throw unrepresentable(buf, pos + BASE_OFFSET_AT, 'base offset');
@@ -142,7 +147,7 @@ export function batchSizeAt(buf: Buffer, pos: number): number {
 }
 
 export function epochAt(buf: Buffer, pos: number): number {
-  return buf.readInt32BE(pos + EPOCH_AT);
+  return int32At(buf, pos + EPOCH_AT);
 }
 
 export function magicAt(buf: Buffer, pos: number): number {
@@ -150,11 +155,11 @@ export function magicAt(buf: Buffer, pos: number): number {
 }
 
 export function crcAt(buf: Buffer, pos: number): number {
-  return buf.readUInt32BE(pos + CRC_AT);
+  return int32At(buf, pos + CRC_AT) >>> 0;
 }
 
 export function attributesAt(buf: Buffer, pos: number): number {
-  return buf.readInt16BE(pos + ATTRIBUTES_AT);
+  return int16At(buf, pos + ATTRIBUTES_AT);
 }
 
 /** Number of the codec: 0–7, of which 5–7 are unknown. */
@@ -202,15 +207,15 @@ export function producerIdAt(buf: Buffer, pos: number): number {
 }
 
 export function producerEpochAt(buf: Buffer, pos: number): number {
-  return buf.readInt16BE(pos + PRODUCER_EPOCH_AT);
+  return int16At(buf, pos + PRODUCER_EPOCH_AT);
 }
 
 export function baseSequenceAt(buf: Buffer, pos: number): number {
-  return buf.readInt32BE(pos + BASE_SEQUENCE_AT);
+  return int32At(buf, pos + BASE_SEQUENCE_AT);
 }
 
 export function recordCountAt(buf: Buffer, pos: number): number {
-  return buf.readInt32BE(pos + RECORD_COUNT_AT);
+  return int32At(buf, pos + RECORD_COUNT_AT);
 }
 
 /** Name of a codec number; undefined for numbers this build does not know. */
@@ -237,9 +242,9 @@ export function writeInt64(buf: Buffer, at: number, value: number): void {
  * @throws VarveError CORRUPT_BATCH
  */
 function readSafeInt64(buf: Buffer, at: number, what: string): number {
-  const high = buf.readInt32BE(at);
+  const high = int32At(buf, at);
   if (high < -HIGH_LIMIT || high >= HIGH_LIMIT) throw unrepresentable(buf, at, what);
-  const value = high * TWO_32 + buf.readUInt32BE(at + 4);
+  const value = high * TWO_32 + (int32At(buf, at + 4) >>> 0);
   if (value < Number.MIN_SAFE_INTEGER) throw unrepresentable(buf, at, what);
   return unboxed(value);
 }

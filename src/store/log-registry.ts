@@ -49,8 +49,6 @@ export interface LogRegistryParts {
   readonly host: LogHost;
   readonly mapped: MappedSegments;
   readonly overtake: <T>(run: () => Promise<T>) => Promise<T>;
-  /** The error for appends to a topic, if they are refused. */
-  readonly refusalFor: (topic: string) => VarveError | undefined;
   /** Called when a log was opened with this state. */
   readonly opened: (log: PartitionLog, state: LogState) => void;
   /** Called when a log was deleted irreversibly. */
@@ -211,7 +209,7 @@ export class LogRegistry {
     const recovery = { ...(this.#reports.get(key) ?? cleanReport(state)), damaged };
     this.#reports.delete(key);
     const log = new PartitionLog({
-      host: Object.create(host, { full: { get: () => host.full ?? this.#parts.refusalFor(state.topic) } }),
+      host,
       state,
       directory,
       segments,

@@ -174,7 +174,6 @@ export class Store {
         host: this.#host,
         mapped: this.#mapped,
         overtake: (run) => this.#turns.overtake(run),
-        refusalFor: (topic) => this.#headroom.refusalFor(topic),
         opened: (log, state) => this.#checkpointer.opened(log, state),
         deleted: (directory) => this.#checkpointer.deleted(directory),
         makeDurable: (log) => this.#makeDurable(log),
@@ -422,7 +421,6 @@ export class Store {
   }
 
   #makeHost(witness: TailWitness): LogHost {
-    const store = this;
     return {
       disk: this.#runtime.disk,
       journal: this.#journal,
@@ -431,12 +429,8 @@ export class Store {
       queue: this.#queue,
       environment: this.#runtime.environment,
       clock: this.clock,
-      get refusal() {
-        return store.#refusal;
-      },
-      get full() {
-        return store.#reserve.refusal;
-      },
+      whyRefusing: () => this.#refusal,
+      whyFull: (topic) => this.#reserve.refusal ?? this.#headroom.refusalFor(topic),
       giveUpReserve: () => this.#reserve.giveUp(),
       spaceFreed: () => {
         this.#reclaimer.check();

@@ -304,12 +304,9 @@ export class Replication {
 
   #replicaHost(): ReplicaHost {
     const { options, runtime, readiness, events, onFatal } = this.#parts;
-    const replication = this;
     return {
       self: this.self,
-      get initialVoters() {
-        return replication.founding.members ?? [];
-      },
+      initialVoters: () => this.founding.members ?? [],
       heartbeatTicks: TICKS_PER_HEARTBEAT,
       electionTicks: this.#electionTicks,
       uncleanRecovery: options.uncleanRecovery,

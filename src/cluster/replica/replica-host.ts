@@ -22,7 +22,7 @@ export interface ReplicaPolicy {
 export interface ReplicaHost {
   readonly self: Sender;
   /** The cluster's initial voters; empty while unknown. */
-  readonly initialVoters: readonly Member[];
+  initialVoters(): readonly Member[];
   readonly heartbeatTicks: number;
   readonly electionTicks: number;
   readonly maxInflightMessages: number;

@@ -606,7 +606,7 @@ export class Replica {
   /** The initial configuration, which applies while the log has none. */
   get #founding(): Configuration {
     const { topicId, partition } = this.log;
-    const voters = this.#initialVoters ?? inTurn(this.host.initialVoters, topicId, partition);
+    const voters = this.#initialVoters ?? inTurn(this.host.initialVoters(), topicId, partition);
     return { voters, outgoing: [], learners: [] };
   }
 

@@ -196,7 +196,7 @@ export async function swapSegments(
   by: CompactedSegment,
   compaction: Pick<Swap, 'tombstonesRemovedTo' | 'compactedTo'>,
 ): Promise<boolean> {
-  if (gate.isClosed || host.refusal !== undefined || !segments.list.holds(replaced)) return false;
+  if (gate.isClosed || host.whyRefusing() !== undefined || !segments.list.holds(replaced)) return false;
   const { end } = replaced.at(-1)!;
   const { name, length, maxTimestamp } = by;
   const names = replaced.map(({ base, tag }) => ({ base, tag }));

@@ -10,6 +10,7 @@ import type { CompactibleLog } from '../compaction/compaction-pass.js';
 import type { CompactionReport } from '../compaction-report.js';
 import type { StoreClock } from '../segments/store-clock.js';
 
+/** It has methods where getters would do, since V8 keeps an object literal with a getter as a hash table. */
 export interface LogHost {
   readonly disk: Disk;
   readonly journal: Journal;
@@ -19,9 +20,9 @@ export interface LogHost {
   readonly environment: Environment;
   readonly clock: StoreClock;
   /** The error with which the store refuses writes: its first failure, or CLOSED. */
-  readonly refusal: Error | undefined;
-  /** Set while the disk is full: user records are refused, other writes are not. */
-  readonly full: VarveError | undefined;
+  whyRefusing(): Error | undefined;
+  /** Set while the disk is full for this topic: user records are refused, other writes are not. */
+  whyFull(topic: string): VarveError | undefined;
   /** Frees the disk space reserved for a full disk. Returns false if there was none. */
   giveUpReserve(): boolean;
   spaceFreed(): void;
@@ -40,7 +41,8 @@ export interface LogHost {
 }
 
 /** @throws VarveError DISK_FAILED, CLOSED */
-export function checkAccepting({ refusal }: LogHost): void {
+export function checkAccepting(host: LogHost): void {
+  const refusal = host.whyRefusing();
   if (refusal !== undefined) throw refusal;
 }
 
@@ -62,12 +64,14 @@ export function withReserve<T>(host: LogHost, run: () => T): T {
  */
 export class LogGate {
   readonly #name: string;
+  readonly #topic: string;
   readonly #host: LogHost;
   /** @see OpenLogOptions.usesReserve */
   readonly usesReserve: boolean;
   #closed = false;
 
-  constructor(name: string, host: LogHost, usesReserve: boolean) {
+  constructor(name: string, topic: string, host: LogHost, usesReserve: boolean) {
+    this.#topic = topic;
     this.#name = name;
     this.#host = host;
     this.usesReserve = usesReserve;
@@ -94,7 +98,7 @@ export class LogGate {
 
   /** @throws VarveError DISK_FULL */
   checkSpace(): void {
-    const { full } = this.#host;
+    const full = this.#host.whyFull(this.#topic);
     if (full !== undefined && !this.usesReserve) throw full;
   }
 }

@@ -187,7 +187,7 @@ export class LogRepair {
       return isSwapped;
     } finally {
       // Keep the file if the journal may refer to it (after a swap or store failure). Reopening a log removes it.
-      if (!isSwapped && host.refusal === undefined && !gate.isClosed) {
+      if (!isSwapped && host.whyRefusing() === undefined && !gate.isClosed) {
         await output.remove();
         segments.returnName(name);
       }

@@ -160,7 +160,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.producers = producers;
     const { name } = this;
     this.#host = host;
-    this.#gate = new LogGate(name, host, usesReserve);
+    this.#gate = new LogGate(name, topic, host, usesReserve);
     this.#cursors = new LogCursors(name, state, producers.highWatermark);
     this.#journal = new LogJournal(host, state, this.#cursors, this, replicated);
     this.#parts = {
@@ -483,7 +483,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.#parts.options = options;
     this.segments.reconfigure(options);
     // Roll now if due: retention deletes only rolled segments, and may have been shortened to free a full disk.
-    if (this.#host.refusal === undefined) this.rollIfDue();
+    if (this.#host.whyRefusing() === undefined) this.rollIfDue();
   }
 
   retentionPoint(maxSegments?: number): number {
@@ -642,7 +642,7 @@ export class PartitionLog implements Log, CommitTarget {
   }
 
   rollIfOlder(retentionMs: number, minAgeMs: number): void {
-    if (this.isClosed || this.#host.refusal !== undefined) return;
+    if (this.isClosed || this.#host.whyRefusing() !== undefined) return;
     try {
       this.segments.rollIfOlder(retentionMs, minAgeMs, this.generation);
     } catch (error) {

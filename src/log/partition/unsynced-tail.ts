@@ -33,7 +33,7 @@ export class UnsyncedTail {
    * checkpoint, which syncs everything.
    */
   get isFlagged(): boolean {
-    return this.#isFlagged && this.#log.host.refusal === undefined;
+    return this.#isFlagged && this.#log.host.whyRefusing() === undefined;
   }
 
   /** Called after batches were stored and submitted to the journal in this flush mode. */
@@ -60,7 +60,7 @@ export class UnsyncedTail {
 
   #clearIfIdle(): void {
     const { cursors, journal, gate, host } = this.#log;
-    if (gate.isClosed || host.refusal !== undefined) return;
+    if (gate.isClosed || host.whyRefusing() !== undefined) return;
     if (this.#hasAppended || cursors.durable < cursors.end) {
       this.#awaitIdle();
       return;
