@@ -57,7 +57,7 @@ export interface NodeStatus {
   /** Bytes received and sent since the start, on the connections that clients and other nodes made to the node's own port. */
   readonly traffic: { readonly bytesIn: number; readonly bytesOut: number };
   readonly peers: readonly LinkStatus[];
-  /** The number of partitions that are not quiesced, and so get Raft ticks. */
+  /** The number of partitions that are not quiesced: they get Raft ticks, or have a commit to announce. */
   readonly awakePartitions: number;
   readonly partitions: readonly PartitionStatus[];
   /** Partition directories of unknown topics. They are kept, but not served. */

@@ -239,7 +239,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   /** Readers see the records below this offset: those that are committed, or acknowledged in an embedded log. */
   readonly highWatermark: number;
   /** No batch from this offset on is one of Raft's. @internal */
-  readonly controlEnd: number;
+  readonly controlEnd?: number;
   /** The first offset of the oldest transaction without a committed marker, or else the high watermark. Compaction stops here. */
   readonly lastStableOffset: number;
   /**

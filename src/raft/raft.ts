@@ -206,9 +206,10 @@ export class Raft {
   /**
    * On the leader: the followers if the group is idle, except that they may not know the high watermark. The driver may skip ticks as
    * with `quietFollowers`, but must call `announceCommit` unless it makes another call first.
+   * @param needed the least high watermark that they must have been sent
    */
-  untoldFollowers(): readonly Member[] | undefined {
-    return this.#steady?.leads ? this.#steady.untoldFollowers(this.#highWatermark) : undefined;
+  untoldFollowers(needed: number): readonly Member[] | undefined {
+    return this.#steady?.leads ? this.#steady.untoldFollowers(this.#highWatermark, needed) : undefined;
   }
 
   /** On the leader: sends every follower the high watermark. */

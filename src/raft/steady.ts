@@ -78,9 +78,10 @@ export class SteadyLeader {
   }
 
   /** The followers, if they have just acknowledged the whole log, which is committed. They lack only the high watermark. */
-  untoldFollowers(highWatermark: number): readonly Member[] | undefined {
+  untoldFollowers(highWatermark: number, needed: number): readonly Member[] | undefined {
     const isLevel = this.isBusy && this.#leastMatch === highWatermark && highWatermark === this.#log.end;
-    return isLevel ? this.#peers.map(({ member }) => member) : undefined;
+    if (!isLevel || this.#peers.some((peer) => peer.sentHighWatermark < needed)) return undefined;
+    return this.#peers.map(({ member }) => member);
   }
 
   skipTick(): void {

@@ -105,7 +105,9 @@ export class TestCluster {
 
   /** Waits until received requests have taken effect. Clients that publish without confirms cannot wait for that. */
   async whenIdle(): Promise<void> {
-    const isBusy = ({ node }: TestNode): boolean => node.replicas.some(({ log }) => log.highWatermark < log.end);
+    // A topic's followers may learn of a commit seconds later, and nothing waits for them.
+    const isBusy = ({ node }: TestNode): boolean =>
+      node.replicas.some(({ log, isLeader, isMachine }) => (isLeader || isMachine) && log.highWatermark < log.end);
     const deadline = realTime.monotonic() + IDLE_WAIT_MS;
     for (let idleLooks = 0, looks = 0; idleLooks < 2 && (looks < 50 || realTime.monotonic() < deadline); looks++) {
       await sleep(realTime, 1, this.closing);

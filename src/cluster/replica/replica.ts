@@ -360,8 +360,9 @@ export class Replica {
     return this.#raft.quietFollowers(isAbsent);
   }
 
+  /** The commit of a control batch is not deferred, since followers act on it: a deletion frees their disks. */
   untoldFollowers(): readonly Member[] | undefined {
-    return this.#raft.untoldFollowers();
+    return this.#raft.untoldFollowers(this.log.controlEnd!);
   }
 
   announceCommit(): void {

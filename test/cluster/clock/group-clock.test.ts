@@ -147,3 +147,16 @@ test('a leader that defers a commit notices the loss of its followers', async ()
   await Promise.all([1, 2, 3].filter((id) => id !== leader).map((id) => cluster.stopNode(id)));
   await until('the leader steps down', () => !replica.isLeader);
 });
+
+test('the commit of a deletion is not deferred', async () => {
+  const cluster = await simulateCluster(3, { electionMs: 4000 });
+  await allRest(cluster);
+  const leader = leaderOf(cluster, 0);
+  const client = await cluster.client(leader);
+  for (const value of ['first', 'second']) await client.produce(batchOf(value)).then(() => allRest(cluster));
+  const replica = cluster.node(leader).replica('events', 0);
+  const { end } = replica.log;
+  await replica.deleteBefore(end);
+  await sleep(5 * cluster.optionsOf(1).heartbeatMs);
+  expect(cluster.replicas('events', 0).map(({ start }) => start)).toEqual([end, end, end]);
+});
