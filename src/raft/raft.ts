@@ -23,7 +23,7 @@
  *
  *   An idle group may skip ticks, and node heartbeats then replace its own (docs/internals/raft.md, Quiet groups):
  *     a leader                           while `quietFollowers` returns the followers that need no heartbeat from it
- *                                        or for a while after `untoldFollowers` has; on waking, first: raft.announceCommit()
+ *                                        or for a while after `untoldFollowers` has; if no input came by then: raft.announceCommit()
  *     a follower                         while its leader's process is heard; on waking, first: raft.leaderHeard(ago)
  *
  *   function drain(raft) {
