@@ -405,6 +405,8 @@ test('delayed and ticket-released messages are appended into a partition exactly
   await checks.has(3);
   await checks.got[2]!.release();
   expect(await engine.find(half, 4)).toBeUndefined();
+  // The dead letters of different queues have no order, so these must arrive before the next queue's leave.
+  await until('the released messages are appended', async () => (await valuesOf(target(1))).length >= 2);
 
   const timers = await declare({ ttlMs: 0, deadLetter }, 0);
   await publish(timers, ...['x'.repeat(2000), ...range(100)].map((body) => text(body, { delayMs: 1 })));
