@@ -21,10 +21,10 @@ const MAX_FILES = 16;
 /** Below this fraction of free space, files are freed at once. */
 const MIN_FREE_PART = 0.1;
 /**
- * The poll interval and timeout for a deleted file that is still mapped. Unused views are collected within seconds
+ * The poll interval and timeout for a deleted file that is still mapped. Unused views are collected within about a minute
  * (store/reclaimer.ts).
  */
-const IN_USE = { pollMs: 100, maxMs: 30_000 };
+const IN_USE = { firstPollMs: 100, lastPollMs: 1000, maxMs: 90_000 };
 const BLOCK = Buffer.alloc(4096);
 
 export interface DeletedFilesDisk {
@@ -89,11 +89,13 @@ export class DeletedFiles {
 
   async #emptyWhenUnused(file: FileHandle): Promise<void> {
     if ((await file.stat()).nlink > 0) return;
-    for (let waitedMs = 0; ; waitedMs += IN_USE.pollMs) {
+    for (let waitedMs = 0; ; ) {
       const refusal = addon().checkSoleUser(file.fd);
       if (refusal === 0) break;
       if (refusal !== constants.errno.EAGAIN || waitedMs >= IN_USE.maxMs || !(await this.#canWait())) return;
-      await this.#pause(IN_USE.pollMs);
+      const pollMs = Math.min(IN_USE.firstPollMs + waitedMs / 4, IN_USE.lastPollMs);
+      await this.#pause(pollMs);
+      waitedMs += pollMs;
     }
     this.#lastTurn = this.#lastTurn.then(() => this.#empty(file)).catch(() => {});
     await this.#lastTurn;

@@ -3,6 +3,9 @@
  * file's disk space and address space. Only a garbage collection releases unreachable views, and a process may not run
  * one for hours.
  *
+ * Even an incremental collection delays requests by tens of milliseconds, and a busy queue deletes a segment every few
+ * seconds. So while the disk has ample space, a few deleted segments wait for up to a minute and share one collection.
+ *
  * It asks for an incremental collection first. A full one follows if that frees nothing, or at once if the store is
  * short of a resource. Full collections stop the process and make V8 recompile hot code, so they take at most 1% of its
  * time except in a shortage, and become rarer while a reader really holds a view.
@@ -16,10 +19,12 @@ const POLL_MS = 250;
 const INCREMENTAL_MS = 2000;
 const PAUSE_MAX_MS = 60_000;
 const PAUSE_PER_COLLECTION_MS = 100;
+/** Deleted segments wait for a collection only within all of these limits. `segments` is half of what disk/deleted-files.ts frees gradually. */
+const WAITING = { maxMs: 60_000, segments: 8, partOfFreeSpace: 1 / 32 };
 
 export interface ReclaimerParts {
   readonly environment: Environment;
-  readonly disk: Pick<Disk, 'stats' | 'reclaim'>;
+  readonly disk: Pick<Disk, 'stats' | 'reclaim' | 'freeSpace'>;
   readonly mapped: Pick<MappedSegments, 'trim'>;
   /** Whether the store is refusing requests for lack of a resource. */
   readonly isUrgent: () => boolean;
@@ -40,6 +45,10 @@ export class Reclaimer {
   #hintedAt = Number.NEGATIVE_INFINITY;
   /** True while the last incremental collection has freed nothing. */
   #isHintFruitless = false;
+  /** When the pinned segments stop waiting for more. */
+  #waitUntil = 0;
+  /** The disk's free space when a segment was last pinned; 0 if it is unknown. */
+  #freeBytes = 0;
 
   constructor(parts: ReclaimerParts) {
     this.#parts = parts;
@@ -48,7 +57,13 @@ export class Reclaimer {
   /** Called when segments may have been deleted. */
   check(): void {
     const { pinnedDeletedBytes } = this.#parts.disk.stats();
-    if (pinnedDeletedBytes > this.#pinnedBytes) this.#pauseMs = POLL_MS;
+    if (pinnedDeletedBytes > this.#pinnedBytes) {
+      this.#pauseMs = POLL_MS;
+      this.#parts.disk.freeSpace().then(
+        ({ freeBytes }) => (this.#freeBytes = freeBytes),
+        () => (this.#freeBytes = 0),
+      );
+    }
     this.#notePinned(pinnedDeletedBytes);
     if (this.#stopped || this.#timer !== undefined || !this.#hasWork) return;
     this.#timer = this.#parts.environment.after(POLL_MS, () => {
@@ -73,7 +88,11 @@ export class Reclaimer {
   }
 
   #notePinned(bytes: number): void {
+    const { environment } = this.#parts;
     if (bytes < this.#pinnedBytes) this.#isHintFruitless = false;
+    // The wait is random, since a partition's replicas delete together and should not pause together.
+    if (bytes > 0 && (this.#pinnedBytes === 0 || bytes < this.#pinnedBytes))
+      this.#waitUntil = environment.monotonic() + WAITING.maxMs * (1 - environment.random() / 2);
     this.#pinnedBytes = bytes;
   }
 
@@ -87,10 +106,20 @@ export class Reclaimer {
     return environment.monotonic() - this.#collectedAt >= Math.max(this.#pauseMs, rationMs);
   }
 
+  get #mayWait(): boolean {
+    const { environment, disk } = this.#parts;
+    return (
+      environment.monotonic() < this.#waitUntil &&
+      this.#pinnedBytes <= this.#freeBytes * WAITING.partOfFreeSpace &&
+      disk.stats().heldMappings < WAITING.segments
+    );
+  }
+
   #collect(): void {
     const { environment, disk, mapped, isUrgent } = this.#parts;
     const began = environment.monotonic();
     if (!this.#needsAddressSpace && !isUrgent()) {
+      if (this.#mayWait) return;
       // Wait even after a successful collection: retention deletes many segments in a row, and one collection serves them all.
       if (began - this.#hintedAt < INCREMENTAL_MS) return;
       if (!this.#isHintFruitless) {
