@@ -101,6 +101,7 @@ interface Addon {
   /** Whether the bytes are writable. A write to read-only memory would crash the process. */
   isWritable(bytes: Uint8Array): boolean;
   prepareSegment(segment: NativeSegmentHandle, bytes: number): void;
+  markSegmentStandby(segment: NativeSegmentHandle): void;
   releaseSegmentTail(segment: NativeSegmentHandle): Promise<void>;
   touchSegment(segment: NativeSegmentHandle, position: number, length: number, isExact?: 0 | 1): Promise<void>;
   syncSegment(segment: NativeSegmentHandle): Promise<void>;

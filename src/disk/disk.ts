@@ -201,6 +201,11 @@ export interface SegmentFile {
   /** Asks the background thread to preallocate and prefault this many bytes after `size`. */
   prepare(bytes: number): void;
   /**
+   * Declares that this is a follower's copy. Until it has a reader, direct flushes drop all but its end from the page cache. Absent
+   * if the backend cannot do that.
+   */
+  markStandby?(): void;
+  /**
    * Frees the preallocated space after `size` on the background thread, if the file system can; later appends throw
    * INVARIANT_BROKEN. The file keeps its length and all stored bytes, so mappings stay safe. Does nothing for a segment
    * that was opened read-only or with `keepTail`.

@@ -54,6 +54,7 @@ export class NativeSegment implements SegmentFile {
   #windows: Window[] = [];
   /** The total length of the non-sequential reads that needed a new ArrayBuffer over the mapping. */
   #scatteredBytes = 0;
+  #isStandby = false;
   #closed = false;
 
   constructor(
@@ -126,6 +127,11 @@ export class NativeSegment implements SegmentFile {
 
   prepare(bytes: number): void {
     if (!this.#closed) this.#native.prepareSegment(this.#handle, bytes);
+  }
+
+  markStandby(): void {
+    if (!this.#isStandby && !this.#closed) this.#native.markSegmentStandby(this.#handle);
+    this.#isStandby = true;
   }
 
   async releaseTail(): Promise<void> {

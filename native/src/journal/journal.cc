@@ -434,9 +434,12 @@ std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t st
   if (auto failure = segment.sync_now(stored_bytes)) return failure;
   // An unreadable page was replaced by zeros, so the segment no longer holds the appended bytes.
   if (segment.poisoned()) return unreadable_page(segment);
-  const std::lock_guard lock(mutex_);
-  count_sync(began);
-  counters_.direct_syncs++;
+  {
+    const std::lock_guard lock(mutex_);
+    count_sync(began);
+    counters_.direct_syncs++;
+  }
+  segment.evict_flushed(stored_bytes);
   return std::nullopt;
 }
 

@@ -179,6 +179,13 @@ Napi::Value prepare_segment(Call& call) {
   return {};
 }
 
+// markSegmentStandby(segment)
+Napi::Value mark_segment_standby(Call& call) {
+  auto* handle = call.handle<SegmentHandle>("segment");
+  if (!call.failed() && handle->segment) handle->segment->mark_standby();
+  return {};
+}
+
 // releaseSegmentTail(segment) → promise
 Napi::Value release_segment_tail(Call& call) {
   auto* handle = open_segment_argument(call);
@@ -281,6 +288,7 @@ void export_segment(Napi::Object exports) {
       {"adjustExternalMemory", adjust_external_memory},
       {"isWritable", is_writable_call},
       {"prepareSegment", prepare_segment},
+      {"markSegmentStandby", mark_segment_standby},
       {"releaseSegmentTail", release_segment_tail},
       {"touchSegment", touch_segment},
       {"syncSegment", sync_segment},

@@ -54,6 +54,12 @@ constexpr uint64_t kStoreChunkBytes = uint64_t{1} << 30;
 // After this many bytes of sequential reads, a reader is assumed to be scanning the segment.
 constexpr uint64_t kScanBytes = uint64_t{2} << 20;
 
+// A standby segment keeps this much of its end cached, for the readers that arrive if its replica becomes the leader. It must be at
+// least HOT_BYTES of src/segment/segment.ts.
+constexpr uint64_t kStandbyCachedBytes = uint64_t{4} << 20;
+// One direct flush evicts at most this much, since acknowledgements wait for it. Older pages are left to the kernel.
+constexpr uint64_t kEvictMaxBytes = uint64_t{16} << 20;
+
 constexpr uint64_t kUnbounded = UINT64_MAX;
 constexpr int kReservation = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
 
@@ -554,6 +560,25 @@ std::optional<Failure> MappedSegment::sync_now(uint64_t stored_bytes) {
 void MappedSegment::note_direct_flush() {
   direct_appends_left_.store(kDirectAppends, std::memory_order_relaxed);
   touched_to_.store(0, std::memory_order_relaxed);
+}
+
+// Under heavy load, unread copies would take two thirds of the page cache from the leaders' data. Freed pages are also reused at
+// once, which costs less than reclaiming others or, in a virtual machine, touching new memory.
+void MappedSegment::evict_flushed(uint64_t synced_bytes) {
+  if (!is_standby_.load(std::memory_order_relaxed)) return;
+  // The kernel evicts only whole folios.
+  const uint64_t to = (synced_bytes - std::min(synced_bytes, kStandbyCachedBytes)) / max_folio_bytes() * max_folio_bytes();
+  if (to <= evicted_to_) return;
+  const uint64_t from = std::max(std::exchange(evicted_to_, to), to - std::min(to, std::max(kEvictMaxBytes, max_folio_bytes())));
+  {
+    const std::lock_guard lock(view_mutex_);
+    if (view_base_ != nullptr) return;
+  }
+  PooledFile::Use file;
+  if (file_.use(file)) return;
+  // Unmap the pages first, since the kernel keeps mapped ones. In a shared mapping that changes no byte.
+  (void)madvise(base_ + from, to - from, MADV_DONTNEED);
+  (void)posix_fadvise(file.descriptor().get(), static_cast<off_t>(from), static_cast<off_t>(to - from), POSIX_FADV_DONTNEED);
 }
 
 bool MappedSegment::sync_entry(std::optional<Failure>& failure) {

@@ -169,6 +169,11 @@ class MappedSegment {
   // Like `sync`, but without first writing back in paced pieces.
   std::optional<Failure> sync_now(uint64_t stored_bytes);
 
+  // Declares that this is a follower's copy, which is seldom read.
+  void mark_standby() { is_standby_.store(true, std::memory_order_relaxed); }
+  // Called after a direct flush of `synced_bytes`. Drops a standby segment's older pages from the page cache, unless it has a reader.
+  void evict_flushed(uint64_t synced_bytes);
+
   // Declares that the engine appends no more. The mappings stay as long as references exist.
   void close() { closed_.store(true, std::memory_order_relaxed); }
   void file_renamed(const std::string& to) { file_.rename(to); }
@@ -241,6 +246,8 @@ class MappedSegment {
   // next, which would otherwise succeed.
   std::mutex sync_mutex_;
   bool entry_durable_ = false;  // the file's directory entry is synced; used only by the journal thread
+  uint64_t evicted_to_ = 0;     // where `evict_flushed` continues; used only by direct flushes, which do not overlap
+  std::atomic<bool> is_standby_{false};
   std::atomic<uint64_t> prepare_target_{0};
   std::atomic<uint64_t> touch_target_{0};
   std::optional<std::chrono::steady_clock::time_point> requested_at_;  // time of the last `request_prepare`
