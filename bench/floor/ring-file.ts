@@ -2,9 +2,11 @@
  * The baseline's storage: a zero-filled file that is overwritten cyclically. This is the cheapest durable write, since
  * `fdatasync` has no metadata to commit. It cannot be read back as a log.
  */
-import { closeSync, fdatasync, fdatasyncSync, fsyncSync, openSync, writeSync, writev } from 'node:fs';
+import { closeSync, fdatasync, fdatasyncSync, fsyncSync, openSync, writeSync, writev, writevSync } from 'node:fs';
 
 const MEBIBYTE = 1024 * 1024;
+/** A write up to this size costs less than handing it to another thread. */
+const INLINE_BYTES = 64 * 1024;
 
 export class RingFile {
   readonly #fd: number;
@@ -23,10 +25,12 @@ export class RingFile {
 
   /** Does one vectored write and one `fdatasync`, then calls `done`. Calls must not overlap. */
   commit(chunks: readonly Buffer[], length: number, done: (error: Error | null) => void): void {
-    writev(this.#fd, chunks, this.#take(length), (error, written) => {
+    const sync = (error: Error | null, written: number): void => {
       if (error || written < length) done(error ?? new Error(`only ${written} of ${length} bytes were written`));
       else fdatasync(this.#fd, done);
-    });
+    };
+    if (length <= INLINE_BYTES) sync(null, writevSync(this.#fd, chunks, this.#take(length)));
+    else writev(this.#fd, chunks, this.#take(length), sync);
   }
 
   commitSync(chunk: Buffer): void {
