@@ -38,6 +38,8 @@ const OVERHEAD_SECONDS = 2;
 const PROBE_SECONDS = 10;
 /** Scales down the warm-up of consumer loads, which run far less code than a replicated write. */
 const CONSUMER_WARM_UP = 0.25;
+/** Keyed loads leave Kafka's compiler little CPU, so its warm-up is this many times as long. */
+const KEYED_KAFKA_WARM_UP = 2.5;
 /**
  * Servers count as idle when, for `ms`, they use at most `cores` and free no disk space. The wait times out after
  * `patience` times the length of a measurement.
@@ -129,15 +131,17 @@ export class TableRun {
   /** Warms a system up by writing with each setup and record size in turn. */
   async #warmUp(system: SystemName): Promise<void> {
     const { name, warmUpFactor } = SYSTEMS[system];
-    const seconds = firstLoadSeconds(this.#plan) * warmUpFactor;
-    if (seconds > 0) say(`warming up ${name} for ${seconds.toFixed(1)} s…`);
     const loads = [...this.#works].flatMap(([work, entries]) =>
       entries.filter(({ setup }) => setup.system === system).map((entry) => [work, entry] as const),
     );
+    const isKeyedKafka = system === 'kafka' && loads.some(([{ clients }]) => clients);
+    const seconds = firstLoadSeconds(this.#plan) * warmUpFactor * (isKeyedKafka ? KEYED_KAFKA_WARM_UP : 1);
+    if (seconds > 0) say(`warming up ${name} for ${seconds.toFixed(1)} s…`);
     const written = loads.filter(([{ consumes }]) => !consumes);
-    await warmUp(seconds, written.length > 0 ? written : loads.slice(0, 1), ([work, entry], timing) =>
-      this.#produce({ ...work, partitions: Math.min(work.partitions, 100) }, entry, timing),
-    );
+    await warmUp(seconds, written.length > 0 ? written : loads.slice(0, 1), ([work, entry], timing) => {
+      const rate = work.clients && typeof work.rate === 'number' ? work.rate : undefined;
+      return this.#produce({ ...work, partitions: Math.min(work.partitions, 100) }, entry, timing, rate);
+    });
   }
 
   async #measureWork(work: Work, entries: readonly Entry[], progress: Progress): Promise<Record<string, Figures[]>> {
