@@ -148,10 +148,15 @@ console.log(plainTable(rows, 1));
 for (const load of LOADS) {
   const [ours, theirs] = [resultOf('varve', load)?.full, resultOf('rabbitmq', load)?.full];
   if (ours === undefined || theirs === undefined) continue;
+  const [ourP99, theirP99] = (['varve', 'rabbitmq'] as const).map((system) => resultOf(system, load)!.paced!.p99Ms) as [
+    number,
+    number,
+  ];
   const [speedUp, share] = [ours.rate / theirs.rate, ours.serverUs / theirs.serverUs];
   for (const [isMet, says] of [
     [speedUp >= load.speedUp, `${speedUp.toFixed(2)}× RabbitMQ's rate, target ≥ ${load.speedUp}`],
     [share <= CPU_SHARE_MAX, `${share.toFixed(2)} of its server CPU per message, target ≤ ${CPU_SHARE_MAX.toFixed(2)}`],
+    [ourP99 <= theirP99, `${(ourP99 / theirP99).toFixed(2)}× its p99, target ≤ 1`],
   ] as const) {
     console.log(`${isMet ? 'met    ' : 'NOT MET'}  queues: ${load.queues}, ${says}`);
     if (!isMet) process.exitCode = 1;
