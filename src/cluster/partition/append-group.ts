@@ -28,6 +28,11 @@ export class AppendGroup {
     (partition as LocalPartition).produce(this.#request, part, batches, 0, batches.length);
   }
 
+  /** Moves the deadline of all parts to a later time. */
+  extend(deadline: number): void {
+    this.#request.deadline = Math.max(this.#request.deadline, deadline);
+  }
+
   skip(part: number): void {
     this.#request.succeed(part, SKIPPED, SKIPPED);
   }

@@ -13,8 +13,8 @@ export class ProduceRequest {
   readonly acks: 0 | 1 | -1;
   /** Bytes of batches, which count against the connection's limit until the reply. */
   readonly bytes: number;
-  /** The monotonic time after which the producer no longer waits. */
-  readonly deadline: number;
+  /** The monotonic time after which the producer no longer waits. It may be moved later, but not earlier. */
+  deadline: number;
   readonly #results: (PartResult | undefined)[];
   readonly #onSettled: (request: ProduceRequest, results: PartResult[]) => void;
   #open: number;

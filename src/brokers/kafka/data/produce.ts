@@ -89,6 +89,7 @@ class Production {
   /** Begins the appends from this part on, until it has to wait. The connection's later requests wait too, so batches are appended in order. */
   #proceed(from: number, isPaced = false): void {
     let last: Part | undefined;
+    if (isPaced) this.#restartTimeout();
     for (let index = from; index < this.#parts.length; index++) {
       const part = this.#parts[index]!;
       const waiting = isPaced && index === from ? undefined : this.#turnOf(part);
@@ -100,6 +101,11 @@ class Production {
       this.#produce(index, part);
       last = part;
     }
+  }
+
+  /** As in Kafka, the request's timeout limits the wait for replicas, and not the waits before an append. */
+  #restartTimeout(): void {
+    this.#appends.extend(this.#context.node.environment.monotonic() + this.#request.timeoutMs);
   }
 
   /** Counts a part's work. @returns a promise if it has to wait */
@@ -162,6 +168,7 @@ class Production {
         let waiting = header.codec === 0 ? undefined : context.budget.pace(0);
         for (; waiting !== undefined; waiting = context.budget.pace(0)) await waiting;
         checkAgain();
+        this.#restartTimeout();
         const start = context.node.environment.monotonic();
         this.#append(index, part);
         if (header.codec !== 0) this.#countTimeSince(start);

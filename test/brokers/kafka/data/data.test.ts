@@ -3,6 +3,7 @@ import { topicOptionsFor } from '../../../../src/brokers/kafka/configs/topic-con
 import { Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Fetch, ListOffsets, OffsetForLeaderEpoch, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors, KafkaError } from '../../../../src/brokers/kafka/protocol/errors.js';
+import { LocalPartition } from '../../../../src/cluster/partition/local-partition.js';
 import { BatchBuilder, COMPRESSIONS, decodeRead, readBatchHeader } from '../../../../src/main.js';
 import type { RawClient } from '../support/client.js';
 import { until, useKafka } from '../support/cluster.js';
@@ -227,6 +228,33 @@ describe('Produce', () => {
       { errorCode: Errors.INVALID_TXN_STATE },
       { baseOffset: 1 },
     ]);
+  });
+
+  test("a request's appends share one completion, whose timeout begins after verification", async () => {
+    const { name, client } = await setUp({ partitions: 2 });
+    let verifiedAt = Infinity;
+    hook('verifyBatch', async ({ node }) => {
+      await new Promise((resolve) => setTimeout(resolve, 20));
+      verifiedAt = node.environment.monotonic();
+      return () => {};
+    });
+    const appends = vi.spyOn(LocalPartition.prototype, 'produce');
+    onTestFinished(() => appends.mockRestore());
+    const records = batchOf(['a'], { producerId: 1, producerEpoch: 0, baseSequence: 0 });
+    const topicData = [{ name, partitionData: [0, 1].map((index) => ({ index, records })) }];
+    const { responses } = await client.send(Produce, 9, {
+      transactionalId: null,
+      acks: -1,
+      timeoutMs: 60_000,
+      topicData,
+    });
+    expect(responses[0].partitionResponses).toMatchObject([{ errorCode: 0 }, { errorCode: 0 }]);
+    const requests = appends.mock.calls
+      .filter((_, i) => appends.mock.contexts[i].topic === name)
+      .map(([request]) => request);
+    expect(requests).toHaveLength(2);
+    expect(requests[1]).toBe(requests[0]);
+    expect(requests[0].deadline).toBeGreaterThanOrEqual(verifiedAt + 60_000);
   });
 });
 
