@@ -184,7 +184,11 @@ const DEFINITIONS: readonly Definition[] = [
     samples: ({ replicas }) => [[replicas.reduce((bytes, { log }) => bytes + log.sizeBytes, 0)]],
   },
   ofPartitions('leader', 'Leader of the partition; 0 if unknown.', ({ leader }) => leader),
-  ofPartitions('high_watermark', 'High watermark, as known on this node.', (replica) => replica.highWatermark),
+  ofPartitions(
+    'high_watermark',
+    'High watermark, as known on this node. An idle follower may lag by two election timeouts.',
+    (replica) => replica.highWatermark,
+  ),
   ofPartitions('log_start_offset', 'Log start offset.', ({ log }) => log.start),
   ofPartitions('log_end_offset', 'Log end offset on this node.', ({ log }) => log.end),
   ofPartitions('size_bytes', 'Record batches stored on this node.', ({ log }) => log.sizeBytes),

@@ -479,6 +479,7 @@ export type HeartbeatHeader = [
   joined?: [topicId: string, partition: number, term: number][],
   left?: [topicId: string, partition: number][],
   refused?: [topicId: string, partition: number, term: number][],
+  read?: [topicId: string, partition: number][],
 ];
 export type LeadershipsHeader = [
   topicId: string,

@@ -66,6 +66,28 @@ test('Admin, the CLI and the API show and change the queues and clients of anoth
   expect(await run('queue', 'delete', 'jobs')).toContain('deleted queue "jobs"');
 });
 
+test('a tail on a follower returns a record before the follower knows of its commit', async () => {
+  const { cluster: control } = cluster.node(1);
+  await control.createTopic('tailed', { partitions: 3 });
+  const followed = () =>
+    control.view
+      .topic('tailed')
+      .partitions.findIndex(({ leader, inSyncReplicas }) => leader > 1 && inSyncReplicas.length === 3);
+  await eventually(async () => expect(followed()).toBeGreaterThanOrEqual(0));
+  const partition = followed();
+  const place = `topic/records?topic=tailed&partition=${partition}`;
+  const { cursor } = await get(place);
+  const local = cluster.node(1).partition('tailed', partition);
+  const stale = vi.spyOn(local, 'lastStableOffset', 'get').mockReturnValue(0);
+  const polls = vi.spyOn(local, 'inSyncReplicas', 'get');
+  onTestFinished(() => void [stale, polls].map((spy) => spy.mockRestore()));
+  const tail = get(`${place}&cursor=${encodeURIComponent(cursor)}&waitMs=30000`);
+  await eventually(async () => expect(polls).toHaveBeenCalled());
+  await post('topic/publish', { topic: 'tailed', partition, value: { encoding: 'utf8', data: 'new' } });
+  expect(await tail).toMatchObject({ records: [{ value: { data: 'new' } }] });
+  await control.deleteTopic('tailed');
+});
+
 test("a Kafka group's members and an open transaction are shown", async () => {
   const kafka = new Kafka({
     clientId: 'shop',

@@ -22,6 +22,10 @@ import type { Replica } from '../replica/replica.js';
 
 /** Ticks are half a heartbeat apart. */
 export const TICKS_PER_HEARTBEAT = 2;
+/** How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read replica. */
+const FOLLOWER_READS_MS = 600_000;
+/** Builds that support this feature level defer commits, and accept the heartbeat's list of groups with readers. */
+const DEFERRING_LEVEL = 7;
 
 export interface GroupClockHost {
   readonly electionTicks: number;
@@ -102,6 +106,17 @@ export class GroupClock {
     return !this.#isUnanswered(roll) && roll.speakFor(replica);
   }
 
+  /** Makes the group's leader announce each commit at once. A follower asks for that with its next heartbeat. */
+  expectFollowerReads(replica: Replica): void {
+    if (replica.isLeader) {
+      replica.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
+      replica.ticksSinceFollowerReads = 0;
+      this.wake(replica);
+    } else if ((this.#host.links.get(replica.leader)?.supportedLevel ?? 0) >= DEFERRING_LEVEL) {
+      this.#rolls.get(replica.leader)?.noteRead(replica, replica.host.now());
+    }
+  }
+
   /** Schedules `Replica.expire` for `time`, unless it is already scheduled earlier. */
   setAlarm(replica: Replica, time: number): void {
     if (time >= (this.#alarms.get(replica) ?? Number.POSITIVE_INFINITY)) return;
@@ -144,13 +159,14 @@ export class GroupClock {
     const roll = this.#rolls.get(id);
     if (roll === undefined) return;
     const follows = (replica: Replica, term: number): boolean => replica.leader === id && replica.term === term;
-    const { left, refused } = roll.take(header, this.#ticks, follows);
+    const { left, refused, read } = roll.take(header, this.#ticks, follows);
     for (const replica of left) {
       this.wake(replica);
       replica.leaderHeard(0);
     }
     // The peer does not follow this node in these groups, so they resume their own Raft heartbeats to find out why.
     for (const replica of refused) replica.peerUnreachable(id);
+    for (const replica of read) if (replica.isLeader) this.expectFollowerReads(replica);
   }
 
   #wakeIfSilent(roll: HeartbeatRoll): void {

@@ -4,13 +4,14 @@
  * for the life of a control connection. Changes to the roll arrive in order, and a new connection starts with an empty one.
  *
  *   [number, answered]                             nothing has changed
- *   [number, answered, joined, left, refused]
+ *   [number, answered, joined, left, refused, read?]
  *
  *     number    of this heartbeat, from 1 on
  *     answered  number of the last one that the sender has received
  *     joined    [topic id, partition, term] of groups that the sender leads and adds to the roll
  *     left      [topic id, partition] of groups that it removes
  *     refused   [topic id, partition, term] of groups in which the sender does not follow the receiver
+ *     read      [topic id, partition] of groups in which the sender follows, and has a reader that waits for commits
  *
  * Time is counted in ticks of the node.
  *
@@ -27,10 +28,13 @@ import type { Replica } from '../replica/replica.js';
 
 /** The limit on group changes in one heartbeat, which keeps the frame's header far below its limit. The rest go with the next heartbeat. */
 const MAX_CHANGES = 4096;
+/** How often a follower repeats that it has a reader, well before the leader stops expecting one. */
+const REPEAT_READ_MS = 60_000;
 
 interface Uncovered {
   readonly left: Replica[];
   readonly refused: Replica[];
+  readonly read: Replica[];
 }
 
 export class HeartbeatRoll {
@@ -41,6 +45,9 @@ export class HeartbeatRoll {
   /** Groups added to or removed from `#led` since the peer was last told. */
   readonly #changed = new Set<Replica>();
   #refused: [topicId: string, partition: number, term: number][] = [];
+  /** The groups with a reader that the peer has yet to hear of, and when each group was last added. */
+  readonly #read: [topicId: string, partition: number][] = [];
+  readonly #readNoted = new WeakMap<Replica, { readonly term: number; readonly at: number }>();
   #number = 0;
   #received = 0;
   #answered = 0;
@@ -99,10 +106,18 @@ export class HeartbeatRoll {
     this.#refused.push([replica.log.topicId, replica.log.partition, term]);
   }
 
+  /** Records that a reader waits for this follower's commits. The next heartbeat tells the peer, unless one did recently. */
+  noteRead(replica: Replica, now: number): void {
+    const noted = this.#readNoted.get(replica);
+    if (noted?.term === replica.term && now - noted.at < REPEAT_READ_MS) return;
+    this.#readNoted.set(replica, { term: replica.term, at: now });
+    this.#read.push([replica.log.topicId, replica.log.partition]);
+  }
+
   /** Builds the next heartbeat. */
   next(): HeartbeatHeader {
     this.#number++;
-    if (this.#changed.size === 0 && this.#refused.length === 0) return [this.#number, this.#received];
+    if (this.#changed.size + this.#refused.length + this.#read.length === 0) return [this.#number, this.#received];
     const joined: [string, number, number][] = [];
     const left: [string, number][] = [];
     for (const replica of this.#changed) {
@@ -113,16 +128,18 @@ export class HeartbeatRoll {
       if (term === undefined) left.push([topicId, partition]);
       else joined.push([topicId, partition, term]);
     }
-    return [this.#number, this.#received, joined, left, this.#refused.splice(0, MAX_CHANGES)];
+    const header: HeartbeatHeader = [this.#number, this.#received, joined, left, this.#refused.splice(0, MAX_CHANGES)];
+    if (this.#read.length > 0) header.push(this.#read.splice(0, MAX_CHANGES));
+    return header;
   }
 
   /**
    * Handles the peer's heartbeat at tick `now`.
    * @param follows whether this node follows the peer in this group and term
-   * @returns the groups no longer covered: those that the peer removed, and those that it refused
+   * @returns the groups no longer covered: those that the peer removed, those that it refused, and those that it has readers of
    */
   take(header: HeartbeatHeader, now: number, follows: (replica: Replica, term: number) => boolean): Uncovered {
-    const [number, answered, joined = [], left = [], refused = []] = header;
+    const [number, answered, joined = [], left = [], refused = [], read = []] = header;
     if (number !== this.#received + 1 || answered < this.#answered || answered > this.#number) {
       throw new VarveError(
         'PROTOCOL_ERROR',
@@ -133,7 +150,11 @@ export class HeartbeatRoll {
     this.#heardAt = now;
     if (answered > this.#answered) this.#answeredAt = now;
     this.#answered = answered;
-    const uncovered: Uncovered = { left: [], refused: [] };
+    const uncovered: Uncovered = {
+      left: [],
+      refused: [],
+      read: read.flatMap((group) => this.#partitions.find(group[0], group[1]) ?? []),
+    };
     for (const [topicId, partition] of left) {
       const replica = this.#partitions.find(topicId, partition);
       if (replica !== undefined && this.#followed.delete(replica)) uncovered.left.push(replica);

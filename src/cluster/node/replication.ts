@@ -331,6 +331,7 @@ export class Replication {
       checkCopy: (replica, peer) => this.care.checkCopy(replica, this.links.get(peer)),
       schedule: (replica) => this.turns.schedule(replica),
       wake: (replica) => this.clock.wake(replica),
+      expectFollowerReads: (replica) => this.clock.expectFollowerReads(replica),
       speaksFor: (replica, follower) => this.clock.speaksFor(replica, follower),
       setAlarm: (replica, time) => this.clock.setAlarm(replica, time),
       hasItsSettings: (replica) => this.plane?.hasItsSettings(replica) === true,

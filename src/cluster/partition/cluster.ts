@@ -60,8 +60,6 @@ const RETRIED: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'CLOSED',
 ]);
-/** How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read replica. */
-const FOLLOWER_READS_MS = 600_000;
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;
 /** How long a replica move waits for a target node to connect, since the node may have just started. */
@@ -139,15 +137,12 @@ export class Cluster {
 
   /**
    * Tells the leader of a partition that readers are being sent to its followers. For ten minutes it then announces each commit to
-   * them at once, instead of with the next records or within two heartbeats. Does nothing on another node.
+   * them at once. Otherwise that begins about two heartbeats after a follower's reader has reached the end. Does nothing on another node.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION
    */
   expectFollowerReads(topic: string, index: number): void {
     const replica = this.#host.partitions.find(this.localPartition(topic, index).topicId, index);
-    if (!replica?.isLeader) return;
-    replica.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
-    replica.ticksSinceFollowerReads = 0;
-    replica.host.wake(replica);
+    if (replica?.isLeader) replica.host.expectFollowerReads(replica);
   }
 
   /**

@@ -96,6 +96,10 @@ export class ForwardedPartition implements Partition {
     return this.#local.lastStableOffset;
   }
 
+  get logEnd(): number {
+    return this.#local.logEnd;
+  }
+
   get sizeBytes(): number {
     return this.#local.sizeBytes;
   }

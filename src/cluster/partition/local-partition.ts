@@ -130,6 +130,10 @@ export class LocalPartition implements Partition, FetchSource {
     return this.#cursor('lastStableOffset');
   }
 
+  get logEnd(): number {
+    return this.#cursor('end');
+  }
+
   get sizeBytes(): number {
     return this.found?.log.sizeBytes ?? -1;
   }
@@ -274,6 +278,17 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   available(request: ReadRequest, enough: number): number {
+    this.#noteFollowerRead(request);
+    return this.#available(request, enough);
+  }
+
+  /** Asks the leader for its commits at once if a reader has reached the end of what this follower knows to be committed. */
+  #noteFollowerRead({ fromFollower, offset }: ReadRequest): void {
+    const replica = fromFollower === true ? this.found : undefined;
+    if (replica?.isLeader === false && offset >= this.lastStableOffset) replica.host.expectFollowerReads(replica);
+  }
+
+  #available(request: ReadRequest, enough: number): number {
     const replica = this.found;
     if (replica === undefined || this.isDeleted) return Number.POSITIVE_INFINITY;
     // A new leader can answer shortly, so wait. Any other replica ends the wait, so that the read reports its error.
@@ -289,6 +304,7 @@ export class LocalPartition implements Partition, FetchSource {
   /** Reads without waiting for records. Synchronous unless it needs the disk or a majority. */
   readNow(request: ReadRequest): PartitionRead | Promise<PartitionRead> {
     const replica = this.#readable(request);
+    this.#noteFollowerRead(request);
     const { objectCache } = this.host;
     const { hidden, end } = replica.log;
     if (request.offset > hidden.toDense(end) && replica.isLeader) {
@@ -305,7 +321,7 @@ export class LocalPartition implements Partition, FetchSource {
   /** True if this node follows, and has records to return for the request. */
   canServeAsFollower(request: ReadRequest): boolean {
     const replica = this.found;
-    return replica !== undefined && this.#followerMayRead(replica, request) && this.available(request, 1) > 0;
+    return replica !== undefined && this.#followerMayRead(replica, request) && this.#available(request, 1) > 0;
   }
 
   watch(onChange: () => void): () => void {
@@ -390,7 +406,7 @@ export class LocalPartition implements Partition, FetchSource {
     return this.host.stateOf(this.topic, this.topicId, this.index);
   }
 
-  #cursor(name: 'highWatermark' | 'lastStableOffset'): number {
+  #cursor(name: 'end' | 'highWatermark' | 'lastStableOffset'): number {
     const log = this.found?.log;
     return log === undefined ? -1 : log.hidden.toDense(log[name]);
   }

@@ -135,6 +135,8 @@ export interface Partition {
   readonly start: number;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
+  /** Where this node's replica ends, including records that it does not know to be committed. @internal */
+  readonly logEnd?: number;
   /** The bytes of record batches in this node's replica; −1 if it has none. */
   readonly sizeBytes: number;
   /** For a tiered partition with a replica here: the first local offset, and the last uploaded one. @internal */

@@ -52,6 +52,8 @@ export interface ReplicaHost {
   schedule(replica: Replica): void;
   /** Requests ticks until the replica is quiet again. */
   wake(replica: Replica): void;
+  /** @see GroupClock.expectFollowerReads */
+  expectFollowerReads(replica: Replica): void;
   /** @see RaftOptions.speaksFor */
   speaksFor(replica: Replica, follower: Member): boolean;
   /** Schedules `Replica.expire` for this time of the monotonic clock. */

@@ -135,7 +135,7 @@ export function heartbeatHeader(bytes: Buffer): HeartbeatHeader {
   const header = unpackHeader(bytes);
   const [number, answered, ...changes] = header;
   const areGroups = changes.every((list) => Array.isArray(list) && list.every(isGroup));
-  if (!isCount(number) || !isCount(answered) || changes.length > 3 || !areGroups) throw wrongShape('heartbeat');
+  if (!isCount(number) || !isCount(answered) || changes.length > 4 || !areGroups) throw wrongShape('heartbeat');
   return header as HeartbeatHeader;
 }
 

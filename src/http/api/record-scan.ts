@@ -188,7 +188,8 @@ export class RecordScan {
   /** Whether a partition may have new records. This saves a tail from asking the leaders of idle partitions. */
   #mayHaveGrown({ partition, next }: Lane): boolean {
     const isInSync = partition.inSyncReplicas.includes(this.#call.data.node.options.nodeId);
-    return !isInSync || next === undefined || partition.lastStableOffset > next;
+    // Compare the log end, since a follower may learn of a commit seconds late.
+    return !isInSync || next === undefined || (partition.logEnd ?? Infinity) > next;
   }
 
   /** Finds the partition's end offset, and clamps the scan position to the log. */

@@ -61,6 +61,29 @@ test('a forwarded read goes to the leader for records not yet known to be commit
     await expect(local.read(0, { fromFollower })).rejects.toMatchObject({ code: 'NOT_LEADER' });
   }));
 
+test.each(['long poll', 'poll'])(
+  'a %s on a follower gets a lone record within three heartbeats, and later ones at once',
+  (kind) =>
+    simulate(5, async (cluster) => {
+      const { partitionOn, follower, append } = await setUp(cluster);
+      for (const { machine } of cluster.nodes) machine.disk = { ...machine.disk, stall: 0 };
+      for (let i = 0; i < 200; i++) await cluster.sleep(30).then(() => append('b'));
+      const delay = async () => {
+        const { baseOffset } = await append('c');
+        const options = { fromFollower, maxWaitMs: kind === 'poll' ? 0 : 60_000 };
+        await cluster.until(() => partitionOn(follower).logEnd > baseOffset);
+        return cluster.time(async () => {
+          while ((await partitionOn(follower).read(baseOffset, options)).bytes === 0) await cluster.sleep(1);
+        });
+      };
+      const first = await delay();
+      expect(first).toBeGreaterThan(5);
+      expect(first).toBeLessThan(3 * cluster.sim(follower).node.options.heartbeatMs);
+      await cluster.sleep(5000);
+      expect(await delay()).toBeLessThan(10);
+    }),
+);
+
 test('a leader that expects readers on its followers announces each commit at once', () =>
   simulate(3, async (cluster) => {
     const { partitionOn, leader, follower, append } = await setUp(cluster);
@@ -71,7 +94,10 @@ test('a leader that expects readers on its followers announces each commit at on
       for (let i = 0; i < 20; i++) {
         await cluster.sleep(30);
         const { baseOffset } = await append('b');
-        const read = () => partitionOn(follower).read(baseOffset, { fromFollower, maxWaitMs: 60_000 });
+        // A read would make the follower ask for announcements itself.
+        const read = async () => {
+          while (partitionOn(follower).highWatermark <= baseOffset) await cluster.sleep(1);
+        };
         await cluster.until(() => partitionOn(follower).sizeBytes === partitionOn(leader).sizeBytes);
         worst = Math.max(worst, await cluster.time(read));
       }
