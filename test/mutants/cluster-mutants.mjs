@@ -348,6 +348,13 @@ export const clusterMutants = [
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'travels with the next record' },
   },
   {
+    name: 'follower-reader-unannounced',
+    says: 'a reader on a follower waits for a deferred commit',
+    file: 'src/cluster/clock/group-clock.ts',
+    changes: [['if (replica.isLeader) this.expectFollowerReads(replica);', 'if (replica.isLeader) break;']],
+    killer: { files: ['test/cluster/partition/follower-reads.test.ts'], test: 'gets a lone record' },
+  },
+  {
     name: 'deletion-deferred',
     says: 'followers keep deleted records until the next append or the deferred commit',
     file: 'src/cluster/replica/replica.ts',
