@@ -56,7 +56,7 @@ interface Result {
 
 const SYSTEMS = { rabbitmq, varve: varveAmqp };
 
-const flags = script('measure -- amqp-perftest', "RabbitMQ's PerfTest on RabbitMQ and on Varve (needs Java and Maven)")
+const flags = script('measure amqp-perftest', "RabbitMQ's PerfTest on RabbitMQ and on Varve (needs Java and Maven)")
   .addOption(new Option('--only <system>', 'measure one system, without targets').choices(Object.keys(SYSTEMS)))
   .addOption(new Option('--queues <n>', 'run one load').choices(LOADS.map(({ queues }) => `${queues}`)))
   .option('--seconds <n>', 'length of an interval; two warm up, or one at a fixed rate', integerArgument(1, 3600), 10)

@@ -167,7 +167,7 @@ async function measure(name: string, flags: { readonly count?: number; readonly 
   process.exitCode = isMet ? 0 : 1;
 }
 
-await script('measure -- queue-size', 'memory and disk of the queue engine')
+await script('measure queue-size', 'memory and disk of the queue engine')
   .addArgument(new Argument('<scenario>').choices(Object.keys(SCENARIOS)))
   .option('--count <n>', "messages or queues (default: the scenario's own)", integerArgument(1, 1e10))
   .option('--dir <folder>', 'data folder (default: the temporary folder)', argument(existingFolder))

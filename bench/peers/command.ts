@@ -81,7 +81,7 @@ export function peersCommand(): Command {
     .option('--size <list>', 'bytes of a record', '100,1k')
     .option('--rounds <n>', 'times each row is measured; 3 for a sustained load', '5')
     .option('--seconds <s>', 'length of one measurement; 60 for a sustained load', '1')
-    .option('--warmup <s>', 'before each measurement', '0.5')
+    .option('--warmup <s>', "before each measurement; also scales each system's first warm-up", '0.5')
     .option('--producers <n>', 'connections of the one client process', '1')
     .option('--window <n>', 'records in flight per producer', '1000')
     .option('--seed <n>', 'seed for record ids', '1')
@@ -105,8 +105,8 @@ Servers and clients are kept in $VARVE_PEERS_DIR (default: ~/.cache/varve/peers)
   $ varve bench peers --install                 install all; needs JDK 17, Maven, Go and micromamba
   $ varve bench peers                           all that are installed; about 20 minutes
   $ varve bench peers nats redis --size 1k      two of them
-  $ varve bench peers --table                   Varve ÷ Kafka under sustained load; 27 minutes
-  $ varve bench peers --table keyed             Varve ÷ Kafka with small batches; 18 minutes
+  $ varve bench peers --table                   Varve ÷ Kafka under sustained load; 29 minutes
+  $ varve bench peers --table keyed             Varve ÷ Kafka with small batches; 28 minutes
   $ varve bench peers --table main              Varve ÷ Kafka, producing and consuming
   $ varve bench peers --faults all              speed and loss; as root for power cuts; 15 minutes
 

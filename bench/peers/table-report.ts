@@ -82,6 +82,11 @@ function loadNotes({ works, burstSeconds }: TableResult, rows: readonly TableRow
       )
         ? [`${work}, ${entry}: the rate was not reached, so its latency is that of a backlog.`]
         : []),
+      ...(figures.some(
+        ({ recordsPerSecond, offeredPerSecond = Infinity }) => RATE_REACHED * recordsPerSecond > offeredPerSecond,
+      )
+        ? [`${work}, ${entry}: it was catching up, so its latency is that of a backlog.`]
+        : []),
       ...(figures.at(-1)?.deletedRecords === 0 ? [`${work}, ${entry}: retention deleted nothing yet.`] : []),
       ...(figures.some(({ unread = 0 }) => unread > 0)
         ? [`${work}, ${entry}: the consumer missed records, so its latency is understated.`]

@@ -59,7 +59,7 @@ test('the table of a sustained load flags a missed rate and idle retention, and 
   const round = { recordsPerSecond: 500, endToEndP99Ms: 4, deviceBytesPerByte: 1.25, deletedRecords: 7 };
   const entries = {
     'Varve, fsync, Java client': [{ ...round, offeredPerSecond: 600 }],
-    Kafka: [{ ...round, endToEndP99Ms: 6, deletedRecords: 0 }],
+    Kafka: [{ ...round, endToEndP99Ms: 6, deletedRecords: 0, offeredPerSecond: 400 }],
   };
   const works = { '1 KiB to 3 partitions, 500 a second': entries };
   const result = { works, environment: { loadAverage: 0, cores: 2 }, versions: {} } as unknown as TableResult;
@@ -68,6 +68,7 @@ test('the table of a sustained load flags a missed rate and idle retention, and 
   expect(text(30)).toContain('| 4.0 | – | 1.25 |');
   expect(text(30).match(/.*retention deleted nothing/g)).toEqual([expect.stringContaining(', Kafka:')]);
   expect(text(30).match(/.*rate was not reached/g)).toEqual([expect.stringContaining('Java client:')]);
+  expect(text(30).match(/.*was catching up/g)).toEqual([expect.stringContaining(', Kafka:')]);
   expect(text(30)).not.toContain('burst');
   expect(text(29)).toContain('A burst, not a sustained load');
 });
