@@ -26,6 +26,8 @@ const IDLE_MS = 200;
 /** A longer `flushMs` may rely on the kernel's own writeback, which no trace shows. */
 export const WINDOW_MS_MAX = 5000;
 const CLOCK_STEP_MS_MAX = 10;
+/** How often a script is traced while the machine's clock keeps being set. */
+const TRACES_MAX = 3;
 
 export interface SubjectPlan {
   readonly file: string;
@@ -95,7 +97,16 @@ export class Subject {
   }
 
   /** Traces a start, a load, and an idle time. @throws RunError of the kind `tool` */
-  async record({ scene, injection, records, recordBytesMin = 0 }: Script): Promise<Recording> {
+  async record(script: Script): Promise<Recording> {
+    for (let traces = 0; traces < TRACES_MAX; traces++) {
+      const recording = await this.#trace(script);
+      if (recording !== undefined) return recording;
+    }
+    throw new RunError('tool', `the machine's clock was set during ${TRACES_MAX} traces in a row; stop what sets it`);
+  }
+
+  /** @returns undefined if the clock was set meanwhile, since the times of calls and acknowledgements then give no order */
+  async #trace({ scene, injection, records, recordBytesMin = 0 }: Script): Promise<Recording | undefined> {
     const { images, debt } = scene ?? { images: this.#prepared, debt: NO_DEBT };
     const windowMs = lossWindowMs(this.plan.promises, 'power-cut');
     // Tracing slows the broker down, so a promised time is not held against it exactly.
@@ -130,9 +141,7 @@ export class Subject {
     }
     const endMs = Date.now();
     await this.#killTraced();
-    if (Math.abs(clockOriginMs() - originMs) > CLOCK_STEP_MS_MAX) {
-      throw new RunError('tool', "the machine's clock was set during a trace; run the command again");
-    }
+    if (Math.abs(clockOriginMs() - originMs) > CLOCK_STEP_MS_MAX) return undefined;
     const disks = files.map((file, i) => this.#interpret(file, i, images[i] ?? new Map()));
     return {
       disks,

@@ -2,8 +2,9 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
 import { findProgram } from '../../../harness/programs.js';
+import { Clients } from '../../../torture/states/clients.js';
 import { whyNoTrace } from '../../../torture/trace/strace.js';
 import { varve } from '../../cli/varve.js';
 import { BUGS } from '../planted/bugs.mjs';
@@ -53,6 +54,27 @@ os.chdir(sys.argv[2]); os.execvp(sys.argv[3], sys.argv[3:])`;
     code: 10,
     stdout: expect.stringMatching(/-0 was acknowledged (before the fsync|without any fsync)/),
   });
+});
+
+test.for([
+  [1, { code: 10, stdout: expect.stringContaining('was acknowledged and is lost') }],
+  [Infinity, { stdout: expect.stringContaining('clock was set during 3 traces in a row') }],
+] as const)('a trace during which the clock is set is discarded (%d steps)', async ([steps, outcome], { skip }) => {
+  skip(reason !== undefined, reason);
+  // The tool compares the two clocks, so a step of the monotonic one looks the same.
+  const { load } = Clients.prototype;
+  const now = performance.now.bind(performance);
+  let stepped = 0;
+  const spies = [
+    vi.spyOn(performance, 'now').mockImplementation(() => now() + 50 * stepped),
+    vi.spyOn(Clients.prototype, 'load').mockImplementation(function (...args) {
+      if (stepped < steps) stepped++;
+      return load.apply(this, args);
+    }),
+  ];
+  onTestFinished(() => void spies.map((spy) => spy.mockRestore()));
+  expect(await torture(TARGET, 'no-fsync', '--only', 'hold-fsync')).toMatchObject(outcome);
+  expect(stepped).toBe(Math.min(steps, 3));
 });
 
 test('the guide lists every planted bug', () => {
