@@ -6,6 +6,8 @@ import { invariant } from '../errors.js';
 import type { Segment } from './segment.js';
 
 export class SegmentList {
+  /** The base offset of the segment that was active at the log's last read; −1 before the first. */
+  activeAtLastRead = -1;
   readonly #segments: Segment[];
   /** The last segment, cached for appends. */
   #active: Segment | undefined;
@@ -18,6 +20,11 @@ export class SegmentList {
 
   get all(): readonly Segment[] {
     return this.#segments;
+  }
+
+  /** Whether the log has been read since the segment before the active one began. */
+  get hasReader(): boolean {
+    return this.activeAtLastRead >= (this.all.at(-2) ?? this.active).base;
   }
 
   get active(): Segment {

@@ -1,7 +1,8 @@
 // What direct flushes leave in the page cache: a follower's copy is evicted, except for its end, unless something reads it.
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { NativeSegment } from '../../src/disk/native-segment.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore } from '../../src/store/store.js';
 import { temporaryDirectory, temporaryDisk } from '../disk/temporary-disk.js';
@@ -20,10 +21,10 @@ async function canEvict(): Promise<boolean> {
 }
 
 /** Stores 24 MiB, each batch by a direct flush. `lastCold` is the last offset that a read has to wait for. */
-async function filled({ role = 'follower', cleanup = 'delete', isRead = false }) {
+async function filled({ role = 'follower', cleanup = 'delete', isRead = false, segmentBytes = 64 * MIB }) {
   const store = await openStore(await temporaryDirectory(), { create: true, directFlushBytes: 1024 });
   onTestFinished(() => store.close());
-  const log = await store.openLog('t', 0, { replicated: true, cleanup: cleanup as never });
+  const log = await store.openLog('t', 0, { replicated: true, segmentBytes, cleanup: cleanup as never });
   for (let offset = 0; offset < BATCHES; offset++) {
     const builder = new BatchBuilder();
     builder.append(1, Buffer.of(offset), value(offset));
@@ -33,7 +34,7 @@ async function filled({ role = 'follower', cleanup = 'delete', isRead = false })
     if (role === 'follower') log.appendReplicated(batch, 0, batch.length, 1);
     else log.appendProduced(batch, 0, batch.length, 1);
     await log.flush();
-    if (isRead && offset === 0) log.viewsFrom(0, 1, 'end');
+    if (isRead && offset % 8 === 0) log.viewsFrom(0, 1, 'end');
   }
   for (let offset = BATCHES - 1; offset >= 0; offset--) {
     const warming = log.warm(offset, MIB / 2);
@@ -59,4 +60,12 @@ test.each([
   ['a follower of a compacted log', { cleanup: 'compact' }],
 ])('%s keeps the segment cached', async (_, options) => {
   expect((await filled(options)).lastCold).toBeUndefined();
+});
+
+test('a reader in an earlier segment keeps the later ones cached', async () => {
+  const marks = vi.spyOn(NativeSegment.prototype, 'markStandby');
+  onTestFinished(() => marks.mockRestore());
+  await filled({ isRead: true, segmentBytes: 8 * MIB });
+  // Only the append before the first read marks its segment.
+  expect(marks).toHaveBeenCalledOnce();
 });

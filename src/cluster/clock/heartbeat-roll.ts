@@ -136,7 +136,7 @@ export class HeartbeatRoll {
   /**
    * Handles the peer's heartbeat at tick `now`.
    * @param follows whether this node follows the peer in this group and term
-   * @returns the groups no longer covered: those that the peer removed, those that it refused, and those that it has readers of
+   * @returns the groups no longer covered: those that the peer removed, and those that it refused; also those that it has readers of
    */
   take(header: HeartbeatHeader, now: number, follows: (replica: Replica, term: number) => boolean): Uncovered {
     const [number, answered, joined = [], left = [], refused = [], read = []] = header;

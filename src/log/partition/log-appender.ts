@@ -181,8 +181,9 @@ export class LogAppender {
     } else {
       this.#gate.checkSpace();
       this.#store(bytes, start, end, endOffset, this.#flush, this.#gate.usesReserve, isCatchUp);
-      // Each replica of a compacted log reads its own copy, to compact it.
-      if (this.#parts.options.cleanup === 'delete') this.#segments.list.active.file.markStandby?.();
+      const { list } = this.#segments;
+      // A reader may still be in an earlier segment, and each replica of a compacted log reads its own copy.
+      if (this.#parts.options.cleanup === 'delete' && !list.hasReader) list.active.file.markStandby?.();
     }
     return { baseOffset, lastOffset: endOffset - 1 };
   }

@@ -100,6 +100,7 @@ export class BatchLocator {
   views(mayCopy: boolean): Buffer[] {
     const views: Buffer[] = [];
     let place = this.from;
+    this.#segments.activeAtLastRead = this.#segments.active.base;
     for (let i = this.#segments.indexOfPlace(place); place < this.to; i++) {
       const segment = this.#segments.all[i]!;
       const end = Math.min(this.to, segment.place + segment.length);
