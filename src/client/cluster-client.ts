@@ -362,7 +362,8 @@ export class ClusterClient {
         return await link.request(type, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
       } catch (error) {
         // If this node refused the handshake, try the next one, which may accept it.
-        if (!isRefusedDial(error) || attempt + 1 >= links.length) throw error;
+        const hasNext = attempt + 1 < links.length || (error === link.dialError && this.#mayBeAccepted(links));
+        if (!isRefusedDial(error) || !hasNext) throw error;
         throw new VarveError('CONNECTION_LOST', error.message, { cause: error });
       }
     });
@@ -386,6 +387,12 @@ export class ClusterClient {
     this.#leaders.wakeAll();
     for (const link of this.#links.values()) link.close();
     for (const link of this.#bootstrapLinks) link.close();
+  }
+
+  /** Whether the cluster has accepted this client before, and one of these nodes has not refused it since. */
+  #mayBeAccepted(links: readonly NodeLink[]): boolean {
+    const wasAccepted = this.#metadata.latestNodes.length > 0 || links.some(({ peer }) => peer.id !== 0);
+    return wasAccepted && links.some(({ dialError }) => !isRefusedDial(dialError));
   }
 
   #requireTopic(name: string): TopicMetadata {
