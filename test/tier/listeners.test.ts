@@ -38,7 +38,9 @@ beforeAll(async () => {
       log.reconfigure(log.options);
       return partition.tier?.local.offset === 2;
     });
-    await node.cluster.alterTopic(name, { localRetentionBytes: 2 ** 30 });
+    // The last record is never uploaded, since the tests count the store's reads and an upload is read back.
+    await node.cluster.alterTopic(name, { localRetentionBytes: 2 ** 30, segmentMs: 3_600_000 });
+    await until(`${name} has the new settings`, () => log.options.segmentMs === 3_600_000);
     await partition.append(batchOf(VALUES[2]));
   };
   await Promise.all(['share', 'stream', 'stalled', 'classic', 'grpc', 'http', 'time-a', 'time-b'].map(offload));
