@@ -30,4 +30,6 @@ afterAll(() => {
   // Clear the mocks, whose recorded calls would keep whole nodes in the shared heap.
   vi.clearAllMocks();
   vi.useRealTimers();
+  // `unstubEnvs` acts only before a test, which is too late for the next file's `skipIf` and `beforeAll`.
+  vi.unstubAllEnvs();
 });
