@@ -36,7 +36,10 @@ import type { SegmentIndexes } from './segment-indexes.js';
 
 /** The read size for walking batch headers: an index interval for small batches, else little more than one header. */
 const WINDOW_BYTES = { dense: 4096, sparse: 512 };
-/** This many bytes at the end of a segment with unsynced appends are assumed to be in the page cache. */
+/**
+ * This many bytes at the end of a segment with unsynced appends are assumed to be in the page cache. It must not exceed the addon's
+ * `kStandbyCachedBytes`, which is what a follower keeps cached.
+ */
 const HOT_BYTES = 4 * 1024 * 1024;
 /** Longer reads of old data always go through the background read thread, which loads their pages and reads ahead. */
 const INLINE_READ_BYTES = 256 * 1024;
