@@ -95,7 +95,13 @@ function whyOffline(description: Omit<PartitionDescription, 'advice'>): string {
   const recover = `"varve partition recover ${topic}-${partition} --allow longest-log"`;
   if (up.length - forgetful.length >= needed) {
     if (up.some(({ state }) => state === 'following')) {
-      return 'no leader yet: an election takes one to two election timeouts';
+      const unseen = away
+        .filter(({ state }) => state === 'unreachable')
+        .map(
+          ({ node, problem }) =>
+            `. If this persists, node ${node} may be leading out of this client's reach (${problem})`,
+        );
+      return `no leader yet: an election takes one to two election timeouts${unseen.join('')}`;
     }
     return `OFFLINE: the log is corrupted on ${nodes(up)}, and no replica has an intact copy. ${recover} elects a leader anyway; reads of the corrupted range will fail`;
   }
