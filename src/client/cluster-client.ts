@@ -326,6 +326,7 @@ export class ClusterClient {
       try {
         return await answer;
       } catch (error) {
+        if (link.hasRefused(error)) throw await this.judgeRefusal(leader, link, error, awaited);
         // The node may have just started and not know the partition yet. The next attempt asks all nodes.
         if (!(error instanceof VarveError) || !NOT_HEARD_OF.has(error.code)) throw error;
         throw new VarveError('NOT_LEADER', error.message, { cause: error });
@@ -334,6 +335,24 @@ export class ClusterClient {
       }
     };
     return this.#untilDeadline(`leader of ${topic}-${partition}`, timeoutMs, askLeader, backOff);
+  }
+
+  /**
+   * Checks a node's refused handshake against fresh metadata, since the cached leader or address may be out of date.
+   * @param led the partitions that the node was dialled for, as their leader
+   * @returns the refusal if it stands, or else a retriable error
+   */
+  async judgeRefusal(
+    node: number,
+    link: NodeLink,
+    refusal: VarveError,
+    led: readonly TopicPartition[] = [],
+  ): Promise<VarveError> {
+    // If no node answers, the cache stays as it is and the refusal stands.
+    await this.#refresh(TOPICS_IN_USE).catch(() => {});
+    const hasMoved = !link.isAt(this.#metadata.nodes.get(node)!);
+    const isDeposed = led.some(({ topic, partition }) => this.leaderOf(topic, partition) !== node);
+    return hasMoved || isDeposed ? new VarveError('CONNECTION_LOST', refusal.message, { cause: refusal }) : refusal;
   }
 
   /** Allocates a unique producer id. An id whose response is lost stays unused. @throws VarveError TIMEOUT, CLOSED */
@@ -362,7 +381,7 @@ export class ClusterClient {
         return await link.request(type, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
       } catch (error) {
         // If this node refused the handshake, try the next one, which may accept it.
-        const hasNext = attempt + 1 < links.length || (error === link.dialError && this.#mayBeAccepted(links));
+        const hasNext = attempt + 1 < links.length || (link.hasRefused(error) && this.#mayBeAccepted(links));
         if (!isRefusedDial(error) || !hasNext) throw error;
         throw new VarveError('CONNECTION_LOST', error.message, { cause: error });
       }
@@ -372,13 +391,18 @@ export class ClusterClient {
   /** Asks one node by its id. @throws VarveError as `requestLeader` */
   requestNode(node: number, type: number, header: readonly unknown[]): Promise<Reply> {
     const { requestTimeoutMs } = this.#options;
-    return this.#untilDeadline(`node ${node}`, requestTimeoutMs, async () => {
+    return this.#untilDeadline(`node ${node}`, requestTimeoutMs, async (attempt) => {
+      // The node may have moved. A later attempt uses the answer.
+      if (attempt > 0) this.#refresh(TOPICS_IN_USE).catch(() => {});
       await this.lookFor(node);
       if (!this.#metadata.nodes.has(node)) {
         const known = [...this.#metadata.nodes.keys()].join(', ');
         throw new VarveError('INVALID_ARGUMENT', `node ${node} is not in the cluster; its nodes are ${known}`);
       }
-      return this.link(node).request(type, header, requestTimeoutMs);
+      const link = this.link(node);
+      return link.request(type, header, requestTimeoutMs).catch(async (error: unknown) => {
+        throw link.hasRefused(error) ? await this.judgeRefusal(node, link, error) : error;
+      });
     });
   }
 
@@ -389,10 +413,14 @@ export class ClusterClient {
     for (const link of this.#bootstrapLinks) link.close();
   }
 
-  /** Whether the cluster has accepted this client before, and one of these nodes has not refused it since. */
+  /** Whether any node has ever accepted this client. The first one to do so has a bootstrap link. */
+  get #wasAccepted(): boolean {
+    return this.#bootstrapLinks.some(({ peer }) => peer.id !== 0);
+  }
+
+  /** Whether one of these nodes may yet accept this client. An unreachable one counts only if the cluster has done so before. */
   #mayBeAccepted(links: readonly NodeLink[]): boolean {
-    const wasAccepted = this.#metadata.latestNodes.length > 0 || links.some(({ peer }) => peer.id !== 0);
-    return wasAccepted && links.some(({ dialError }) => !isRefusedDial(dialError));
+    return links.some((link) => !isRefusedDial(link.dialError) && (link.isDialing || this.#wasAccepted));
   }
 
   #requireTopic(name: string): TopicMetadata {
@@ -543,7 +571,7 @@ export class ClusterClient {
               // unknown, and a refused handshake, if this cluster has answered before.
               const isMissed = topics?.length === 1 && this.#metadata.topic(topics[0]!) !== undefined;
               const mayBeThere = isSomebodyAway && isMissed && 2 * deniers <= links.length;
-              const mayBeAnother = isSomebodyAway && isRefusedDial(refusal) && this.#metadata.latestNodes.length > 0;
+              const mayBeAnother = isSomebodyAway && isRefusedDial(refusal) && this.#wasAccepted;
               const final = (mayBeThere ? undefined : unknownTopic) ?? (mayBeAnother ? undefined : refusal);
               if (final !== undefined) {
                 reject(final);
@@ -610,7 +638,10 @@ export class ClusterClient {
         this.#requireOpen();
         if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
         // The last attempt gets only the time that is left, so its timeout says less than a node's answer before it.
-        if (error.code !== 'TIMEOUT' || cause?.code !== 'OBJECT_STORE_UNAVAILABLE') cause = error;
+        const isCutShort = error.code === 'TIMEOUT' && cause?.code === 'OBJECT_STORE_UNAVAILABLE';
+        // Likewise, one node's refusal says more than another's silence.
+        const isSilence = error.code === 'CONNECTION_LOST' && isRefusedDial(cause?.cause);
+        if (cause === undefined || !(isCutShort || isSilence)) cause = error;
         this.#lastError = cause;
         const waitMs = backoffMs(number, this.environment.random);
         if (this.environment.monotonic() + waitMs >= deadlineMs) {

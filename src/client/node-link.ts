@@ -99,6 +99,15 @@ export class NodeLink {
     return this.#connection?.isOpen === true;
   }
 
+  get isDialing(): boolean {
+    return this.#dialing !== undefined;
+  }
+
+  /** Whether this error is the refusal of the latest handshake. A node's answer to a request can have the same codes. */
+  hasRefused(error: unknown): error is VarveError {
+    return error === this.dialError && isRefusedDial(error);
+  }
+
   /** Calls back with an open connection: at once if there is one and no earlier caller waits, otherwise after dialling. */
   use(user: LinkUser): void {
     if (this.#closed) {

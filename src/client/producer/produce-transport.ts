@@ -66,7 +66,8 @@ export class ClusterProduceTransport implements ProduceTransport {
         onError(error);
       };
       link.use((error, connection) => {
-        if (connection === undefined) reject(error);
+        if (link.hasRefused(error)) void this.#cluster.judgeRefusal(node, link, error, parts).then(reject);
+        else if (connection === undefined) reject(error);
         else if (this.#acks === 0) this.#sendUnanswered(connection, parts, timeoutMs, resolve, reject);
         else this.#request(connection, parts, timeoutMs, resolve, reject);
         // Flush now: the accumulator has already batched, and the event-loop turn may last much longer.

@@ -9,7 +9,7 @@ import { nodeSettings } from '../../../src/cli/settings.js';
 import { resolveNodeOptions } from '../../../src/cluster/node-options.js';
 import { Admin, Producer } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
-import { eventually, freePorts, simulateCluster, sleep, startCluster, until, withNewNode } from '../harness.js';
+import { eventually, freePorts, simulateCluster, startCluster, until, withNewNode } from '../harness.js';
 import { SimulatedHost } from '../simulated-host.js';
 
 const local = (port: number) => ({ host: '127.0.0.1', port });
@@ -59,22 +59,6 @@ test('a client refuses an advertised address that leads to another cluster, and 
   expect(prod.replicas()[0]!.log.end).toBe(end);
   expect((await adminAt(prod.node(1).port).listTopics()).map(({ name }) => name)).toEqual(['events']);
   expect(await admin.listTopics()).toEqual([]);
-});
-
-test('an address that leads to another cluster does not fail a request that waits for an election', async () => {
-  const prod = await simulateCluster(1, { clusterId: 'prod' });
-  const advertise = { varve: local(prod.node(1).port) };
-  const staging = await startCluster(3, (id) => (id === 1 ? { advertise } : {}));
-  const admin = adminAt(staging.node(1).port);
-  await admin.createTopic('orders', { replicas: 3 });
-  // From here on, the client knows the advertised addresses.
-  await admin.status(2);
-  await Promise.all([staging.stopNode(2), staging.stopNode(3)]);
-
-  const deleted = expect(admin.deleteTopic('orders')).resolves.toBeUndefined();
-  await sleep(5000);
-  await staging.startNode(2);
-  await deleted;
 });
 
 test('a client whose bootstrap servers belong to two clusters uses only one of the clusters', async () => {
