@@ -222,6 +222,14 @@ export class ClusterClient {
     return link;
   }
 
+  /** The link to a node that has just answered. That may be a bootstrap link, which works even if the advertised address does not. */
+  async linkToAnswering(node: number): Promise<NodeLink> {
+    const open = this.#bootstrapLinks.find((link) => link.isOpen && link.peer.id === node);
+    if (open !== undefined) return open;
+    await this.lookFor(node);
+    return this.link(node);
+  }
+
   /** Creates a link to an address that need not belong to a cluster member yet. The caller closes it. */
   linkTo(address: BrokerAddress): NodeLink {
     this.#requireOpen();

@@ -1,6 +1,7 @@
 // One address refuses the client, because it leads to another cluster. That must not fail what the other nodes can serve.
 import { expect, onTestFinished, test } from 'vitest';
 import { Admin, Consumer, Producer } from '../../src/main.js';
+import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { simulateCluster, sleep, startCluster, until } from '../cluster/harness.js';
 
 const REFUSED = { code: 'WRONG_CLUSTER' };
@@ -97,6 +98,15 @@ test("a partition's advice names a leader that only the client cannot reach", as
   const { admin } = await misadvertised();
   const { advice } = await admin.describePartition('events', 0);
   expect(advice).toEqual([expect.stringMatching(/node 1 may be leading .*belongs to cluster "other"/)]);
+});
+
+test('a queue is changed through the bootstrap address of a node whose advertised address refuses', async () => {
+  const other = await simulateCluster(1, { clusterId: 'other' });
+  const advertise = { varve: { host: '127.0.0.1', port: other.node(1).port } };
+  const cluster = await startCluster(1, { advertise, machines: queueMachines() });
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  await cluster.admin().createQueue('jobs');
+  expect((await engine.declare('jobs')).isNew).toBe(false);
 });
 
 test('a slow handshake outlasts the refusal of another bootstrap address', async () => {

@@ -59,11 +59,8 @@ export class QueueClient {
 
   /** Sends a request that changes something, and is therefore never retried. */
   async change<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
-    const node = await this.read('node');
-    await this.#cluster.lookFor(node);
-    const reply = await this.#cluster
-      .link(node)
-      .request(FrameType.ChannelCall, headerOf(name, args), CHANGE_TIMEOUT_MS);
+    const link = await this.#cluster.linkToAnswering(await this.read('node'));
+    const reply = await link.request(FrameType.ChannelCall, headerOf(name, args), CHANGE_TIMEOUT_MS);
     return responseOf(reply) as Awaited<Response<N>>;
   }
 

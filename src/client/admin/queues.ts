@@ -58,10 +58,8 @@ export async function changeQueue<Answer>(cluster: ClusterClient, request: reado
   const node = responseOf(
     await cluster.requestAny('the queue engine', FrameType.ChannelCall, [CHANNEL, 0, ['node']]),
   ) as number;
-  await cluster.lookFor(node);
-  return responseOf(
-    await cluster.link(node).request(FrameType.ChannelCall, [CHANNEL, 0, request], CHANGE_TIMEOUT_MS),
-  ) as Answer;
+  const link = await cluster.linkToAnswering(node);
+  return responseOf(await link.request(FrameType.ChannelCall, [CHANNEL, 0, request], CHANGE_TIMEOUT_MS)) as Answer;
 }
 
 /** @param shards the new total number of shards @returns the number of shards */
