@@ -109,6 +109,15 @@ test('a queue is changed through the bootstrap address of a node whose advertise
   expect((await engine.declare('jobs')).isNew).toBe(false);
 });
 
+test('a client that was accepted reports the refusal once every address refuses it', async () => {
+  const [cluster, other] = [await simulateCluster(1), await startCluster(1, { clusterId: 'other' })];
+  const admin = cluster.admin();
+  await admin.listTopics();
+  await Promise.all([cluster.stopNode(1), other.stopNode(1)]);
+  await other.startNode(1, { listen: cluster.optionsOf(1).listen, peers: cluster.peers });
+  await expect(admin.listTopics()).rejects.toMatchObject(REFUSED);
+});
+
 test('a slow handshake outlasts the refusal of another bootstrap address', async () => {
   const { admin } = await withStrayBootstrap(1500);
   expect((await admin.describeCluster()).clusterId).toBe('test');
