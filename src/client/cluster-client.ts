@@ -586,10 +586,9 @@ export class ClusterClient {
                 return;
               }
               const asked = links.map(({ address }) => address).join(', ');
+              const cause = refusal ?? error;
               reject(
-                new VarveError('CONNECTION_LOST', `no node responded (tried ${asked}): ${error.message}`, {
-                  cause: error,
-                }),
+                new VarveError('CONNECTION_LOST', `no node responded (tried ${asked}): ${cause.message}`, { cause }),
               );
             }
           },

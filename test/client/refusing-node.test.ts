@@ -60,6 +60,8 @@ test('a timeout names the refusal, and not the nodes that are down', async () =>
   for (let i = 0; i < 3; i++) {
     const message = expect.stringContaining('belongs to cluster "other"');
     await expect(admin.listTopics()).rejects.toMatchObject({ code: 'TIMEOUT', message });
+    await expect(admin.listOffsets('orders', 0, 'latest')).rejects.toMatchObject({ code: 'TIMEOUT', message });
+    await expect(admin.metadata()).rejects.toMatchObject({ code: 'CONNECTION_LOST', message });
   }
 });
 
