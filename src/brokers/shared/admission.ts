@@ -3,7 +3,7 @@
  *
  * - A client waits before its handshake, where it has cost nothing yet. Handshakes begin only as fast as passwords are hashed.
  * - Only the node's own work is rationed. No client holds a place while the node waits for it, so one that stalls delays nobody.
- * - Each address has the same chance of the next turn, and within an address each user name.
+ * - Addresses take turns, and within an address the user names.
  * - A client that leaves is taken out of the line.
  *
  * TLS and hashing are not simulated, so this file uses the real clock and event loop.
@@ -12,7 +12,7 @@ import type { Socket } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { VarveError } from '../../main.js';
-import { Lottery } from './lottery.js';
+import { FairLine } from './fair-line.js';
 
 /** The length of the kernel's queue of connections to accept. The kernel lowers it to its own limit, `net.core.somaxconn`. */
 export const BACKLOG = 65_535;
@@ -44,8 +44,8 @@ export function hashThreads(cores: number, poolSize: string | undefined): number
 }
 
 export class Admission {
-  readonly #handshakes: Lottery<() => void>;
-  readonly #hashes: Lottery<() => Promise<void>>;
+  readonly #handshakes: FairLine<() => void>;
+  readonly #hashes: FairLine<() => Promise<void>>;
   #freeThreads: number;
   /** At 1, a handshake may begin although hashing is behind. */
   #credit = 0;
@@ -54,8 +54,8 @@ export class Admission {
 
   constructor(threads: number, random: () => number) {
     this.#freeThreads = threads;
-    this.#handshakes = new Lottery(random);
-    this.#hashes = new Lottery(random);
+    this.#handshakes = new FairLine(random);
+    this.#hashes = new FairLine(random);
   }
 
   /**

@@ -1,13 +1,17 @@
+/** After a client has given up, this many turns are drawn at random. */
+const RANDOM_DRAWS = 64;
+
 /**
- * A waiting line that is served by lot. Items wait in nested groups, and each group has the same chance as its siblings, however many
- * items it holds.
+ * A waiting line of nested groups. Each group gets as many turns as its siblings, however many items it holds.
  *
- * Serving in the order of arrival fails under overload: the oldest client is always about to give up, so the work for it is wasted.
+ * Siblings are served round-robin in the order of arrival, which keeps the longest wait short. That fails once clients time out: the
+ * oldest one is then always about to give up, so the work for it is wasted. While clients give up, turns are drawn at random instead.
  */
-export class Lottery<Item> {
+export class FairLine<Item> {
   readonly #root = new Group<Item>(undefined);
   readonly #random: () => number;
   #size = 0;
+  #randomDraws = 0;
 
   constructor(random: () => number) {
     this.#random = random;
@@ -26,20 +30,29 @@ export class Lottery<Item> {
   add(path: readonly string[], item: Item): () => boolean {
     const leaf = [...path, item].reduce((group: Group<Item>, key) => group.member(key), this.#root);
     this.#size++;
-    return () => this.#remove(leaf);
+    return () => {
+      const wasWaiting = this.#remove(leaf);
+      if (wasWaiting) this.#randomDraws = RANDOM_DRAWS;
+      return wasWaiting;
+    };
   }
 
   /** Takes out an item of a top group that `isEligible`. */
   draw(isEligible: (key: string) => boolean = () => true): Item | undefined {
-    const { members } = this.#root;
-    const first = Math.floor(this.#random() * members.length);
-    for (let i = 0; i < members.length; i++) {
-      let group = members[(first + i) % members.length]!;
+    for (let group of this.#inTurn(this.#root)) {
       if (!isEligible(group.key as string)) continue;
-      while (group.members.length > 0) group = group.members[Math.floor(this.#random() * group.members.length)]!;
+      for (; group.members.length > 0; group = this.#inTurn(group).next().value!) group.moveToEnd();
       this.#remove(group);
+      if (this.#randomDraws > 0) this.#randomDraws--;
       return group.key as Item;
     }
+    return undefined;
+  }
+
+  *#inTurn({ members, byKey }: Group<Item>): Generator<Group<Item>, undefined> {
+    if (this.#randomDraws === 0) return yield* byKey.values();
+    const first = Math.floor(this.#random() * members.length);
+    for (let i = 0; i < members.length; i++) yield members[(first + i) % members.length]!;
     return undefined;
   }
 
@@ -55,6 +68,7 @@ export class Lottery<Item> {
 class Group<Item> {
   readonly key: string | Item | undefined;
   readonly members: Group<Item>[] = [];
+  /** The members again, in the order of their turns. */
   readonly byKey = new Map<unknown, Group<Item>>();
   parent: Group<Item> | undefined;
   #index = 0;
@@ -72,6 +86,12 @@ class Group<Item> {
       this.byKey.set(key, member);
     }
     return member;
+  }
+
+  moveToEnd(): void {
+    const { byKey } = this.parent!;
+    byKey.delete(this.key);
+    byKey.set(this.key, this);
   }
 
   leave(): void {
