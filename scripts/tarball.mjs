@@ -18,6 +18,8 @@ if (flags.length > 1 || !flags.every((flag) => ['--no-addons', '--all-addons'].i
   process.exit(2);
 }
 
+// Ctrl-C ends the running command, and this process then removes the staging folder.
+process.on('SIGINT', () => (process.exitCode = 130));
 const staging = mkdtempSync(join(tmpdir(), 'varve-pack-'));
 const output = (cwd, command, ...args) => execFileSync(command, args, { cwd, stdio: ['ignore', 'pipe', 2] }).toString();
 const node = (...args) => execFileSync(process.execPath, args, { cwd: staging, stdio: ['ignore', 2, 2] });
@@ -27,13 +29,14 @@ try {
   }
   symlinkSync(join(root, 'node_modules'), join(staging, 'node_modules'));
   if (flags[0] !== '--no-addons') node('scripts/prebuild.mjs', ...(flags[0] === '--all-addons' ? ['--all'] : []));
-  node('node_modules/typescript/bin/tsc', '--noCheck', '--preserveSymlinks');
+  // Reading the output waits for the compiler itself, which outlives its launcher after Ctrl-C.
+  output(staging, process.execPath, 'node_modules/typescript/bin/tsc', '--noCheck', '--preserveSymlinks');
   node('scripts/bundle.mjs', '--pack');
   const packed = output(staging, 'npm', 'pack', '--json', '--ignore-scripts', '--pack-destination', process.cwd());
   console.log(resolve(JSON.parse(packed)[0].filename));
 } catch (error) {
-  // A command that failed has printed its reason.
-  if (typeof error.status !== 'number') throw error;
+  if (typeof error.status !== 'number' && error.signal !== 'SIGINT') throw error;
+  process.stderr.write(error.stdout ?? '');
   process.exitCode = 1;
 } finally {
   rmSync(staging, { recursive: true });
