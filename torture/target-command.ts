@@ -31,7 +31,9 @@ export function addTargetFlags(command: Command): void {
     new Option('--records <n>', 'records per second (default: 500)').argParser(number(1, 100_000)),
     new Option('--outage <time>', 'duration of each fault (default: up to 4s)').argParser(positiveTimeOf),
     new Option('--patience <time>', 'timeout for each start and recovery (default: 60s)').argParser(positiveTimeOf),
-    new Option('--states <n>', 'crash states of the load to try (default: 60)').argParser(number(1, 100_000)),
+    new Option('--states <n>', 'crash states of the load; recoveries and errors add more (default: 60)').argParser(
+      number(1, 100_000),
+    ),
     new Option(
       '--file-system <name>',
       'whose crash states must be survived: ext4 or posix (default: ext4, and no loss on posix)',

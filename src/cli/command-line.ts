@@ -23,7 +23,9 @@ const PATH_PLACEHOLDER = /<(file|folder|directory|path|history|scenario|base|new
 /** Applies the rules common to all commands: the form of usage errors, repeated flags, and `~` in paths. */
 function configure(command: Command): void {
   command.exitOverride();
-  command.configureOutput({ outputError: (text, write) => write(`${usageLineOf(text)}\n`) });
+  command.configureOutput({
+    outputError: (text, write) => write(`${usageLineOf(text)}${argumentHint(command, text)}\n`),
+  });
   for (const option of command.options) {
     if (option.parseArg === undefined && PATH_PLACEHOLDER.test(option.flags)) option.argParser(parsePath);
     if (option.required || option.optional) warnOfRepeats(command, option);
@@ -32,6 +34,13 @@ function configure(command: Command): void {
     if (each.parseArg === undefined && PATH_PLACEHOLDER.test(`<${each.name()}>`)) each.argParser(parsePath);
   }
   command.commands.forEach(configure);
+}
+
+/** Kafka's tools take `--topic orders` where these commands take an argument. */
+function argumentHint(command: Command, error: string): string {
+  const [, flag] = /unknown option '--([\w-]+)/.exec(error) ?? [];
+  const isArgument = command.registeredArguments.some((each) => [flag, `${flag}s`].includes(each.name()));
+  return isArgument ? `. Give the ${flag} without a flag: ${command.createHelp().commandUsage(command)}` : '';
 }
 
 /**

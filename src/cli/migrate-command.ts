@@ -182,7 +182,8 @@ const verify: Action = async (clusters, patterns, _, line) => {
   const json: Verdict[] = [];
   const onCompared = comparisonProgress(line);
   for (const name of names) json.push(await verifyTopic(clusters, name, groups, onCompared));
-  return { json, lines: json.flatMap(verdictLines), hasFailed: json.some(({ differences }) => differences.length > 0) };
+  const lines = json.flatMap((verdict) => verdictLines(verdict, groups));
+  return { json, lines, hasFailed: json.some(({ differences }) => differences.length > 0) };
 };
 
 const switchOver: Action = async (clusters, patterns, { force, quietPeriod = QUIET_MS }, line) => {

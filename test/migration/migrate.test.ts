@@ -47,6 +47,12 @@ function at(offset: number, bytes: Buffer): Buffer {
 }
 
 describe('copy', () => {
+  test("answers Kafka's --topic with the command's usage", async () => {
+    expect(await migrate(2, 'copy', '--topic', 'orders')).toContain(
+      'Give the topic without a flag: varve migrate copy [options] [topics...]',
+    );
+  });
+
   test('keeps offsets, transactions, large records, configs and group offsets, and only reads the source', async () => {
     await to.node().cluster.alterTopicDefaults({ retentionMs: 1000, cleanup: 'compact', compression: 'gzip' });
     onTestFinished(() => to.node().cluster.alterTopicDefaults({ retentionMs: null, cleanup: null, compression: null }));
@@ -80,7 +86,7 @@ describe('copy', () => {
     expect(await committed(to, 'billing')).toEqual(['3 note']);
     const client = await to.connect();
     expect(await produce(client, name, batch('f=early'))).toMatchObject({ errorCode: Errors.INVALID_REQUEST });
-    expect(await migrate(0, 'verify', name)).toContain('equal, 4 records');
+    expect(await migrate(0, 'verify', name)).toMatch(/equal, 4 records\n.*configs.* of 1 group\b/);
     expect(await migrate(0, 'switch', name)).toContain('partition 0: copied up to offset 9');
     // The source's producer 1 has used this sequence number.
     const first = batch('f=new', { producerId: 1, producerEpoch: 0, baseSequence: 0 });

@@ -1,6 +1,7 @@
 /** The text that `varve migrate` prints. */
 import { TOPIC_CONFIGS } from '../../brokers/kafka/configs/topic-configs.js';
 import type { TopicProgress } from '../../migration/copier.js';
+import type { SourceGroup } from '../../migration/groups.js';
 import type { Plan, TopicPlan } from '../../migration/plan.js';
 import type { SwitchedPartition, SwitchResult } from '../../migration/switch.js';
 import type { Verdict } from '../../migration/verify.js';
@@ -60,10 +61,15 @@ export function copyLine({ topic, state, lag, problem }: TopicProgress): string 
   return `${topic}: ${state}${problem === undefined ? '' : `: ${problem}`}`;
 }
 
-export function verdictLines({ topic, records, compacted, differences }: Verdict): string[] {
+export function verdictLines(
+  { topic, records, compacted, differences }: Verdict,
+  groups: readonly SourceGroup[],
+): string[] {
   if (differences.length > 0) return [`${topic}: NOT equal`, ...firstOf(differences)];
+  const readers = groups.filter(({ offsets }) => offsets.some((each) => each.topic === topic));
   return [
     `${topic}: equal, ${plural(records, 'record')}${compacted === 0 ? '' : `, and ${compacted} compacted away on one side`}`,
+    `  also equal: its configs, and the committed offsets of ${plural(readers.length, 'group')}`,
   ];
 }
 

@@ -33,9 +33,12 @@ function reconnect(devices, addresses, timeout) {
   return counts;
 }
 
-test.each([1, 12_000])('no device at %i addresses times out while the line is shorter than the timeout', (addresses) => {
-  expect(reconnect(12_000, addresses, 6100)).toEqual({ attempts: 12_000, wasted: 0 });
-});
+test.each([1, 12_000])(
+  'no device at %i addresses times out while the line is shorter than the timeout',
+  (addresses) => {
+    expect(reconnect(12_000, addresses, 6100)).toEqual({ attempts: 12_000, wasted: 0 });
+  },
+);
 
 test.each([1, 12_000])('a line at %i addresses that exceeds the timeout wastes under 3 % of its turns', (addresses) => {
   expect(reconnect(12_000, addresses, 1000).wasted).toBeLessThan(360);
