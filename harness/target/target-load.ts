@@ -1,5 +1,5 @@
 /**
- * Client load on a target broker, which keeps running during faults. Each node has a producer, which pipelines its sends at a fixed rate,
+ * Client load on a target broker, which keeps running during faults. Each node has a producer, which pipelines its sends up to a fixed rate,
  * and a consumer. Nothing is sent twice: a send that fails or times out has an unknown outcome, and its client is replaced.
  */
 import { setTimeout as delay } from 'node:timers/promises';
@@ -8,10 +8,10 @@ import { LogReader, type Read } from './log-reader.js';
 import { Losses } from './losses.js';
 import { type Connection, NodeClients } from './node-clients.js';
 import { QueueConsumers, type QueueObserver } from './queue-consumers.js';
+import { SendWindow } from './send-window.js';
 import { CALL_MS, type TargetCluster } from './target-cluster.js';
 
 const BURST_MS = 20;
-const WINDOW = 256;
 /** A full read is aborted as endless once it returns this many times more records than were sent. */
 const COPIES_MAX = 10;
 /** A surge keeps this many sends in flight on each node, and has peaked after a number of records or a time. */
@@ -47,6 +47,7 @@ export class TargetLoad {
   readonly #observer: LoadObserver;
   readonly #nodes: readonly NodeClients[];
   readonly #readers: readonly LogReader[];
+  readonly #windows: readonly SendWindow[];
   readonly #consumers: QueueConsumers;
   readonly #producing: readonly Promise<void>[];
   readonly #consuming: readonly Promise<void>[];
@@ -58,8 +59,7 @@ export class TargetLoad {
   #isProducing = true;
   #isConsuming = true;
   #isIdle = false;
-  /** The most sends in flight on each node, outside a surge. */
-  #window = WINDOW;
+  #isCatchingUp = false;
   #inFlight = 0;
   #clients = 0;
   #sends = 0;
@@ -70,6 +70,7 @@ export class TargetLoad {
     this.losses = new Losses(cluster.promises, cluster.nodeIds.length);
     this.#nodes = cluster.nodeIds.map((id) => new NodeClients(cluster, id, () => ++this.#clients));
     this.#readers = this.#nodes.map((node) => new LogReader(node));
+    this.#windows = this.#nodes.map(() => new SendWindow());
     this.#consumers = new QueueConsumers({
       ...observer,
       acking: (identity) => {
@@ -234,12 +235,12 @@ export class TargetLoad {
    * producers send one message at a time, or slower consumers would meet a longer backlog after each fault.
    */
   async #catchUp(): Promise<void> {
-    this.#window = 1;
+    this.#isCatchingUp = true;
     for (const sends = this.#sends; this.#consumers.newest < sends; ) {
       const { newest } = this.#consumers;
       await this.#untilDelivery(() => this.#consumers.newest > newest);
     }
-    this.#window = WINDOW;
+    this.#isCatchingUp = false;
   }
 
   /** Waits for the messages that were confirmed before `begin`, for as long as some keep arriving. The rest are lost. */
@@ -281,8 +282,9 @@ export class TargetLoad {
       inFlight.add(sending);
     };
     for (let dueMs = performance.now(); isOpen(); await delay(BURST_MS)) {
+      const window = this.#isCatchingUp ? 1 : this.#windows[node.id - 1]!.size;
       for (const nowMs = performance.now(); dueMs <= nowMs; dueMs += intervalMs) {
-        if (inFlight.size < this.#window && !this.#isIdle) send();
+        if (inFlight.size < window && !this.#isIdle) send();
       }
       surge();
     }
@@ -293,16 +295,19 @@ export class TargetLoad {
   async #send(node: NodeClients, client: number): Promise<void> {
     const [producer, sequence] = [`p${client}`, this.#sends++];
     const send = { producer, node: node.id, value: `${producer}-${sequence}`, begin: performance.now() };
+    const window = this.#windows[node.id - 1]!;
     this.#recent?.push(send.value);
     this.#observer.sending?.(send.value);
     const offset = await this.#cluster.module
       .call(CALL_MS, 'send', client, producer, sequence)
       .catch((error: Error) => {
         node.errors.send = error.message;
+        window.settled(performance.now() - send.begin, false);
         this.failedSends++;
         this.#observer.sent?.({ ...send, outcome: 'unknown', note: error.message });
         throw error;
       });
+    window.settled(performance.now() - send.begin, true);
     const sent: Sent = { ...send, outcome: 'ok', ...(offset !== undefined && { offset }) };
     if (!this.hasAnswered(node.id, sent.begin)) this.#last.set(node.id, sent);
     node.errors.send = undefined;

@@ -131,12 +131,13 @@ export class Trials {
   }
 
   async #reduce(trial: Trial, first: Symptom): Promise<{ state: CrashState; symptom: Symptom; isSmallest: boolean }> {
-    this.#onProgress('reducing a failing image');
+    let restarts = 0;
     let symptom = first;
     // Each restart that hangs takes the whole patience, so the first one ends the search.
     let hasHung = first.kind === 'liveness';
     const fails = async (state: CrashState): Promise<boolean> => {
       if (hasHung) return false;
+      this.#onProgress(`reducing a failing image, restart ${++restarts}`);
       const found = await this.#subject.check(sceneOf({ ...trial, state }));
       hasHung = found?.kind === 'liveness';
       if (found?.kind !== first.kind || found.isLoss !== first.isLoss) return false;
