@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Node } from '../src/main.js';
+import { requireAddon } from './requirements.js';
 import { sharedDirectory, temporaryDirectory } from './temporary-directory.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -102,6 +103,7 @@ test('on platforms other than Linux, a store opens without the addon, even in a 
 });
 
 test('a bundled store loads the addon from the installed package, or reports what is missing', async () => {
+  requireAddon();
   const unbuilt = projectWith((path) => {
     mkdirSync(path);
     writeFileSync(join(path, 'package.json'), '{"name":"varve"}');

@@ -5,10 +5,14 @@ import { join } from 'node:path';
 import { connect } from 'amqplib';
 import { expect, test } from 'vitest';
 import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
+import { chooseBackend } from '../../src/disk/disk-backend.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
 import { freePorts } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { PROGRAM, startVarve, stop, varve, varveWithInput } from './varve.js';
+
+const NOTICE = chooseBackend({ disk: 'auto' }) === 'portable' ? 'varve: using the portable store.*\n' : '';
+const errorLine = (pattern: RegExp) => expect.stringMatching(new RegExp(`^${NOTICE}varve: ${pattern.source}\n$`));
 
 function config(name: string, text: string): string[] {
   const path = join(temporaryDirectory(), name);
@@ -45,7 +49,7 @@ test('a command reports that no node answers while it keeps retrying', async () 
 test('a folder that cannot be created gives a one-line error and exit code 2', async () => {
   expect(await varve('dev', '--data', PROGRAM)).toMatchObject({
     code: 2,
-    stderr: expect.stringMatching(/^varve: INVALID_CONFIG: .* cannot be used: EEXIST.* Choose another --data\n$/),
+    stderr: errorLine(/INVALID_CONFIG: .* cannot be used: EEXIST.* Choose another --data/),
   });
 });
 
@@ -97,9 +101,7 @@ test('records survive a killed node and SIGINT, the AMQP URL works for a declare
 
   expect(await varve('dev', ...args)).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(
-      /^varve: CLOSED: node 1 exited unexpectedly \(code 1\): varve: DIRECTORY_LOCKED: .*\n$/,
-    ),
+    stderr: errorLine(/CLOSED: node 1 exited unexpectedly \(code 1\): varve: DIRECTORY_LOCKED: .*/),
   });
 
   expect(await stop(dev.child, 'SIGINT')).toBe(0);

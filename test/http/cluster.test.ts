@@ -69,6 +69,7 @@ test('Admin, the CLI and the API show and change the queues and clients of anoth
 test('a tail on a follower returns a record before the follower knows of its commit', async () => {
   const { cluster: control } = cluster.node(1);
   await control.createTopic('tailed', { partitions: 3 });
+  await cluster.formed();
   const followed = () =>
     control.view
       .topic('tailed')
@@ -76,13 +77,15 @@ test('a tail on a follower returns a record before the follower knows of its com
   await eventually(async () => expect(followed()).toBeGreaterThanOrEqual(0));
   const partition = followed();
   const place = `topic/records?topic=tailed&partition=${partition}`;
+  // A new leader refuses reads until it has committed in its epoch, and a refusal ends a tail at once.
+  await eventually(async () => expect(await get(place)).toMatchObject({ failures: [], remaining: 0 }));
   const { cursor } = await get(place);
   const local = cluster.node(1).partition('tailed', partition);
   const stale = vi.spyOn(local, 'lastStableOffset', 'get').mockReturnValue(0);
   const polls = vi.spyOn(local, 'inSyncReplicas', 'get');
   onTestFinished(() => void [stale, polls].map((spy) => spy.mockRestore()));
   const tail = get(`${place}&cursor=${encodeURIComponent(cursor)}&waitMs=30000`);
-  await eventually(async () => expect(polls).toHaveBeenCalled());
+  expect(await Promise.race([tail, eventually(async () => void expect(polls).toHaveBeenCalled())])).toBeUndefined();
   await post('topic/publish', { topic: 'tailed', partition, value: { encoding: 'utf8', data: 'new' } });
   expect(await tail).toMatchObject({ records: [{ value: { data: 'new' } }] });
   await control.deleteTopic('tailed');

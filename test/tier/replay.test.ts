@@ -9,6 +9,7 @@ import { BLOCK_BYTES } from '../../src/tier/segment-object.js';
 import { TimedStore } from '../../src/tier/timed-store.js';
 import { sleep } from '../cluster/harness.js';
 import { SimulatedHost } from '../cluster/simulated-host.js';
+import { requireAddon } from '../requirements.js';
 import { newStore } from './tiered-cluster.js';
 
 const MIB = 2 ** 20;
@@ -93,6 +94,8 @@ describe('a replay of cold partitions', () => {
     [160, 1],
     [1000, 1],
   ])('downloads each byte about once for %i partitions, within the memory limit', async (partitions, blocks) => {
+    // The CRC of 4 GiB takes minutes in JavaScript.
+    if (partitions === 1000) requireAddon();
     const { twin, seen, replay } = coldNode();
     await replay(range(partitions), blocks * BLOCK_OFFSETS, 1);
     expect(twin.downloadedBytes / (partitions * blocks * BLOCK_BYTES)).toBeLessThan(1.05);
