@@ -19,6 +19,8 @@ import { divergenceOf, type Symptom, symptomOf } from './verdict.js';
 /** The most sends with which a load waits for an injection to hit. */
 const HIT_SENDS_MAX = 3000;
 const IDLE_MS = 200;
+/** strace slows a start severalfold. Once a broker has started under it, later starts get this many times the patience. */
+const TRACED_PATIENCE = 4;
 
 export class BrokerSubject implements Subject {
   readonly plan: SubjectPlan;
@@ -33,6 +35,7 @@ export class BrokerSubject implements Subject {
   readonly #prepared: readonly Image[];
   /** False once the first recording has shown that there will be no images. */
   #needsData: boolean | undefined;
+  #hasStarted = false;
 
   private constructor(plan: SubjectPlan, folder: string, cluster: TargetCluster, wrappers: Map<number, string[]>) {
     this.plan = plan;
@@ -90,7 +93,9 @@ export class BrokerSubject implements Subject {
     try {
       const hasFailed = (): boolean =>
         injection !== undefined && injection.holdMs === undefined && tracers.some(({ hits }) => hits > 0);
-      await this.#clients.ready(ledger, hasFailed);
+      const patienceMs = this.plan.patienceMs * (this.#hasStarted ? TRACED_PATIENCE : 1);
+      await this.#clients.of(this.cluster.nodeIds, patienceMs).ready(ledger, hasFailed);
+      this.#hasStarted = true;
       if (hasFailed()) throw new RunError('liveness', 'a call failed during the start');
       readyMs = Date.now();
       const atStart = tracers.map(({ hits }) => hits);

@@ -107,9 +107,11 @@ async function injectSyncs(
     return void run.report.skipped.push({ fault: stage, reason: 'the target calls no fsync under load' });
   const isHold = effect.holdMs !== undefined;
   const fault = `${stage}: ${busiest.name} ${what}`;
+  let cause = '';
   for (const nth of firstHits(run, busiest)) {
     const injection = { calls: [busiest.name], ...effect, when: isHold ? `${nth}` : `${nth}+${FAILURE_STEP}` };
     const recording = await run.record(fault, { ...(isHold ? { records: 1 } : FAILING_LOAD), injection });
+    if (recording.error) cause = `: ${recording.error.message}`;
     const hits = syncsOf(recording).filter(({ call }) => /DELAYED|INJECTED/.test(call.resultText));
     if (!hits.some(({ call }) => first.isStore || call.endMs > recording.readyMs)) continue;
     run.count(isHold ? 'held fsyncs' : 'failed fsyncs', hits.length);
@@ -119,7 +121,7 @@ async function injectSyncs(
     if (!isHold) await cutAfterErrors(run, stage, recording, fault, hits, cutMs);
     return;
   }
-  run.report.inconclusive.push({ fault: stage, reason: `no ${busiest.name} was hit under load` });
+  run.report.inconclusive.push({ fault: stage, reason: `no ${busiest.name} was hit under load${cause}` });
 }
 
 /** Cuts the power as soon as the program has carried on after a failed sync. Later, a checkpoint might hide the dropped pages. */
