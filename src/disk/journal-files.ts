@@ -155,6 +155,8 @@ export class JournalFiles {
     const present = file.size;
     try {
       if (present < this.#fileBytes) await this.#writeZeros(file, present);
+      // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.
+      else await file.writeZeros(present - 1, present);
       this.#host.health.check();
       await file.sync();
     } catch (error) {

@@ -439,7 +439,7 @@ test('a spare journal file that cannot be opened in advance is opened when it is
   await disk.close();
 });
 
-test('a spare journal file is synced before its header is written, since its length may not be durable', async () => {
+test('a spare journal file is written at its end and synced before its header is written, since its length may not be durable', async () => {
   requireAddon();
   const trace = new Trace();
   const disk = await openDisk(temporaryDirectory(), { trace });
@@ -449,8 +449,12 @@ test('a spare journal file is synced before its header is written, since its len
   const { journal, durable } = await openTestJournal(disk, options);
   const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
   await durable(journal.append(log, 2, 0, 0, Buffer.alloc(100), 'sync'));
-  const kinds = trace.take().flatMap(({ kind, path }) => (path.endsWith(journalFileName(2)) ? kind : []));
-  expect(kinds.filter((kind) => kind === 'write' || kind === 'sync-end').slice(0, 2)).toEqual(['sync-end', 'write']);
+  const events = trace.take().filter(({ path }) => path.endsWith(journalFileName(2)));
+  expect(events.filter(({ kind }) => kind === 'write' || kind === 'sync-end').slice(0, 3)).toMatchObject([
+    { kind: 'write', position: 20_479 },
+    { kind: 'sync-end' },
+    { kind: 'write', position: 0 },
+  ]);
   await journal.close();
   await disk.close();
 });

@@ -46,7 +46,7 @@ function handle(process: TwinProcess, path: string, file: TwinFile): JournalHand
       }),
     writeZeros: (from, to) =>
       process.call('write', path, to - from, () => {
-        fileSystem.takeSpace(to - from, 'write');
+        fileSystem.takeSpace(to - file.size, 'write');
         file.writeZeros(from, to);
       }),
     allocate: (bytes) =>

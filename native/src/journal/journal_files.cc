@@ -233,6 +233,9 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
       began = Clock::now();
       return 0;
     });
+  } else if (error == 0) {
+    // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.
+    error = write_zeros(file.file, present - 1, present);
   }
   // Never sync after a sync has failed elsewhere in the store.
   if (error == 0 && !health_->may_sync()) error = ECANCELED;
