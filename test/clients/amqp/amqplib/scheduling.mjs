@@ -43,6 +43,11 @@ async function overflowingLetters(session, args) {
   await fill(channel, queue, 'a', 'b', 'c', 'd', 'e');
   for (let i = 0; i < 5; i++) channel.reject(await channel.get(queue), false);
   await untilDepth(channel, witness, 5);
+  // The fifth may still be on its way to the target, where draining would make room for it. A later letter moves only after it.
+  await channel.unbindQueue(target, exchange, '');
+  await fill(channel, queue, 'later');
+  channel.reject(await channel.get(queue), false);
+  await untilDepth(channel, witness, 6);
   await untilDepth(channel, target, 2);
   return (await drain(channel, target)).map(text);
 }
