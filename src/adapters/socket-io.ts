@@ -75,6 +75,12 @@ class VarveAdapter extends ClusterAdapterWithHeartbeat {
     const keepMs = nsp.server._opts.connectionStateRecovery?.maxDisconnectionDuration ?? 0;
     this.#keepMs = Math.min(Math.ceil(keepMs), MAX_KEEP_MS);
     shared.adapters.set(nsp.name, this);
+    // A client that connected before this server reads the topic would miss broadcasts. After a closed transport it tries again, which
+    // it would not after a middleware's error.
+    nsp.use(async (socket, next) => {
+      await shared.bus.open().catch(() => socket.conn.close(true));
+      next();
+    });
   }
 
   override async close(): Promise<void> {

@@ -3,7 +3,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Server } from 'socket.io';
 import { io } from 'socket.io-client';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Bus } from '../../src/adapters/bus.js';
 import { createAdapter } from '../../src/exports/socket-io.js';
 import { Table } from '../../src/table/main.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
@@ -36,7 +37,7 @@ async function start(connectionStateRecovery: object | null = {}) {
   if (connectionStateRecovery) await written(empty);
   // What a client presents to recover.
   const ticket = { pid: first.socket._pid, offset: first.socket._lastOffset };
-  return { node, a, b, first, ticket, errors, sessions, written };
+  return { node, a, b, first, ticket, errors, sessions, written, serve };
 }
 
 async function connect(server: Server, auth = {}, namespace = '/') {
@@ -65,6 +66,23 @@ test('rooms, acknowledgements and server-side calls span the servers, in call or
   b.disconnectSockets();
   await once(first.socket, 'disconnect');
   expect([first.got, errors]).toEqual([['welcome', { bytes: Buffer.of(1), user: 'ada' }], []]);
+});
+
+test('a server that does not read the topic yet lets no client in, which would miss broadcasts', async () => {
+  const { node, a, serve } = await start();
+  const offsetOf = vi.spyOn(Bus.prototype, 'offsetOf').mockRejectedValue(new Error('no leader'));
+  onTestFinished(() => offsetOf.mockRestore());
+  const late = await serve({ node });
+  const socket = io(`http://127.0.0.1:${late.httpServer.address().port}`, { forceNew: true, reconnectionDelay: 10 });
+  onTestFinished(() => void socket.close());
+  const got: unknown[] = [];
+  socket.on('m', (value) => got.push(value));
+  await Promise.race([once(socket, 'connect'), new Promise((closed) => socket.io.once('close', closed))]);
+  expect(socket.connected).toBe(false);
+  offsetOf.mockRestore();
+  await once(socket, 'connect');
+  a.emit('m', 'first');
+  await until('the client has the broadcast', () => got.includes('first'));
 });
 
 test('a client with 50 MB waiting gets it all on another server, and nothing that was not meant for it', async () => {
