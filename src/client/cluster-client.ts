@@ -470,7 +470,8 @@ export class ClusterClient {
     const running = this.#refreshes.get(what);
     if (running !== undefined) return running;
     const topics = what === TOPICS_IN_USE ? [...this.#topics] : [what];
-    const refreshed = this.#askAnyNode(topics).then(
+    const asked = this.#metadata.nodes.size === 0 ? this.#askFirstTime(topics) : this.#askAnyNode(topics);
+    const refreshed = asked.then(
       (metadata) => {
         this.#metadata.update(metadata, topics);
         for (const { name } of metadata.topics) this.#topics.add(name);
@@ -529,6 +530,17 @@ export class ClusterClient {
       });
     }
     return led;
+  }
+
+  /** The bootstrap nodes may not have applied a topic's creation yet. If they deny it, finds the other nodes and asks them too. */
+  async #askFirstTime(topics: readonly string[]): Promise<ClusterMetadata> {
+    try {
+      return await this.#askAnyNode(topics);
+    } catch (error) {
+      if (!isUnknownTopic(error)) throw error;
+      this.#metadata.update(await this.#askAnyNode([]), []);
+      return this.#askAnyNode(topics);
+    }
   }
 
   /**

@@ -6,7 +6,7 @@ import { Accumulator } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { batchOf, eventually, simulateCluster, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { batchOf, eventually, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
 import { adminOf, consumerOf, producerOf, read } from './clients.js';
 import { FakePartition, simulateFake, startFake } from './fake-cluster.js';
 import { refused, ScriptedTransport } from './scripted-transport.js';
@@ -46,7 +46,7 @@ describe('a delayed request for a deleted topic', () => {
   }
 
   test('does not reach a recreated topic of the same name', async () => {
-    const cluster = await startCluster(1, { topics: [] });
+    const cluster = await simulateCluster(1, { topics: [] });
     const before = await create(cluster);
     const producer = producerOf(cluster);
     const consumer = consumerOf(cluster, { topic: 'orders', partition: 0, from: 'earliest', maxWaitMs: 10 });
@@ -138,6 +138,23 @@ test('a leader\'s "unknown topic" is not final while other nodes know the topic'
 
   cluster.topics.delete('t');
   await expect(producer.send({ topic: 't', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+});
+
+test.each([
+  ['listOffsets', (client) => adminOf(client).listOffsets('t', 0, 'latest')],
+  ['send', (client) => producerOf(client).send({ topic: 't', value: 'a' })],
+])("a client's first %s finds a topic that its only bootstrap node does not know yet", async (_name, call) => {
+  const cluster = await simulateFake(2);
+  cluster.intercept = ({ type, node, header, connection, correlationId }) => {
+    if (type !== FrameType.Metadata || node.id !== 2 || !(header[0] as string[]).includes('t')) return false;
+    connection.replyError(correlationId, new VarveError('UNKNOWN_TOPIC', 'there is no topic "t"'));
+    return true;
+  };
+  const client = { brokers: [cluster.node(2).address], runtime: cluster.runtime };
+  expect(await call(client)).toMatchObject({ offset: 0 });
+
+  cluster.topics.delete('t');
+  await expect(call(client)).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
 });
 
 /**
