@@ -19,6 +19,8 @@ export interface PooledFile {
   readonly path: string;
   readonly isWritable: boolean;
   fd: number | undefined;
+  /** The file as it was when its descriptor was evicted. */
+  evicted?: Pick<fs.BigIntStats, 'ino' | 'size'> | undefined;
   isDirty: boolean;
   isClosed: boolean;
   /** The number of unfinished thread-pool calls on this file. They run one at a time. */
@@ -148,6 +150,13 @@ export class SegmentDescriptors {
       }
     }
     this.#open.add(file);
+    try {
+      checkNotReplaced(file);
+    } catch (error) {
+      this.#closeDescriptor(file);
+      throw error;
+    }
+    file.evicted = undefined;
     return file.fd;
   }
 
@@ -161,6 +170,8 @@ export class SegmentDescriptors {
     }
     if (victim === undefined) return false;
     try {
+      const { ino, size } = fs.fstatSync(victim.fd!, { bigint: true });
+      victim.evicted = { ino, size };
       if (victim.isDirty && this.#health.failure === undefined) this.#calls.sync(victim.fd!, victim.target!);
     } catch (error) {
       this.#failSync(victim, error);
@@ -185,4 +196,15 @@ export class SegmentDescriptors {
     if (file.isClosed) this.#files.delete(file);
     if (fd !== undefined) fs.closeSync(fd);
   }
+}
+
+/** Inode numbers are not stable on FAT and some network file systems, so the size must differ too. */
+function checkNotReplaced({ fd, path, evicted }: PooledFile): void {
+  if (evicted === undefined) return;
+  const { ino, size } = fs.fstatSync(fd!, { bigint: true });
+  if (ino === evicted.ino || size === evicted.size) return;
+  throw new VarveError(
+    'DISK_FAILED',
+    `${path} is not the file that the store has opened: it was replaced while in use; close the store and restore the original file`,
+  );
 }

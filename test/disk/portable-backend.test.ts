@@ -156,3 +156,19 @@ test('a view is a copy, and one of a file that was cut short poisons the segment
   fs.truncateSync(join(root, 'a'), 2);
   expect([String(segment.view(0, 4)), segment.poisoned]).toEqual(['01\0\0', true]);
 });
+
+test('a segment whose file was replaced while it had no descriptor does not modify the new file', async () => {
+  const { root, disk } = await tracedDisk(1);
+  const [path, aside] = [join(root, 's.log'), join(root, 'aside')];
+  const segment = disk.createSegment('s.log', ROOM);
+  segment.append(BYTES, 0, 10);
+  disk.createSegment('other.log', ROOM);
+  fs.renameSync(path, aside);
+  fs.writeFileSync(path, 'another');
+  for (let i = 0; i < 2; i++) expect(() => segment.append(BYTES, 0, 10)).toThrow(/s\.log is not the file/);
+  expect(fs.readFileSync(path, 'utf8')).toBe('another');
+
+  fs.renameSync(aside, path);
+  segment.append(BYTES, 0, 10);
+  expect(`${segment.view(0, 20)}`).toBe(`${BYTES}${BYTES}`);
+});
