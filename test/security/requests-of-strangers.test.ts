@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Admin } from '../../src/client/admin/admin.js';
 import { staticTopicId } from '../../src/cluster/control/topic-id.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { batchOf, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { batchOf, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
 
 const ID = 'a'.repeat(32);
 
@@ -21,7 +21,7 @@ function creation(more: object): unknown[] {
 }
 
 test('an invalid controller command closes the connection, and has no other effect', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await simulateCluster(1);
   await cluster.leader();
   const wrong = [
     [{ type: 'delete-topic', topicId: { toString: 1 } }],
@@ -42,19 +42,19 @@ test('an invalid controller command closes the connection, and has no other effe
 });
 
 test('a topic cannot be created with the id of another topic', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await simulateCluster(1);
   await cluster.leader();
   await until('it is made', async () => (await ask(cluster, FrameType.Command, creation({}))) === '');
   expect(await ask(cluster, FrameType.Command, creation({ name: 'mine' }))).toBe('INVALID_ARGUMENT');
 });
 
 test('a commit that is empty, or names an unknown partition, is not stored', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await simulateCluster(1);
   await cluster.leader();
   expect(await ask(cluster, FrameType.CommitPositions, ['name', 'owner', 1, []])).toBe('CONNECTION_LOST');
   const invented = [['events', ID, 0, 1, 5, 1]];
   expect(await ask(cluster, FrameType.CommitPositions, ['name', 'owner', 1, invented])).toBe('NOT_LEADER');
-  const admin = new Admin({ brokers: cluster.brokers });
+  const admin = new Admin({ brokers: cluster.brokers }, cluster.runtime);
   expect(await admin.consumerNames()).toEqual([]);
   await admin.close();
 });
@@ -63,7 +63,7 @@ test('an authorization hook that throws denies access', async () => {
   const authorize = (): boolean => {
     throw new Error('the directory service is down');
   };
-  const cluster = await startCluster(1, { authorize });
+  const cluster = await simulateCluster(1, { authorize });
   await until('it leads', () => cluster.replicas()[0]!.isLeader);
   expect(await ask(cluster, FrameType.DescribeCluster, [])).toBe('NOT_AUTHORIZED');
   expect(await ask(cluster, FrameType.Metadata, [['events']])).toBe('NOT_AUTHORIZED');

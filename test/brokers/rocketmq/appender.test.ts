@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { IdempotentAppender } from '../../../src/brokers/shared/appender.js';
 import { BatchBuilder, decodeRead, type ErrorCode, VarveError } from '../../../src/main.js';
-import { startCluster } from '../../cluster/harness.js';
+import { simulateCluster } from '../../cluster/harness.js';
 
 /** Returns an appender whose nth call, from 0, fails with `faults[n]`. OUTCOME_UNKNOWN is thrown after the append. */
 async function appenderWith(faults: Record<number, ErrorCode>) {
-  const cluster = await startCluster(1, { topics: [{ name: 'events', offsets: 'dense' }] });
+  const cluster = await simulateCluster(1, { topics: [{ name: 'events', offsets: 'dense' }] });
   const node = cluster.node(await cluster.leader());
   await node.cluster.newProducerId();
   const partition = node.partition('events', 0);
