@@ -164,7 +164,8 @@ export class JournalFiles {
       if (recycled !== undefined) this.#spares.add(name);
       else await this.#host.unlink(path).catch(() => {});
       const { code, syscall } = error as { code?: string; syscall?: string };
-      if (!syscall?.endsWith('sync') || code === 'ENOSPC')
+      // A failed sync is never retried, so only a file that is deleted may run out of space in one.
+      if (!syscall?.endsWith('sync') || (code === 'ENOSPC' && recycled === undefined))
         throw this.#host.health.systemFailure('preparation', path, error);
       throw this.#host.health.fail(this.#host.health.finalFailure('fdatasync', path, error));
     }

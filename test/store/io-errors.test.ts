@@ -439,6 +439,24 @@ test('a spare journal file that cannot be opened in advance is opened when it is
   await disk.close();
 });
 
+test.each(['native', 'portable'] as const)(
+  "a spare journal file's sync that fails for lack of space is not retried (%s)",
+  async (backend) => {
+    requireAddon();
+    const trace = new Trace();
+    const disk = await openDisk(temporaryDirectory(), { trace, disk: backend });
+    await disk.makeDirectory('journal');
+    await disk.writeFile(`journal/${journalFileName(1)}`, 0, Buffer.alloc(20_480), { syncLater: true });
+    trace.fail({ error: 'ENOSPC', call: 1, kinds: ['sync-begin'], path: journalFileName(2) });
+    const options = { firstFileNumber: 2, fileBytes: 20_480, spareFiles: [journalFileName(1)] };
+    const { journal } = await openTestJournal(disk, options);
+    await expect(journal.started).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    const syncs = trace.take().filter(({ kind, path }) => kind === 'sync-end' && path.endsWith(journalFileName(2)));
+    expect(syncs).toMatchObject([{ error: 'ENOSPC' }]);
+    await Promise.allSettled([journal.close(), disk.close()]);
+  },
+);
+
 test('a spare journal file is written at its end and synced before its header is written, since its length may not be durable', async () => {
   requireAddon();
   const trace = new Trace();

@@ -210,7 +210,8 @@ std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileD
 }
 
 // Fills a journal file with zeros. It holds no acknowledged data yet, so a full disk only abandons the attempt; space is
-// allocated first to detect that early. Any other sync failure fails the store.
+// allocated first to detect that early. A failed sync fails the store, unless a new file lacked space: that file is deleted,
+// whereas a spare one would be synced again.
 std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
   uint64_t present = 0;
   int error = file_size(file.file, present);
@@ -253,7 +254,7 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
     }
     if (error == ECANCELED && health_->failed()) return health_->failure();
     if (error == ECANCELED) return Failure{FailureCode::closed, directory_ + " was closed"};
-    if (sync_failed && error != ENOSPC && error != EDQUOT) {
+    if (sync_failed && !(created && (error == ENOSPC || error == EDQUOT))) {
       const Failure failure = final_failure("fdatasync", file.path, error);
       health_->fail(failure);
       return failure;
