@@ -292,6 +292,8 @@ export class NodeTopics {
     const { log, isMachine, term } = replica;
     const placement = state.placementOf(log.topicId, log.partition);
     if (placement === undefined || log.end === 0) return undefined;
+    // The placement of a recovered partition does not show that its successor is complete.
+    if (state.fences.epochOf(log) > log.lastEpoch) return undefined;
     // Keep the data of a state machine without a factory, since it could not be restarted if the replica moved back.
     if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
     // A new leader does not resubmit an unchanged placement, so its term may be old. If the leader has announced that this node is not a

@@ -29,11 +29,14 @@ async function votersOnceWhole(cluster: SimulatedCluster) {
 test.each([
   ['has lost its disk', swapDisk, [1, 3]],
   ['is gone', (node) => node.kill(), [1, 2]],
-])('self-healing continues from one of two replicas when the leader %s', (_, strike, voters) =>
+])('an operator continues from one of two replicas when the leader %s', (_, strike, voters) =>
   withTopic([3, 1], { healAfterMs: 5000 }, async (cluster) => {
     expect(cluster.events.filter(({ event }) => event === 'two-replicas')).toHaveLength(1);
     await write(cluster, 't', 'b');
     strike(cluster.sim(3));
+    await cluster.sleep(20_000);
+    expect(replicaOn(cluster, 1).leader).toBe(0);
+    await cluster.admin().recoverPartitions({ without: [3], allow: 'no-loss' });
     expect(await votersOnceWhole(cluster)).toEqual(voters);
     await write(cluster, 't', 'c');
     expect(await read(cluster, 't')).toEqual(['a', 'b', 'c']);
@@ -99,6 +102,7 @@ test('the dry run says what one of three replicas lacks, and the other two elect
     expect(replicaOn(cluster, 4).log.end).toBeGreaterThan(lostFrom);
     cluster.heal();
     await cluster.sleep(10_000);
+    expect(replicaOn(cluster, 4).log.end).toBeGreaterThan(lostFrom);
     expect(cluster.events.filter(({ details }) => details.partition === 't-0' && details.role === 'leader')).toEqual(
       [],
     );
@@ -129,6 +133,8 @@ async function swapSurvivors(cluster: SimulatedCluster) {
     return takeOver(...parameters);
   });
   cluster.sim(5).kill();
+  await cluster.sleep(6000);
+  await cluster.admin().recoverUnclean('t', 0, { allow: 'no-loss', without: [5] });
   await cluster.until(() => survivor.isLeader && survivor.term > EPOCH_GAP);
   await write(cluster, 't', 'b');
   cluster.sim(4).kill();
