@@ -29,7 +29,7 @@ import { type MoveCommand, Moves, type MovesSnapshot } from './moves.js';
 export const PRODUCER_ID_BLOCK = 1000;
 
 /** The newest feature level that this code supports: see docs/guides/upgrading.md. */
-export const FEATURE_LEVEL = 8;
+export const FEATURE_LEVEL = 9;
 
 /** The feature level from which queues and brokers may store and send what nodes of level 4 cannot read. */
 export const BROKER_SAFETY_LEVEL = 5;
@@ -42,6 +42,9 @@ export const SAFE_DELETION_LEVEL = 7;
 
 /** The feature level (8) from which nodes may store and send what nodes of level 7 cannot read. */
 export const STORED_MOVES_LEVEL = 8;
+
+/** The feature level (9) from which nodes may store and send what nodes of level 8 cannot read. */
+export const SAFE_RECOVERY_LEVEL = 9;
 
 /** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
 export const DEFAULT_REPLICAS = 3;
@@ -130,6 +133,8 @@ export type ControllerCommand =
   | { readonly type: 'begin-level-7'; readonly identity: string }
   /** Begins feature level 8 (STORED_MOVES_LEVEL) once every node supports it. Level 7 has begun before. */
   | { readonly type: 'begin-level-8' }
+  /** Begins feature level 9 (SAFE_RECOVERY_LEVEL) once every node supports it. Level 8 has begun before. */
+  | { readonly type: 'begin-level-9' }
   /** Records which object store is the cluster's own, unless one is recorded: see cluster/tier/cluster-store.ts. */
   | { readonly type: 'record-store'; readonly storeId: string }
   /** Announces a claim that a node will put into the object store. `stored` names its earlier claims that are still there. */
@@ -217,6 +222,7 @@ export interface ControllerSnapshot extends MovesSnapshot {
   readonly hasBegunLevel6?: boolean;
   readonly hasBegunLevel7?: boolean;
   readonly hasBegunLevel8?: boolean;
+  readonly hasBegunLevel9?: boolean;
   readonly identity?: string;
   readonly storeId?: string;
   readonly storeClaims?: readonly (readonly [node: number, claims: readonly string[]])[];
@@ -241,6 +247,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'begin-level-6': BOUNDED_STATE_LEVEL,
   'begin-level-7': SAFE_DELETION_LEVEL,
   'begin-level-8': STORED_MOVES_LEVEL,
+  'begin-level-9': SAFE_RECOVERY_LEVEL,
   'delay-move': STORED_MOVES_LEVEL,
   'fence-partition': STORED_MOVES_LEVEL,
   'record-store': SAFE_DELETION_LEVEL,
@@ -316,6 +323,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #hasBegunLevel6 = false;
   #hasBegunLevel7 = false;
   #hasBegunLevel8 = false;
+  #hasBegunLevel9 = false;
   #identity = '';
   #storeId = '';
   #storeClaims = new Map<number, readonly string[]>();
@@ -343,6 +351,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
 
   get hasBegunLevel8(): boolean {
     return this.#hasBegunLevel8;
+  }
+
+  get hasBegunLevel9(): boolean {
+    return this.#hasBegunLevel9;
   }
 
   /** What tells this cluster from others with the same cluster id. It is set from level 7 on, and a restore or recovery replaces it. */
@@ -473,6 +485,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       hasBegunLevel6: this.#hasBegunLevel6,
       hasBegunLevel7: this.#hasBegunLevel7,
       hasBegunLevel8: this.#hasBegunLevel8,
+      hasBegunLevel9: this.#hasBegunLevel9,
       identity: this.#identity,
       storeId: this.#storeId,
       storeClaims: [...this.#storeClaims],
@@ -499,6 +512,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     hasBegunLevel6 = false,
     hasBegunLevel7 = false,
     hasBegunLevel8 = false,
+    hasBegunLevel9 = false,
     identity = '',
     storeId = '',
     storeClaims = [],
@@ -524,6 +538,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#hasBegunLevel6 = hasBegunLevel6;
     this.#hasBegunLevel7 = hasBegunLevel7;
     this.#hasBegunLevel8 = hasBegunLevel8;
+    this.#hasBegunLevel9 = hasBegunLevel9;
     this.#identity = identity;
     this.#storeId = storeId;
     this.#storeClaims = new Map(storeClaims);
@@ -549,6 +564,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return this.#change({ type: 'begin-level-6' });
       case 'begin-level-8':
         this.#hasBegunLevel8 = true;
+        return null;
+      case 'begin-level-9':
+        this.#hasBegunLevel9 = true;
         return null;
       case 'record-store':
         this.#storeId ||= command.storeId;

@@ -75,6 +75,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'begin-level-6': {},
   'begin-level-7': { identity: id },
   'begin-level-8': {},
+  'begin-level-9': {},
   'record-store': { storeId: id },
   'claim-store': { node, claim: id, stored: (value) => must(Array.isArray(value)) },
   'change-access': { changes: checkStoredChanges },

@@ -12,6 +12,7 @@ import {
   type ControllerCommand,
   LEVEL_6_SETTINGS,
   SAFE_DELETION_LEVEL,
+  SAFE_RECOVERY_LEVEL,
   STORED_MOVES_LEVEL,
   type StoredMember,
 } from '../../controller/controller-state.js';
@@ -176,7 +177,7 @@ export class ControllerDuties {
     if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
     const members = initialVoters();
     if (members === undefined) return commands;
-    // Feature levels 5 to 8 need every node, even those that are down, since they change what nodes store and send.
+    // Feature levels 5 to 9 need every node, even those that are down, since they change what nodes store and send.
     if (
       controller.replica.isLeader &&
       !state.hasBegunLevel7 &&
@@ -191,6 +192,8 @@ export class ControllerDuties {
     }
     if (controller.replica.isLeader && !state.hasBegunLevel8 && controller.nodesBelow(STORED_MOVES_LEVEL).length === 0)
       commands.push({ type: 'begin-level-8' });
+    if (controller.replica.isLeader && !state.hasBegunLevel9 && controller.nodesBelow(SAFE_RECOVERY_LEVEL).length === 0)
+      commands.push({ type: 'begin-level-9' });
     for (const configured of this.#unsettled) {
       const { name, topicId, partitions, log, partitionSettings } = configured;
       const isSupported = partitionSettings !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0;
