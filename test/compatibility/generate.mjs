@@ -14,19 +14,30 @@ import { readCluster, startCluster, writeCluster } from './cluster-data.mjs';
 import { openEmbedded, readEmbedded, writeEmbedded } from './embedded-data.mjs';
 import { buildRelease, FIXTURES, loadPackage, RELEASE, ROOT } from './release.mjs';
 import { describeSurface, describeTypes } from './surface.mjs';
+import { openTables, readTables, writeTables } from './table-data.mjs';
 import { readTiered, startTiered, writeTiered } from './tiered-data.mjs';
 
-const NAMES = ['embedded-clean', 'embedded-killed', 'cluster-clean', 'cluster-killed', 'tiered-killed', 'surface'];
+const NAMES = [
+  'embedded-clean',
+  'embedded-killed',
+  'cluster-clean',
+  'cluster-killed',
+  'tiered-killed',
+  'tables-clean',
+  'tables-killed',
+  'surface',
+];
 const release = buildRelease();
 const { freePorts } = loadPackage(ROOT, './dist/harness/free-ports.js');
 
 /** Writes one fixture. Runs in a child process, which closes cleanly or is killed according to the fixture's name. */
 async function writeData(name, folder) {
-  const varve = loadPackage(release);
+  const varve = { ...loadPackage(release), ...loadPackage(release, 'varve/table') };
   const ports = await freePorts(3);
   const [open, write, read] = {
     embedded: [() => openEmbedded(varve, join(folder, 'store'), true), writeEmbedded, readEmbedded],
     cluster: [() => startCluster(varve, folder, ports, true), writeCluster, readCluster],
+    tables: [() => openTables(varve, folder, ports, true), writeTables, readTables],
     tiered: [() => startTiered(varve, folder, ports[0], { formatIfMissing: true }), writeTiered, readTiered],
   }[name.split('-')[0]];
   const opened = await open();

@@ -14,7 +14,7 @@ import { buildRelease, loadPackage, ROOT } from './release.mjs';
 import { CODECS, largeRecord } from './workload.mjs';
 
 const IDS = [1, 2, 3];
-const RELEASE_FEATURE_LEVEL = 7;
+const RELEASE_FEATURE_LEVEL = 8;
 const LOADED = [
   { topic: 'sync', partition: 0 },
   { topic: 'sync', partition: 1 },
