@@ -104,6 +104,7 @@ async function dev(words: readonly string[], flags: DevFlags): Promise<void> {
   const settings = devSettings(flags, hasCommand);
   checkRanges(settings);
   for (const skipped of settings.plan.skipped) warn(`not taken over: ${skipped}`);
+  for (const warning of settings.plan.warnings) warn(warning);
   if (chooseBackend({ disk: 'auto' }) === 'portable') warn('using the portable store, without the native addon');
   if (settings.isExposed) {
     const who = settings.plan.users.length === 0 ? 'has full access' : "has full access through Varve's own port";

@@ -136,6 +136,8 @@ export interface Plan {
   readonly access: (Located & { readonly change: AccessChange })[];
   /** The entries of RabbitMQ's definitions that are not imported, with location and reason, to show to the user. */
   readonly skipped: string[];
+  /** The settings that are accepted, but do not work as in RabbitMQ, in the same form. */
+  readonly warnings: string[];
 }
 
 export function emptyPlan(): Plan {
@@ -149,5 +151,6 @@ export function emptyPlan(): Plan {
     users: [],
     access: [],
     skipped: [],
+    warnings: [],
   };
 }

@@ -6,7 +6,7 @@ import type { Given } from './given.js';
 /** Queue arguments and policy keys. They are stored, since clients must be able to declare their queues with them again. */
 const PLACEMENT = /^(x-)?((quorum-initial-group|target-group|initial-cluster)-size|queue-(leader|master)-locator)$/;
 
-/** Yields entries for `Plan.skipped`. */
+/** Yields entries for `Plan.warnings`. */
 export function* ineffectiveSettings(file: Given, plan: Plan): Generator<string> {
   for (const { where, name, arguments: args } of plan.queues) yield* placement(where, `queue ${quoted(name)}`, args);
   for (const { where, change } of plan.access) {

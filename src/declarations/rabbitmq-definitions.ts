@@ -119,10 +119,10 @@ export function readDefinitions(json: unknown, { name = 'definitions', vhost = D
   for (const entry of [...each('parameters'), ...each('global_parameters')]) reader.parameter(entry);
   for (const entry of each('varve_subscriptions')) plan.subscriptions.push(readSubscription(entry));
   for (const [section, known] of Object.entries(ENTRY_KEYS))
-    if (known !== undefined) for (const entry of each(section)) reportUnknownKeys(entry, known, plan);
+    if (known !== undefined) for (const entry of each(section)) reportUnknownKeys(entry, known, plan.skipped);
   for (const { metadata } of each('vhosts').map((entry) => entry.fields()))
-    if (!isBlank(metadata)) reportUnknownKeys(metadata!, ENTRY_KEYS['vhosts']!, plan);
-  if (!isOwnExport(file)) for (const setting of ineffectiveSettings(file, plan)) plan.skipped.push(setting);
+    if (!isBlank(metadata)) reportUnknownKeys(metadata!, ENTRY_KEYS['vhosts']!, plan.warnings);
+  if (!isOwnExport(file)) for (const setting of ineffectiveSettings(file, plan)) plan.warnings.push(setting);
   for (const [key, section] of Object.entries(sections)) {
     if (!SECTIONS.includes(key) && !ABOUT.includes(key) && !isBlank(section))
       plan.skipped.push(`${section!.where}: unknown section${didYouMean(key, SECTIONS)}`);
@@ -134,11 +134,11 @@ export function isOwnExport(file: Given): boolean {
   return file.fields()['product_name']?.value === 'Varve';
 }
 
-function reportUnknownKeys(entry: Given, known: readonly string[], plan: Plan): void {
+function reportUnknownKeys(entry: Given, known: readonly string[], report: string[]): void {
   for (const [key, field] of entry.entries()) {
     if (known.includes(key) || REMARK.test(key) || field.value === undefined || isBlank(field)) continue;
     if (field.value !== false || !OFF_BY_DEFAULT.includes(key))
-      plan.skipped.push(
+      report.push(
         `${field.where}: unknown key${didYouMean(
           key,
           known.filter((each) => !each.startsWith('varve_')),

@@ -35,7 +35,7 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
 }
 
 function handleOf(thread: BrokerThread, id: number, started: Started, directory?: TemporaryDirectory): TestBroker {
-  const { endpoints, methods, skipped } = started;
+  const { endpoints, methods, skipped, warnings } = started;
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> =>
     (closed ??= thread.call<void>(id, 'close', []).finally(() => {
@@ -49,7 +49,7 @@ function handleOf(thread: BrokerThread, id: number, started: Started, directory?
     };
     return [method, call];
   });
-  const broker = { ...endpoints, skipped, ...Object.fromEntries(calls), close, [Symbol.asyncDispose]: close };
+  const broker = { ...endpoints, skipped, warnings, ...Object.fromEntries(calls), close, [Symbol.asyncDispose]: close };
   for (const name of LISTENER_NAMES.filter((each) => !(each in endpoints))) {
     const get = (): never => {
       throw new VarveError('INVALID_ARGUMENT', `this broker has no ${name} listener: start it with { ${name}: true }`);

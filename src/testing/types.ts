@@ -204,4 +204,6 @@ export interface TestBroker extends BrokerControls {
   readonly varve: Endpoint;
   /** The parts of `definitions` that were not applied, one sentence for each. */
   readonly skipped: string[];
+  /** The settings of `definitions` that were accepted, but do not work as in RabbitMQ. */
+  readonly warnings: string[];
 }

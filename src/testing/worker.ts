@@ -22,6 +22,7 @@ export interface Started {
   readonly endpoints: Record<string, Endpoint>;
   readonly methods: (keyof Controls)[];
   readonly skipped: string[];
+  readonly warnings: string[];
 }
 
 const brokers = new Map<number, Controls>();
@@ -33,7 +34,8 @@ async function start(broker: number, options: BrokerOptions, temporary?: string,
   const controls = controlsOf(cluster);
   brokers.set(broker, controls);
   const methods = Object.keys(controls) as (keyof Controls)[];
-  return { endpoints: endpointsOf(cluster), methods, skipped: [...cluster.options.plan.skipped] };
+  const { skipped, warnings } = cluster.options.plan;
+  return { endpoints: endpointsOf(cluster), methods, skipped, warnings };
 }
 
 async function serve({ broker, method, args }: Request): Promise<unknown> {

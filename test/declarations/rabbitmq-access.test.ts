@@ -75,7 +75,9 @@ test("settings that would have no effect are reported, unless they come from Var
     policies: [{ name: 'near', pattern: '', definition: { 'queue-leader-locator': 'client-local' } }],
   };
   const vhosts = [true, false].map((is) => ({ name: `${is}`, metadata: { protected_from_deletion: is } }));
-  expect(checkDeclarations({ definitions: { ...accepted, vhosts } }).skipped).toEqual(
+  const { skipped, warnings } = checkDeclarations({ definitions: { ...accepted, vhosts } });
+  expect(skipped).toEqual([]);
+  expect(warnings).toEqual(
     [
       /vhosts\[0\].*protected_from_deletion/,
       /"x-quorum-initial-group-size" of queue "jobs"/,
@@ -85,5 +87,5 @@ test("settings that would have no effect are reported, unless they come from Var
       /default queue type "quorum"/,
     ].map((pattern) => expect.stringMatching(pattern)),
   );
-  expect(checkDeclarations({ definitions: { ...accepted, product_name: 'Varve' } }).skipped).toEqual([]);
+  expect(checkDeclarations({ definitions: { ...accepted, product_name: 'Varve' } }).warnings).toEqual([]);
 });

@@ -22,7 +22,8 @@ async function send(route: string, body?: object, user = 'root') {
     body: body === undefined ? null : JSON.stringify(body),
   });
   const text = await response.text();
-  return { status: response.status, json: text && JSON.parse(text), location: response.headers.get('location') };
+  const { location = null, warning } = Object.fromEntries(response.headers);
+  return { status: response.status, json: text && JSON.parse(text), location, warning };
 }
 
 async function call(status: number, route: string, body?: object, user?: string) {
@@ -256,15 +257,33 @@ test('only a user who has the tag "impersonator" now may publish the user-id of 
   await connection.close();
 });
 
-test('an import reports a stream without limits whose topic would delete messages', async () => {
+test('an import warns of a stream without limits whose topic would delete messages', async () => {
   const queues = [
     { name: 'forever', type: 'stream' },
     { name: 'weekly', type: 'stream', arguments: { 'x-max-age': '7D' } },
   ];
   await call(204, 'POST /definitions', { queues });
   await node.cluster.alterTopic('forever', { retentionMs: 60_000 });
-  const { skipped } = await call(400, 'POST /definitions', { queues });
-  expect(skipped).toEqual([expect.stringMatching(/stream "forever".*retentionMs=60000/)]);
+  const warning = expect.stringMatching(/stream \\"forever.*retentionMs=60000/);
+  expect(await send('POST /definitions', { queues })).toMatchObject({ status: 204, warning });
   await node.cluster.alterTopic('forever', { retentionMs: -1 });
-  await call(204, 'POST /definitions', { queues });
+  expect(await send('POST /definitions', { queues })).toMatchObject({ status: 204, warning: undefined });
+});
+
+test('an import with settings that have no effect succeeds, and warns of each', async () => {
+  const args = { 'x-queue-type': 'quorum', 'x-quorum-initial-group-size': 3 };
+  const queues = Array.from({ length: 100 }, (_, i) => ({ name: `鍵 ${i}`, durable: true, arguments: args }));
+  for (const route of ['POST /definitions', 'POST /definitions/%2F']) {
+    events.length = 0;
+    const { status, warning } = await send(route, { queues });
+    expect(status).toBe(204);
+    expect(warning).toMatch(/^299 - ".*%e9%8d%b5 0.*no effect.*"\d+ more in the node's log"$/);
+    expect(warning.length).toBeLessThan(3000);
+    expect(events.find(({ event }) => event === 'import-warnings').details.warnings).toHaveLength(100);
+  }
+  await call(200, `GET /queues/%2F/${encodeURIComponent('鍵 99')}`);
+  expect(await call(400, 'POST /definitions', { queues: queues.slice(0, 1), queus: [{}] })).toMatchObject({
+    skipped: [expect.stringContaining('queus')],
+    warnings: [expect.stringContaining('no effect')],
+  });
 });

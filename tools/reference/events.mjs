@@ -41,6 +41,7 @@ export const EVENTS = {
   'http-change': 'A request to the HTTP listener changed something. The line has the user, the address and the request',
   'http-error': "The HTTP listener's socket reported an error",
   'http-login': 'A user logged in to the console',
+  'import-warnings': "An import of RabbitMQ's definitions had settings that do not work as they did there",
   'kafka-config-ignored': 'A Kafka client set a config that has no effect here',
   'kafka-coordinator-full':
     'A coordinator refuses new groups or producers. Delete unused groups, or raise `--kafka-coordinator-max-bytes`',

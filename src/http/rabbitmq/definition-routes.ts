@@ -17,6 +17,7 @@ import { type Given, isBlank } from '../../declarations/given.js';
 import { isOwnExport, readDefinitions } from '../../declarations/rabbitmq-definitions.js';
 import { quoted } from '../../input/terminal-text.js';
 import { isTransient } from '../../retry.js';
+import { warningHeaders } from './warning-headers.js';
 import { policiesOf, policyDefinition, userDefinition } from './access-routes.js';
 import { knownQueues, queueArguments, queueDefinition } from './queue-routes.js';
 import { currentQueues, hasVhost, isInScope, type Request, type Routes } from './request.js';
@@ -142,9 +143,9 @@ function planInVhost(body: Given, vhost: string): Plan {
 
 /**
  * Applies as much of an import plan as possible. If anything is left out the response is an error, because tools do not show the body of
- * a success.
+ * a success. Settings without effect do not fail it: scripts expect RabbitMQ's 204.
  */
-async function apply(plan: Plan, { data, body }: Request): Promise<Response | undefined> {
+async function apply(plan: Plan, { data, body }: Request): Promise<Response> {
   await currentQueues(data);
   const skipped = [...plan.skipped];
   const run = (part: Partial<Plan>): Promise<void> =>
@@ -163,10 +164,13 @@ async function apply(plan: Plan, { data, body }: Request): Promise<Response | un
     queues: plan.queues.filter(isPlaced),
     bindings: plan.bindings.filter(isPlaced),
   });
-  if (!isOwnExport(body)) for (const retention of await unaskedRetentions(plan, data)) skipped.push(retention);
-  if (skipped.length === 0) return undefined;
+  const warnings = isOwnExport(body) ? plan.warnings : plan.warnings.concat(await unaskedRetentions(plan, data));
+  if (warnings.length > 0)
+    data.node.options.onEvent({ level: 'warn', event: 'import-warnings', details: { warnings } });
+  const headers = warningHeaders(warnings);
+  if (skipped.length === 0) return new Response(null, { status: 204, headers });
   const reason = `imported everything except: ${skipped.join('; ')}`;
-  return Response.json({ error: 'bad_request', reason, skipped }, { status: 400 });
+  return Response.json({ error: 'bad_request', reason, skipped, warnings }, { status: 400, headers });
 }
 
 /** RabbitMQ keeps a stream without limits forever. Here its topic may have limits from the cluster's defaults, or from before. */
