@@ -77,6 +77,9 @@ export type TopicProperties = Readonly<Record<string, string>>;
 /** The limit on the properties of one topic. */
 export const MAX_PROPERTIES = 100;
 
+/** The limit on the topics of one 'alter-topics' command, which must fit a frame header. */
+export const MAX_ALTERED_TOPICS = 5000;
+
 export interface TopicRecord {
   readonly name: string;
   /** The topic's id, as 32 hex digits. */
@@ -189,6 +192,14 @@ export type ControllerCommand =
       /** The change is refused unless the topic's properties have these values. */
       readonly ifProperties?: TopicProperties;
     }
+  /** Changes properties of all these topics, or of none. */
+  | {
+      readonly type: 'alter-topics';
+      /** Each topic, with the changes that only it gets. */
+      readonly topics: readonly { readonly topicId: string; readonly properties: TopicProperties }[];
+      readonly properties: Readonly<Record<string, string | null>>;
+      readonly ifProperties: TopicProperties;
+    }
   /** Changes the settings that topics get when they are created. */
   | { readonly type: 'alter-topic-defaults'; readonly settings: TopicChanges }
   /** Raises the partition count to `partitions`. */
@@ -248,6 +259,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'begin-level-7': SAFE_DELETION_LEVEL,
   'begin-level-8': STORED_MOVES_LEVEL,
   'begin-level-9': SAFE_RECOVERY_LEVEL,
+  'alter-topics': SAFE_RECOVERY_LEVEL,
   'delay-move': STORED_MOVES_LEVEL,
   'fence-partition': STORED_MOVES_LEVEL,
   'record-store': SAFE_DELETION_LEVEL,
@@ -274,12 +286,23 @@ const LEVEL_4_SETTINGS = [
 
 export const LEVEL_6_SETTINGS: readonly string[] = ['localRetentionMs', 'localRetentionBytes', 'compression'];
 
+/** What an 'alter-topics' command does to each of its topics. */
+export function alterationsOf({
+  topics,
+  properties,
+  ifProperties,
+}: ControllerCommand & { type: 'alter-topics' }): (ControllerCommand & { type: 'alter-topic' })[] {
+  return topics.map(({ topicId, properties: own }) => {
+    return { type: 'alter-topic', topicId, settings: {}, properties: { ...properties, ...own }, ifProperties };
+  });
+}
+
 /** The lowest feature level that supports a command. */
 export function levelOf(command: ControllerCommand): number {
   const settings = 'settings' in command ? command.settings : {};
   const level = LEVELS[command.type] ?? 2;
   if (settings['machine'] === TABLE_MACHINE) return STORED_MOVES_LEVEL;
-  if ('details' in command || 'ifProperties' in command) return STORED_MOVES_LEVEL;
+  if ('details' in command || 'ifProperties' in command) return Math.max(level, STORED_MOVES_LEVEL);
   if (LEVEL_6_SETTINGS.some((name) => (settings[name] ?? null) !== null)) return BOUNDED_STATE_LEVEL;
   if ('properties' in command || 'assignments' in command || LEVEL_4_SETTINGS.some((name) => name in settings))
     return Math.max(level, 4);
@@ -619,7 +642,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'delete-topic':
         return this.#delete(command.topicId);
       case 'alter-topic':
-        return this.#alter(command);
+        return this.#alter([command]);
+      case 'alter-topics':
+        return this.#alter(alterationsOf(command));
       case 'alter-topic-defaults':
         this.#topicDefaults = merged(this.#topicDefaults, command.settings);
         return null;
@@ -780,7 +805,25 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  #alter({ topicId, ifProperties = {}, ...given }: ControllerCommand & { type: 'alter-topic' }): ControllerAnswer {
+  /** Changes nothing unless every alteration is allowed. */
+  #alter(alterations: readonly (ControllerCommand & { type: 'alter-topic' })[]): ControllerAnswer {
+    const topics: TopicRecord[] = [];
+    for (const alteration of alterations) {
+      const altered = this.#altered(alteration);
+      if (altered instanceof VarveError) return altered;
+      topics.push(altered);
+    }
+    for (const { topicId, settings } of alterations)
+      if (settings['targetReplicas'] !== undefined) this.#growthSuspended.delete(topicId);
+    for (const topic of topics) this.#set(topic);
+    return null;
+  }
+
+  #altered({
+    topicId,
+    ifProperties = {},
+    ...given
+  }: ControllerCommand & { type: 'alter-topic' }): TopicRecord | VarveError {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return unknownTopic(topicId);
     if (Object.entries(ifProperties).some(([name, value]) => topic.properties?.[name] !== value))
@@ -816,15 +859,14 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       );
     }
     const { targetReplicas, ...others } = changes.settings;
-    if (targetReplicas !== undefined) this.#growthSuspended.delete(topicId);
     // Changing only properties or `targetReplicas` leaves a configured topic's settings under the configuration's control.
     const isMetadata = Object.keys(others).length === 0 && (changes.properties ?? targetReplicas) !== undefined;
-    return this.#set({
+    return {
       ...topic,
       settings,
       ...(changes.properties && { properties }),
       isAltered: topic.isAltered || !isMetadata,
-    });
+    };
   }
 
   #addPartitions({

@@ -4,6 +4,7 @@ import {
   type ControllerCommand,
   ControllerState,
   type KnownNodes,
+  levelOf,
   type TopicRecord,
 } from '../../src/controller/controller-state.js';
 
@@ -46,6 +47,24 @@ test('the initial voters of existing partitions do not change when a node regist
   const { partitions } = state.topics.get('events')!;
   expect(partitions.slice(0, 2)).toEqual(before);
   expect(partitions[2]).toContainEqual([3, idOf('second disk')]);
+});
+
+test('one command alters all its topics or none', () => {
+  const state = withNodes(1, 2, 3);
+  for (const [name, owner] of ['ax', 'bx', 'cy']) create(state, name, name, { properties: { owner } });
+  const release = (...names: string[]): ControllerCommand => ({
+    type: 'alter-topics',
+    topics: names.map((name) => ({ topicId: idOf(name), properties: { name } })),
+    properties: { owner: null },
+    ifProperties: { owner: 'x' },
+  });
+  const all = () => Array.from(state.topics.values(), ({ properties }) => properties);
+  expect(state.apply(release('a', 'c'))).toMatchObject({ code: 'CHANGE_FAILED' });
+  expect(state.apply(release('a', 'gone'))).toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  expect(all()).toEqual([{ owner: 'x' }, { owner: 'x' }, { owner: 'y' }]);
+  expect(state.apply(release('a', 'b'))).toBeNull();
+  expect(all()).toEqual([{ name: 'a' }, { name: 'b' }, { owner: 'y' }]);
+  expect(levelOf(release('a'))).toBe(9);
 });
 
 test('a recreated topic is a different topic, and the old one is recorded as deleted', () => {

@@ -2,7 +2,12 @@
 
 import { checkStoredChanges } from '../../access/access-changes.js';
 import { checkInteger, invalid, isInteger } from '../../arguments.js';
-import { type ControllerCommand, MAX_PROPERTIES, type TopicChanges } from '../../controller/controller-state.js';
+import {
+  type ControllerCommand,
+  MAX_ALTERED_TOPICS,
+  MAX_PROPERTIES,
+  type TopicChanges,
+} from '../../controller/controller-state.js';
 import { HEALING_REASONS, REQUEST_REASONS } from '../../controller/moves.js';
 import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
 import { checkQuotaChanges } from '../../controller/quotas.js';
@@ -21,6 +26,7 @@ const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
   'create-topic',
   'delete-topic',
   'alter-topic',
+  'alter-topics',
   'alter-topic-defaults',
   'add-partitions',
   'add-shards',
@@ -140,6 +146,14 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'alter-topic': {
     topicId: id,
     settings: (value) => topicSettings(withoutNulls(value)),
+    properties: (value) => properties(value, true),
+    ifProperties: (value) => properties(value, false),
+  },
+  'alter-topics': {
+    topics: (value) => {
+      must(Array.isArray(value) && value.length >= 1 && value.length <= MAX_ALTERED_TOPICS);
+      for (const topic of value) checkFields(topic, { topicId: id, properties: (own) => properties(own, false) });
+    },
     properties: (value) => properties(value, true),
     ifProperties: (value) => properties(value, false),
   },

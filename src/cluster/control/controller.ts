@@ -12,6 +12,7 @@ import {
   type KnownNodes,
   levelOf,
   SAFE_DELETION_LEVEL,
+  SAFE_RECOVERY_LEVEL,
 } from '../../controller/controller-state.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
@@ -199,6 +200,8 @@ export class Controller {
       const older = this.nodesBelow(SAFE_DELETION_LEVEL);
       if (older.length > 0) throw tooOld(SAFE_DELETION_LEVEL, older);
     }
+    if (command.type === 'alter-topics' && this.machine.version < SAFE_RECOVERY_LEVEL)
+      throw tooOld(SAFE_RECOVERY_LEVEL, this.nodesBelow(SAFE_RECOVERY_LEVEL));
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));

@@ -1,6 +1,6 @@
 /** Handlers for clients' controller requests, on any node. A thrown error becomes the reply. */
 import type { StoredChange } from '../../access/access-model.js';
-import type { ControllerCommand, ControllerState } from '../../controller/controller-state.js';
+import { alterationsOf, type ControllerCommand, type ControllerState } from '../../controller/controller-state.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import type { Quota } from '../../controller/quotas.js';
 import { unpackHeader } from '../../rpc/frame.js';
@@ -40,12 +40,15 @@ export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' |
 async function command(host: ControllerRequestHost, header: Buffer): Promise<CommandReplyHeader> {
   const { controller, access } = host;
   const wanted = readCommand(unpackHeader(header)[0], 'client');
-  const topic =
-    'name' in wanted ? wanted.name : 'topicId' in wanted ? await nameOf(controller, wanted.topicId) : undefined;
-  access.require('admin', topic);
-  guardInternal(wanted, controller.state, 'client');
+  const changes: [topic: string, change: ControllerCommand][] = [];
+  for (const part of wanted.type === 'alter-topics' ? alterationsOf(wanted) : [wanted]) {
+    const topic = 'name' in part ? part.name : 'topicId' in part ? await nameOf(controller, part.topicId) : undefined;
+    access.require('admin', topic);
+    guardInternal(part, controller.state, 'client');
+    if (topic !== undefined) changes.push([topic, part]);
+  }
   const answer = await controller.submit(wanted);
-  if (topic !== undefined) logChange(access, topic, wanted);
+  for (const [topic, change] of changes) logChange(access, topic, change);
   await host.whenOpened(wanted);
   return [answer];
 }
