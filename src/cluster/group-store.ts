@@ -14,6 +14,8 @@ export interface GroupOffset {
   readonly offset: number;
   /** The text that a Kafka consumer has committed with the offset, unless it is empty. @internal */
   readonly metadata?: string;
+  /** A migration has committed the offset, so it is no consumer's progress on this cluster. @internal */
+  readonly isCopied?: boolean;
 }
 
 export function offsetRowOf({
@@ -21,7 +23,9 @@ export function offsetRowOf({
   partition,
   offset,
   metadata,
-}: GroupOffset): readonly [string, number, number, string?] {
+  isCopied,
+}: GroupOffset): readonly [string, number, number, string?, boolean?] {
+  if (isCopied) return [topic, partition, offset, metadata ?? '', isCopied];
   return metadata ? [topic, partition, offset, metadata] : [topic, partition, offset];
 }
 

@@ -402,7 +402,7 @@ export type ListPositionsReplyHeader = [
 /** The request of ForgetPositions, whose reply is empty. */
 export type ForgetPositionsHeader = [name: string];
 
-type OffsetRow = readonly [topic: string, partition: number, offset: number, metadata?: string];
+type OffsetRow = readonly [topic: string, partition: number, offset: number, metadata?: string, isCopied?: boolean];
 /**
  * A request about the brokers' consumer groups, each keyed "<protocol> <group name>". 'list' returns the keys after the given one, in
  * order; an empty reply ends the listing.

@@ -46,7 +46,9 @@ export async function serveBrokerGroups(
       await controller.query(() => {});
       for (const { topic } of offsets) requireMigration(controller.state, topic, migration);
     }
-    await store.commit(group, offsets);
+    // An older coordinator would show the mark to consumers.
+    const isCopied = migration !== undefined && controller.state.hasBegunLevel9;
+    await store.commit(group, isCopied ? offsets.map((each) => ({ ...each, isCopied })) : offsets);
   } else {
     throw malformed();
   }

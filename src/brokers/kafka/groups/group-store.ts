@@ -10,7 +10,7 @@ import { storedTopic } from '../../shared/stored-topic.js';
 import { mayBeShortName, shortName } from '../coordinator/short-names.js';
 import { fitsString, MAX_STRING_BYTES } from '../protocol/reader.js';
 import { Errors } from '../protocol/errors.js';
-import type { GroupCommand } from './machine/commands.js';
+import { COPIED_EPOCH, type GroupCommand } from './machine/commands.js';
 import type { GroupMachine, OffsetRow } from './machine/group-machine.js';
 
 export class KafkaGroupStore implements GroupStore {
@@ -50,11 +50,11 @@ export class KafkaGroupStore implements GroupStore {
       throw new VarveError('TIMEOUT', message);
     });
     await this.#node.cluster.sync();
-    const topics = offsets.map(({ topic, partition, offset, metadata = '' }) => {
+    const topics = offsets.map(({ topic, partition, offset, metadata = '', isCopied }) => {
       return {
         topic,
         topicId: this.#node.partition(topic, partition).topicId,
-        partitions: [[partition, offset, -1, metadata] as const],
+        partitions: [[partition, offset, isCopied ? COPIED_EPOCH : -1, metadata] as const],
       };
     });
     await this.#submit(group, {
@@ -102,10 +102,18 @@ export class KafkaGroupStore implements GroupStore {
 
   /** Converts stored offsets, skipping deleted topics and invalid numbers, which Kafka lets clients commit. */
   #named(rows: readonly OffsetRow[]): GroupOffset[] {
-    return rows.flatMap(([topic, topicId, partition, offset, metadata]) => {
+    return rows.flatMap(([topic, topicId, partition, offset, metadata, leaderEpoch]) => {
       const exists = storedTopic(this.#node.cluster.view, { topic, topicId }) !== undefined;
       return exists && Number.isSafeInteger(offset) && offset >= 0
-        ? [{ topic, partition, offset, ...(metadata && { metadata }) }]
+        ? [
+            {
+              topic,
+              partition,
+              offset,
+              ...(metadata && { metadata }),
+              ...(leaderEpoch === COPIED_EPOCH && { isCopied: true }),
+            },
+          ]
         : [];
     });
   }

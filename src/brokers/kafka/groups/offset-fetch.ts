@@ -12,6 +12,7 @@ import { Errors, errorCodeOf } from '../protocol/errors.js';
 import { type Item, type RequestOf, type ResponseOf, ZERO_UUID } from '../protocol/schema.js';
 import type { Handler, RequestContext } from '../server/contract.js';
 import { check, groupCoordinator, leaderFor } from './group-coordinator.js';
+import { COPIED_EPOCH } from './machine/commands.js';
 import { listOf, partitionKey } from './machine/commands.js';
 import type { GroupOffsets } from './machine/group-offsets.js';
 
@@ -79,7 +80,7 @@ async function fetchGroup(
       return {
         partitionIndex,
         committedOffset: shownOffset(context.node, topic, partitionIndex, found.offset),
-        committedLeaderEpoch: found.leaderEpoch,
+        committedLeaderEpoch: found.leaderEpoch === COPIED_EPOCH ? -1 : found.leaderEpoch,
         metadata: found.metadata,
       };
     });

@@ -224,3 +224,6 @@ export function listOf(keys: Iterable<PartitionKey>): [topicId: string, partitio
   }
   return Array.from(topics, ([topicId, partitions]) => [topicId, partitions.sort((a, b) => a - b)]);
 }
+
+/** The leader epoch of an offset that a migration has committed. It has none, and clients are told −1. */
+export const COPIED_EPOCH = -2;

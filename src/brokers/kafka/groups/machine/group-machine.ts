@@ -35,7 +35,14 @@ export interface Group {
   emptiedAt: number;
 }
 
-export type OffsetRow = readonly [topic: string, topicId: string, partition: number, offset: number, metadata?: string];
+export type OffsetRow = readonly [
+  topic: string,
+  topicId: string,
+  partition: number,
+  offset: number,
+  metadata?: string,
+  leaderEpoch?: number,
+];
 
 /** A query for a group's offsets, or else for the ids of all groups. Earlier releases know only the field `group`. */
 export interface GroupQuestion {
@@ -156,12 +163,13 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
 
   offsetRows(groupId: string): OffsetRow[] {
     const offsets = this.groups.get(groupId)?.offsets.committed.values() ?? [];
-    return Array.from(offsets, ({ topic, topicId, partition, offset, metadata }) => [
+    return Array.from(offsets, ({ topic, topicId, partition, offset, metadata, leaderEpoch }) => [
       topic,
       topicId,
       partition,
       offset,
       metadata,
+      leaderEpoch,
     ]);
   }
 
