@@ -16,7 +16,7 @@ import { loadEvents } from '../payload/record-source.js';
 import { install } from '../peers/install.js';
 import { kafka, startKafka } from '../peers/kafka.js';
 import type { TopicRow } from '../survey/survey.js';
-import { DAY_MS } from '../survey/topic-volume.js';
+import { DAY_MS } from '../remote/batch-sampler.js';
 import { batchOf, JVM_FLAGS, KafkaTopics, type NewTopic } from './survey/kafka-topics.js';
 
 const MIB = 2 ** 20;

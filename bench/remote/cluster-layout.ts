@@ -21,6 +21,8 @@ export interface TopicLayout {
 export interface ClusterLayout {
   /** Whose rules of replication apply. Many systems speak Kafka's protocol and replicate in their own way. */
   readonly system: 'kafka' | 'varve' | 'unknown';
+  /** Before Kafka 3.7, `min.insync.replicas` applies even if a partition has fewer replicas. */
+  readonly hasUncappedMinimum?: boolean;
   /** The rack of each running broker; empty if it has none. */
   readonly racks: ReadonlyMap<number, string>;
   readonly topics: readonly TopicLayout[];

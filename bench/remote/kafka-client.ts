@@ -123,7 +123,9 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
       };
     });
     if (topics.some(({ configs }) => 'varve.flush' in configs)) return { system: 'varve', racks, topics };
-    return { system: connection.isApacheKafka ? 'kafka' : 'unknown', racks, topics };
+    // No request tells a broker's release, but Kafka 3.7 also brought version 16 of Fetch.
+    const hasUncappedMinimum = connection.versionOf(Fetch, 0, 16) < 16;
+    return { system: connection.isApacheKafka ? 'kafka' : 'unknown', hasUncappedMinimum, racks, topics };
   }
 
   endOffset(name: string, partition = 0): Promise<number> {

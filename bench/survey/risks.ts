@@ -114,9 +114,10 @@ function whyUnknown({ refusal, configs }: TopicLayout, { system }: Cluster): str
 }
 
 /** The fewest replicas that can acknowledge a record. NaN if that is unknown, so that no comparison holds. */
-export function quorumOf(replicas: number, { configs }: TopicLayout, { system }: Cluster): number {
+export function quorumOf(replicas: number, { configs }: TopicLayout, { system, hasUncappedMinimum }: Cluster): number {
   if (system === 'unknown') return Number.NaN;
-  const wanted = Math.min(replicas, Number(configs['min.insync.replicas']));
+  const minimum = Number(configs['min.insync.replicas']);
+  const wanted = hasUncappedMinimum ? minimum : Math.min(replicas, minimum);
   return system === 'varve' ? Math.max(wanted, Math.floor(replicas / 2) + 1) : wanted;
 }
 

@@ -4,6 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { inParallel } from '../../src/in-parallel.js';
+import { DAY_MS } from '../remote/batch-sampler.js';
 import type { ClusterLayout, TopicLayout } from '../remote/cluster-layout.js';
 import { EARLIEST, LATEST } from '../../src/kafka-client/kafka-cluster.js';
 import type { KafkaClient } from '../remote/kafka-client.js';
@@ -21,9 +22,9 @@ import { riskNotes } from './risk-text.js';
 import { type Durability, durabilityOf, quorumOf } from './risks.js';
 import {
   type Amount,
-  DAY_MS,
   dailyBytes,
   hasSendTimes,
+  isCompacted,
   type PartitionLog,
   sampledRanges,
   storedBytes,
@@ -182,7 +183,7 @@ async function figuresOf(
   if (logs.length === 0) return { refusals: [...refusals], remarks: [] };
 
   const ranges = sampledRanges(logs, configs);
-  const { sample, refusal } = ranges.length > 0 ? await sampleBatches(reader, ranges) : {};
+  const { sample, refusal } = ranges.length > 0 ? await sampleBatches(reader, ranges, isCompacted(configs)) : {};
   if (refusal !== undefined) refusals.add(refusal);
   const isWhole = logs.length === partitions.length;
   const [perDay, stored] = [dailyBytes(logs, configs, sample), storedBytes(logs, configs, sample)].map(
@@ -203,9 +204,13 @@ function remarksOn(topic: TopicLayout, layout: ClusterLayout): string[] {
   const isBlocked = topic.partitions.some(
     ({ leader, replicas, inSync }) => leader !== undefined && inSync.length < quorumOf(replicas.length, topic, layout),
   );
+  const isAlwaysBlocked = topic.partitions.some(
+    ({ replicas }) => replicas.length < quorumOf(replicas.length, topic, layout),
+  );
   return [
     topic.isInternal && 'internal: not read',
-    isBlocked && 'refuses acks=all now: too few replicas in sync',
+    isAlwaysBlocked && 'refuses acks=all: min.insync.replicas exceeds its replicas',
+    isBlocked && !isAlwaysBlocked && 'refuses acks=all now: too few replicas in sync',
     codec !== 'producer' && `the brokers enforce compression.type=${codec}`,
   ].filter((remark) => typeof remark === 'string');
 }

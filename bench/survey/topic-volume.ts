@@ -1,10 +1,10 @@
 /** How many bytes a topic stores and gets in a day, from its offsets, the sizes of its logs and a sample. Pure. */
 import { sum } from '../../harness/statistics.js';
+import { DAY_MS } from '../remote/batch-sampler.js';
 import type { TopicLayout } from '../remote/cluster-layout.js';
 import type { BatchSample, Range } from './batch-sample.js';
 import type { Partition } from '../../src/kafka-client/cluster-reader.js';
 
-export const DAY_MS = 86_400_000;
 /** Kafka's default for how far a timestamp may be ahead of the broker's clock. */
 const CLOCK_SKEW_MS = 3_600_000;
 
@@ -29,7 +29,7 @@ type Configs = TopicLayout['configs'];
 
 const dayStartOf = ({ firstOfDay, start, end }: PartitionLog): number =>
   Math.min(end, Math.max(start, firstOfDay?.offset ?? end));
-const isCompacted = (configs: Configs): boolean => configs['cleanup.policy']?.includes('compact') === true;
+export const isCompacted = (configs: Configs): boolean => configs['cleanup.policy']?.includes('compact') === true;
 
 /** Whether the sizes of the logs are known, and cover all their offsets. */
 function hasWholeSizes(logs: readonly PartitionLog[], configs: Configs): boolean {
@@ -81,7 +81,9 @@ export function dailyBytes(
     const average = hasSizes ? log.bytes! / (log.end - log.start) : Number.NaN;
     const bytesPerOffset = isAllNew ? average : (sample?.bytesPerOffset ?? average);
     const [offsets, basis] = dailyOffsets(log, configs, log.bytes ?? bytesPerOffset * (log.end - log.start));
-    return { bytes: offsets && offsets * bytesPerOffset, basis };
+    // The newest batches then stand in for those that compaction has thinned, which may have been smaller.
+    const isGuess = offsets > 0 && isCompacted(configs) && sample?.hasGaps === true;
+    return { bytes: offsets && offsets * bytesPerOffset, basis: isGuess ? 'estimated' : basis };
   });
   const bytes = Math.round(sum(parts.map((part) => part.bytes)));
   const basis = (['estimated', 'at-least'] as const).find((weak) => parts.some((part) => part.basis === weak));

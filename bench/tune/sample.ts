@@ -6,19 +6,16 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { sum } from '../../harness/statistics.js';
 import { VarveError } from '../../src/errors.js';
 import { decodeBatch } from '../../src/record/decode.js';
-import { type BatchHeader, batchSizeAt, readBatchHeader } from '../../src/record/record-batch.js';
 import type { Record } from '../../src/record/types.js';
+import { BatchSampler, DAY_MS, RECORDS_MIN, type StoredBatch } from '../remote/batch-sampler.js';
 import type { RemoteClient } from '../remote/remote-cluster.js';
 
 export type SampledClient = Pick<RemoteClient, 'offsetAt' | 'endOffset' | 'readBatches'>;
 
-export interface SampledBatch {
+export interface SampledBatch extends Omit<StoredBatch, 'bytes'> {
   readonly partition: number;
-  readonly header: BatchHeader;
   /** At least one. A partition's first batch may have earlier records, which are not in the sample. */
   readonly records: readonly Record[];
-  /** Whether compaction has removed records from this batch, or just before it. */
-  readonly isThinned: boolean;
   /** The transaction markers that follow the batch. They are stored too, and no setting shrinks them. */
   markerBytes: number;
 }
@@ -30,8 +27,6 @@ export interface LastDay {
   readonly isWhole: boolean;
 }
 
-export const RECORDS_MIN = 20;
-const DAY_MS = 86_400_000;
 const SAMPLE_RECORDS = 30_000;
 /** Bytes before compression. Reading starts over with fewer records if it meets twice as many. */
 const SAMPLE_BYTES = 16 * 2 ** 20;
@@ -164,27 +159,20 @@ export class TopicSampler {
 
   #read(partition: number, wanted: number, take: (batch: SampledBatch) => void): Promise<void> {
     const [from, end] = [Math.max(wanted, this.#starts[partition]!), this.#ends[partition]!];
-    let next = from;
+    const sampler = new BatchSampler(from, end);
     let last: SampledBatch | undefined;
     const decode = (buffers: readonly Buffer[]): void => {
-      for (const buffer of buffers) {
-        for (let at = 0; at < buffer.length && next < end; at += batchSizeAt(buffer, at)) {
-          const header = readBatchHeader(buffer, at);
-          // An emptied batch does not advance `next`, so the batch after it counts as thinned.
-          if (header.recordCount === 0) continue;
-          const isThinned = header.baseOffset > next || header.recordCount <= header.lastOffsetDelta;
-          next = header.lastOffset + 1;
-          if (header.isControl) {
-            if (last?.header.isTransactional) last.markerBytes += header.size;
-            continue;
-          }
-          const records = decodeBatch(buffer, at)
-            .filter(({ offset }) => offset >= from && offset < end)
-            .map(copied);
-          if (records.length === 0) continue;
-          last = { partition, header, records, isThinned, markerBytes: 0 };
-          take(last);
+      for (const { bytes, header, isThinned } of sampler.take(buffers)) {
+        if (header.isControl) {
+          if (last?.header.isTransactional) last.markerBytes += header.size;
+          continue;
         }
+        const records = decodeBatch(bytes)
+          .filter(({ offset }) => offset >= from && offset < end)
+          .map(copied);
+        if (records.length === 0) continue;
+        last = { partition, header, records, isThinned, markerBytes: 0 };
+        take(last);
       }
     };
     return this.#client.readBatches(this.#topic, from, end, decode, partition);

@@ -7,7 +7,8 @@ import { whole } from '../../harness/report/format.js';
 import { sum } from '../../harness/statistics.js';
 import { VarveError } from '../../src/errors.js';
 import type { Arrival, Workload } from '../load/workload.js';
-import { type LastDay, RECORDS_MIN, type SampledBatch, type SampledClient, TopicSampler } from './sample.js';
+import { type LastDay, type SampledBatch, type SampledClient, TopicSampler } from './sample.js';
+import { RECORDS_MIN } from '../remote/batch-sampler.js';
 
 export interface TopicQuestion extends Pick<Workload, 'partitions' | 'brokers' | 'p99BudgetMs'> {
   readonly topic: string;

@@ -7,6 +7,7 @@ import { type SurveyedClient, survey } from '../../../bench/survey/survey.js';
 import { DescribeLogDirs } from '../../../src/brokers/kafka/protocol/apis/admin.js';
 import { Errors } from '../../../src/brokers/kafka/protocol/errors.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { RECORD_COUNT_AT, stampBatch } from '../../../src/record/record-batch.js';
 import type { Compression } from '../../../src/record/types.js';
 
 vi.mock('node:timers/promises', () => ({
@@ -29,19 +30,35 @@ const [PLAIN, ZSTD, GZIP, LARGE] = await Promise.all([
   batchOf('gzip'),
   batchOf('none', 60_000),
 ]);
+const THINNED = Buffer.from(GZIP);
+THINNED.writeInt32BE(1, RECORD_COUNT_AT);
 
 /** A partition of equal batches of ten records, which arrived evenly over `hours`, until `idleHours` ago. */
-const LOG = { batch: PLAIN, start: 0, end: 4800, hours: 48, idleHours: 0, growth: 0, leader: 1, errorCode: 0 };
+const LOG = {
+  batch: PLAIN,
+  start: 0,
+  end: 4800,
+  hours: 48,
+  idleHours: 0,
+  growth: 0,
+  leader: 1,
+  errorCode: 0,
+  cleanedTo: 0,
+};
 type Log = Partial<typeof LOG>;
 
 interface Conditions {
   readonly configs?: TopicLayout['configs'];
+  readonly hasUncappedMinimum?: boolean;
   readonly hidesSizes?: boolean;
   /** May answer in the broker's place, or throw. */
   readonly onRequest?: (api: string, broker: number) => unknown;
 }
 
-async function surveyOf(given: Record<string, Log[]>, { configs = {}, hidesSizes, onRequest }: Conditions = {}) {
+async function surveyOf(
+  given: Record<string, Log[]>,
+  { configs = {}, hasUncappedMinimum, hidesSizes, onRequest }: Conditions = {},
+) {
   const logs = new Map(Object.entries(given).map(([name, all]) => [name, all.map((log) => ({ ...LOG, ...log }))]));
   const find = (log: typeof LOG, at: number) => {
     if (at === LATEST) log.end += log.growth;
@@ -73,8 +90,11 @@ async function surveyOf(given: Record<string, Log[]>, { configs = {}, hidesSizes
           : [{ topics: asked.map(({ topic }) => ({ name: topic, partitions: logs.get(topic)!.map(sizeOf) })) }],
       };
     },
-    Fetch([{ topic, partitions }]: [{ topic: string; partitions: [{ partition: number }] }]) {
-      const { batch, errorCode } = logs.get(topic)![partitions[0].partition]!;
+    Fetch([{ topic, partitions }]: [{ topic: string; partitions: [{ partition: number; fetchOffset: number }] }]) {
+      const [{ partition, fetchOffset }] = partitions;
+      const { batch: sent, errorCode, cleanedTo } = logs.get(topic)![partition]!;
+      const batch = fetchOffset < cleanedTo ? THINNED : sent;
+      stampBatch(batch, 0, fetchOffset - (fetchOffset % 10), 0);
       return { throttleTimeMs: 0, responses: [{ partitions: [{ errorCode, records: errorCode ? null : batch }] }] };
     },
   };
@@ -88,7 +108,7 @@ async function surveyOf(given: Record<string, Log[]>, { configs = {}, hidesSizes
         configs,
         partitions: logs.get(name)!.map(placed),
       }));
-      return { system: 'kafka', racks: new Map([1, 2].map((id) => [id, ''])), topics };
+      return { system: 'kafka', hasUncappedMinimum, racks: new Map([1, 2].map((id) => [id, ''])), topics };
     },
     async broker(id) {
       const request = async ({ name }: { name: keyof typeof answers }, _: number, { topics }: { topics: never }) =>
@@ -142,6 +162,27 @@ test.each([{ idleHours: 100, growth: 10 }, { idleHours: -100 }])(
     expect(await rowOf([log])).toMatchObject({ perDay: undefined, remarks: ['its timestamps are not send times'] });
   },
 );
+
+test("a compacted topic's day is estimated from the batches that are still whole, or unknown", async () => {
+  const cleaned = (cleanedTo: number) =>
+    rowOf([{ batch: GZIP, cleanedTo }], { configs: { 'cleanup.policy': 'compact' } });
+  expect(await cleaned(4500)).toMatchObject({
+    perDay: { bytes: 240 * GZIP.length, basis: 'estimated' },
+    sample: { recordsPerBatch: expect.closeTo(10) },
+  });
+  expect(await cleaned(4790)).toMatchObject({
+    perDay: undefined,
+    remarks: [expect.stringContaining('too few batches')],
+  });
+});
+
+test('a minimum above the replicas refuses writes only on an older Kafka', async () => {
+  const configs = { 'min.insync.replicas': '2' };
+  expect((await rowOf([{}], { configs })).remarks).toEqual([]);
+  expect((await rowOf([{}], { configs, hasUncappedMinimum: true })).remarks).toEqual([
+    expect.stringContaining('exceeds its replicas'),
+  ]);
+});
 
 test('a partition with few but large records counts by its bytes', async () => {
   const end = Math.round((4800 * PLAIN.length) / GZIP.length);
