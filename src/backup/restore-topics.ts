@@ -7,7 +7,7 @@ import { alterTopic, createTopic, deleteTopic, listTopics } from '../client/admi
 import { ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { isTiered, RESTORING } from '../cluster/partition-settings.js';
+import { isTiered, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { SAFE_DELETION_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
@@ -16,8 +16,6 @@ import { Admin } from '../client/admin/admin.js';
 import { type ImportedPartition, importPartition } from './partition-import.js';
 import type { TopicSource } from './topic-source.js';
 
-/** The property that replaces RESTORING when a topic is whole. */
-export const RESTORED = 'varve.restored';
 const PARALLEL_IMPORTS = 8;
 /** Beyond its local retention, a tiered partition has its active segment and two that wait for their upload. */
 const SEGMENTS_IN_TRANSIT = 3;

@@ -12,16 +12,29 @@ import { readClientConfig } from '../kafka-client/client-config.js';
 import { compareAcls, copyAcls } from '../migration/access.js';
 import { Copier } from '../migration/copier.js';
 import { patiently } from '../migration/failures.js';
+import { forceSwitch } from '../migration/forced-switch.js';
 import { sourceGroups } from '../migration/groups.js';
+import type { SwitchResult } from '../migration/handover.js';
 import { planMigration, shortages } from '../migration/plan.js';
+import { rehearseSwitch } from '../migration/rehearsal.js';
 import { chosen, Source } from '../migration/source.js';
-import { forceSwitch, type SwitchResult, switchTopics } from '../migration/switch.js';
+import { type SwitchOptions, switchTopics } from '../migration/switch.js';
 import { type Clusters, isSwitched, requireLevel, targetTopics } from '../migration/target.js';
-import { type OnCompared, type Verdict, verifyTopic } from '../migration/verify.js';
+import type { OnCompared, Verdict } from '../migration/topic-comparison.js';
+import { verifyTopic } from '../migration/verify.js';
+import { chosenWithHidden } from '../migration/visibility.js';
 import { TOPIC_PATTERN } from '../topic-name.js';
 import { textOf } from './acl-command.js';
 import { explained, type MoveFlags, print, tellIfNobodyAnswers, withBroker, withThrottle } from './broker-command.js';
-import { copyLine, sizeText, planLines, progressText, switchLines, verdictLines } from './reports/migration-report.js';
+import {
+  copyLine,
+  sizeText,
+  planLines,
+  progressText,
+  rehearsalLines,
+  switchLines,
+  verdictLines,
+} from './reports/migration-report.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
 import { tlsOf } from './tls-flags.js';
@@ -35,6 +48,7 @@ interface Flags extends MoveFlags {
   readonly commandConfig?: string;
   readonly once?: boolean;
   readonly acls?: boolean;
+  readonly dryRun?: boolean;
   readonly force?: boolean;
   readonly quietPeriod?: number;
 }
@@ -61,7 +75,8 @@ Examples:
   $ varve migrate plan --from kafka1:9092 --command-config client.properties
   $ varve migrate copy 'orders*' --from kafka1:9092 --throttle 50MiB
   $ varve migrate verify orders --from kafka1:9092
-  $ varve migrate switch orders --from kafka1:9092`,
+  $ varve migrate switch orders payments --from kafka1:9092 --dry-run
+  $ varve migrate switch orders payments --from kafka1:9092`,
     );
   const add = (name: string, description: string, action: Action, needsTopics = false): Command =>
     withBroker(
@@ -87,8 +102,9 @@ Examples:
   withThrottle(add('copy', "copy records, configs and groups' offsets into read-only topics, and keep following", copy))
     .option('--once', 'end when the records that the source has now are copied')
     .option('--acls', "first add all of the source's ACLs to Varve's");
-  withThrottle(add('verify', 'read both sides, and exit with 0 only if they are equal', verify));
-  add('switch', 'finish and verify the copies of unused topics, and open them for writes', switchOver, true)
+  withThrottle(add('verify', 'read both sides, exit with 0 only if they are equal, and keep the proof', verify));
+  add('switch', 'finish and verify the copies of unused topics, and open all or none for writes', switchOver, true)
+    .option('--dry-run', 'rehearse while the clients run: verify what is new, and estimate the outage')
     .option(
       '--quiet-period <duration>',
       'how long the source must stay unchanged (default: 5s)',
@@ -96,7 +112,7 @@ Examples:
     )
     .addOption(
       new Option('--force', 'the source is gone: open the copies as they are, and lose what has not arrived').conflicts(
-        ['from', 'quietPeriod'],
+        ['from', 'quietPeriod', 'dryRun'],
       ),
     );
   return command;
@@ -160,10 +176,10 @@ const plan: Action = async (clusters, patterns) => {
 
 const copy: Action = async (clusters, patterns, { acls, once = false }, line) => {
   if (acls) process.stderr.write(`added ${plural(await copyAcls(clusters), 'ACL')}\n`);
-  const planned = await planMigration(clusters, patterns);
+  const planned = await planMigration(clusters, patterns, false);
   const [shortage] = shortages(planned);
   if (shortage !== undefined) throw new VarveError('CHANGE_FAILED', `${shortage}, or copy fewer topics`);
-  for (const note of planned.notes) clusters.warn(note);
+  for (const note of [...planned.notes, ...planned.problems]) clusters.warn(note);
   const stop = new AbortController();
   // A copy that follows is meant to be ended by a signal. With --once, a signal must not look like success.
   if (!once) for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stop.abort());
@@ -181,33 +197,37 @@ const verify: Action = async (clusters, patterns, _, line) => {
   const groups = await patiently(() => sourceGroups(clusters.source));
   const json: Verdict[] = [];
   const onCompared = comparisonProgress(line);
-  for (const name of names) json.push(await verifyTopic(clusters, name, groups, onCompared));
+  for (const name of names) json.push(await verifyTopic(clusters, name, { groups, onCompared }));
   const lines = json.flatMap((verdict) => verdictLines(verdict, groups));
   return { json, lines, hasFailed: json.some(({ differences }) => differences.length > 0) };
 };
 
-const switchOver: Action = async (clusters, patterns, { force, quietPeriod = QUIET_MS }, line) => {
-  let json: SwitchResult[] = [];
+const switchOver: Action = async (clusters, patterns, { force, dryRun, quietPeriod = QUIET_MS }, line) => {
   if (force) {
     const copies = [...(await targetTopics(clusters.target)).values()].filter(
       (each) => MIGRATION in each.properties || isSwitched(each),
     );
-    for (const name of chosen(copies, patterns)) json.push(await forceSwitch(clusters, name));
-  } else {
-    json = await switchTopics(
-      clusters,
-      await namesToCompare(clusters, patterns),
-      quietPeriod,
-      comparisonProgress(line),
-    );
+    return switchOutcome(await forceSwitch(clusters, chosen(copies, patterns)));
   }
-  return { json, lines: json.flatMap(switchLines), hasFailed: json.some(({ problems }) => problems.length > 0) };
+  const names = await namesToCompare(clusters, patterns);
+  const options: SwitchOptions = {
+    quietMs: quietPeriod,
+    onWaiting: (reason, leftMs) => line.show(`waiting up to ${Math.ceil(leftMs / 1000)} s: ${printable(reason)}`),
+    onCompared: comparisonProgress(line),
+  };
+  if (!dryRun) return switchOutcome(await switchTopics(clusters, names, options));
+  const json = await rehearseSwitch(clusters, names, options);
+  return { json, lines: rehearsalLines(json), hasFailed: json.topics.some(({ problems }) => problems.length > 0) };
 };
+
+function switchOutcome(json: readonly SwitchResult[]): Outcome {
+  return { json, lines: json.flatMap(switchLines), hasFailed: json.some(({ problems }) => problems.length > 0) };
+}
 
 /** Also warns of what a comparison of topics does not cover. */
 async function namesToCompare(clusters: Clusters, patterns: readonly string[]): Promise<string[]> {
   for (const note of (await compareAcls(clusters)).notes) clusters.warn(note);
-  return chosen((await clusters.source.topics()).values(), patterns);
+  return chosenWithHidden(clusters.source, await clusters.source.topics(), patterns);
 }
 
 function comparisonProgress(line: ProgressLine): OnCompared {

@@ -13,6 +13,8 @@ export const TOPIC_COMPRESSIONS = ['producer', ...COMPRESSIONS] as const;
 export const MAX_REPLICAS = 100;
 /** The property of a topic that is being restored. Only the restore may append to it. */
 export const RESTORING = 'varve.restoring';
+/** Takes the place of RESTORING once the topic is complete. */
+export const RESTORED = 'varve.restored';
 /**
  * A second property of a topic that is being copied from another cluster (src/migration). It is COPYING, or names the switch that has
  * taken over, and only requests that name this value may change the copy. Its source decides which records expire.

@@ -2,6 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { Metadata } from '../brokers/kafka/protocol/apis/cluster.js';
 import type { Decoded } from '../brokers/kafka/protocol/schema.js';
+import { VarveError } from '../errors.js';
 import { formatAddress, type HostAndPort } from '../input/address.js';
 import { BATCH_HEADER_BYTES, batchSizeAt } from '../record/record-batch.js';
 import { KafkaConnection, type KafkaSecurity } from './kafka-connection.js';
@@ -10,6 +11,7 @@ export const TOPIC_RESOURCE = 2;
 export const LATEST = -1;
 export const EARLIEST = -2;
 const SPARE_BROKERS = 3;
+const OPTIONAL_MS = 5000;
 
 export class KafkaCluster {
   protected readonly security: KafkaSecurity;
@@ -30,6 +32,25 @@ export class KafkaCluster {
 
   async close(): Promise<void> {
     this.#closing.abort();
+  }
+
+  /**
+   * Asks what the caller can do without. A broker answers a connection's requests in order, and may never answer one that it fails on,
+   * so these get connections of their own, and little time.
+   * @returns undefined if there is no answer
+   */
+  async optional<T>(ask: (cluster: KafkaCluster) => Promise<T>): Promise<T | undefined> {
+    const cluster = new KafkaCluster(this.#bootstrap, this.security);
+    const timer = setTimeout(() => void cluster.close(), OPTIONAL_MS);
+    try {
+      return await ask(cluster);
+    } catch (error) {
+      if (error instanceof VarveError && error.code !== 'INVARIANT_BROKEN') return undefined;
+      throw error;
+    } finally {
+      clearTimeout(timer);
+      await cluster.close();
+    }
   }
 
   /** @param names null for all topics */

@@ -7,6 +7,7 @@ import {
   DescribeUserScramCredentials,
 } from '../brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../brokers/kafka/protocol/errors.js';
+import type { Api, Decoded, Encodable } from '../brokers/kafka/protocol/schema.js';
 import { ruleOf } from '../brokers/kafka/security/acl-bindings.js';
 import { changeAccess, describeAccess } from '../client/access.js';
 import { VarveError } from '../errors.js';
@@ -18,6 +19,16 @@ import type { Clusters } from './target.js';
 const ANY = 1;
 const DENY = 2;
 const RULES_PER_REQUEST = 500;
+
+export const ALL_ACLS: Encodable<(typeof DescribeAcls)['request']> = {
+  resourceTypeFilter: ANY,
+  resourceNameFilter: null,
+  patternTypeFilter: ANY,
+  principalFilter: null,
+  hostFilter: null,
+  operation: ANY,
+  permissionType: ANY,
+};
 
 export interface AclComparison {
   /** The source's rules that Varve can express. */
@@ -31,17 +42,8 @@ export interface AclComparison {
 
 export async function compareAcls({ source, target }: Clusters): Promise<AclComparison> {
   const unknown = (obstacle: string): AclComparison => ({ rules: [], missing: [], obstacle, notes: [obstacle] });
-  const broker = await source.anyBroker();
-  if (!broker.apiKeys.includes(DescribeAcls.key)) return unknown('the source does not list its ACLs');
-  const response = await broker.request(DescribeAcls, 1, {
-    resourceTypeFilter: ANY,
-    resourceNameFilter: null,
-    patternTypeFilter: ANY,
-    principalFilter: null,
-    hostFilter: null,
-    operation: ANY,
-    permissionType: ANY,
-  });
+  const response = await askIfServed(source, DescribeAcls, 1, ALL_ACLS);
+  if (response === undefined) return unknown('the source does not list its ACLs');
   if (response.errorCode === Errors.CLUSTER_AUTHORIZATION_FAILED)
     return unknown("the source's user lacks Describe on the cluster, so ACLs, sizes and some groups are hidden");
   const error = response.errorCode === Errors.SECURITY_DISABLED ? null : errorOf("list the source's ACLs", response);
@@ -89,18 +91,29 @@ export async function copyAcls(clusters: Clusters): Promise<number> {
   return missing.length;
 }
 
+function askIfServed<A extends Api>(
+  source: Source,
+  api: A,
+  version: number,
+  body: Encodable<A['request']>,
+): Promise<Decoded<A['response']> | undefined> {
+  return source.optional(async (cluster) => {
+    const broker = await cluster.anyBroker();
+    return broker.apiKeys.includes(api.key) ? broker.request(api, version, body) : undefined;
+  });
+}
+
 /** Names the users and quotas that an operator has to create. */
 export async function userNotes(source: Source): Promise<string[]> {
-  const broker = await source.anyBroker();
-  const users = broker.apiKeys.includes(DescribeUserScramCredentials.key)
-    ? (await broker.request(DescribeUserScramCredentials, 0, { users: null })).results.map(({ user }) => user)
-    : [];
-  const quotas = broker.apiKeys.includes(DescribeClientQuotas.key)
-    ? await broker.request(DescribeClientQuotas, 0, { components: [], strict: false })
-    : undefined;
+  // An empty list asks for all users, as null does. Kafka fails while it refuses null, and then never answers.
+  const credentials = await askIfServed(source, DescribeUserScramCredentials, 0, { users: [] });
+  const users = credentials?.results.map(({ user }) => user) ?? [];
+  const quotas = await askIfServed(source, DescribeClientQuotas, 0, { components: [], strict: false });
+  const condition =
+    quotas?.errorCode === Errors.CLUSTER_AUTHORIZATION_FAILED ? ' without DescribeConfigs on the cluster' : '';
   return [
     `passwords cannot be read: create the users with "varve user"${users.length > 0 ? `. SCRAM users: ${users.join(', ')}` : ''}`,
-    ...(quotas?.errorCode === 0 ? [] : ["the source's quotas cannot be listed, and are not copied"]),
+    ...(quotas?.errorCode === 0 ? [] : [`the source's quotas cannot be listed${condition}, and are not copied`]),
     ...(quotas?.entries ?? []).map(({ entity, values }) => {
       const who = entity.map(({ entityType, entityName }) => `${entityType} ${entityName ?? '(default)'}`).join(', ');
       return `the quota of ${who} is not copied (${values.map(({ key, value }) => `${key}=${value}`).join(', ')}): see "varve quota"`;

@@ -20,6 +20,11 @@ const WITHOUT_LIMIT: ConfigValues = new Map([
 /** These name the source's brokers. */
 const THROTTLES = /\.throttled\.replicas$/;
 const TIERING = /^(remote\.(storage|log\.copy)|local)\./;
+/** Before Kafka 3.6, one config limited timestamps in both directions. */
+const TIMESTAMP_DIFFERENCE = 'message.timestamp.difference.max.ms';
+const TIMESTAMP_LIMITS = /^message\.timestamp\.(before|after)\.max\.ms$/;
+/** These concern only the formats before Kafka 0.11. A plan looks at the records for those. */
+const OLD_FORMATS = /^message\.(format\.version|downconversion\.enable)$/;
 
 export interface CopiedConfigs {
   readonly values: ConfigValues;
@@ -33,7 +38,7 @@ export function copiedConfigs(given: SourceConfigs | VarveError): CopiedConfigs 
   if (given instanceof VarveError) throw given;
   const notes: string[] = [];
   for (const [name, { value, isDefault }] of given) {
-    if (isDefault) continue;
+    if (isDefault || name === TIMESTAMP_DIFFERENCE || OLD_FORMATS.test(name)) continue;
     if (!TOPIC_CONFIGS.has(name) || THROTTLES.test(name)) notes.push(`${name}=${value} is not copied`);
     else if (TUNING.test(name)) notes.push(`${name}=${value} has no effect`);
   }
@@ -42,7 +47,7 @@ export function copiedConfigs(given: SourceConfigs | VarveError): CopiedConfigs 
   const isTiered = given.get('remote.storage.enable')?.value === 'true';
   for (const [name, definition] of TOPIC_CONFIGS) {
     if (THROTTLES.test(name) || (TIERING.test(name) && !isTiered)) continue;
-    const text = given.get(name)?.value;
+    const text = effectiveValue(given, name);
     const value = text === undefined ? undefined : definition.parse(text.trim());
     values.set(name, value ?? WITHOUT_LIMIT.get(name) ?? definition.default);
     if (value === undefined && (text !== undefined || WITHOUT_LIMIT.has(name)))
@@ -57,6 +62,12 @@ export function copiedConfigs(given: SourceConfigs | VarveError): CopiedConfigs 
   if (isTiered)
     notes.push("remote.storage.enable needs --object-store on Varve's nodes. The size leaves out remote segments");
   return { values, notes, isCompacted: values.get('cleanup.policy')!.includes('compact') };
+}
+
+function effectiveValue(given: SourceConfigs, name: string): string | undefined {
+  const own = given.get(name);
+  const older = TIMESTAMP_LIMITS.test(name) ? given.get(TIMESTAMP_DIFFERENCE) : undefined;
+  return (own === undefined || own.isDefault ? (older ?? own) : own)?.value;
 }
 
 /** Every setting is explicit, so the cluster's defaults for new topics change nothing. */

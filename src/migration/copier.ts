@@ -11,12 +11,21 @@ import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
 import { groupedBy, PARTITIONS_PER_REQUEST } from '../kafka-client/cluster-reader.js';
 import { copiedConfigs } from './configs.js';
-import { expected, mayPass, PATIENCE_MS, patiently, Stop } from './failures.js';
-import { GroupCopier, sourceGroups } from './groups.js';
+import { COPY_AGAIN, expected, mayPass, PATIENCE_MS, patiently, Stop } from './failures.js';
+import { GroupCopier } from './group-offsets.js';
+import { sourceGroups } from './groups.js';
 import type { PartitionCopy } from './partition-copy.js';
 import { requireCopyable } from './plan.js';
-import { chosen, type Fetched, type SourceConfigs, type SourceTopic } from './source.js';
-import { type Clusters, isSwitched, PARALLEL_REQUESTS, requireCopy, targetTopics } from './target.js';
+import { chosen, type Fetched, hasPrefixes, type SourceConfigs, type SourceTopic } from './source.js';
+import {
+  alterCopy,
+  type Clusters,
+  isSwitched,
+  PARALLEL_REQUESTS,
+  requireCopy,
+  STOPPED,
+  targetTopics,
+} from './target.js';
 import { createCopy, TopicCopy } from './topic-copy.js';
 
 const ROUNDS_MAX = 5;
@@ -33,6 +42,7 @@ const REFRESH_MS = 2000;
 const WARN_AFTER_MS = 10_000;
 /** A broker that has just started may not know a topic yet. */
 const MISSING_MS_MAX = 5000;
+const REASON_LENGTH_MAX = 1000;
 
 export interface CopyOptions {
   readonly patterns: readonly string[];
@@ -64,8 +74,8 @@ class Job {
 class TopicJob extends Job {
   readonly name: string;
   readonly partitions: PartitionJob[] = [];
-  /** The id of the copy on Varve, once it is known. */
-  topicId: string | undefined;
+  /** The topic of this name on Varve, once there is one. */
+  found: TopicSummary | undefined;
   /** Whether this command has created the copy. */
   isNew = false;
   copy: TopicCopy | undefined;
@@ -90,6 +100,8 @@ export class Copier {
   readonly #jobs = { refresh: new Job(), groups: new Job(), comparison: new Job() };
   /** The brokers with a fetch under way. One that is frozen thus holds up a single round. */
   readonly #fetching = new Set<number>();
+  /** The reasons of stops that are being stored. */
+  readonly #storing = new Set<Promise<unknown>>();
   #rounds = 0;
   #resuming = 0;
   #bytes = 0;
@@ -125,7 +137,11 @@ export class Copier {
       this.#hasEnded = true;
     }
     const progress = this.#progress;
-    if (isOnce && !signal?.aborted && this.#migration === COPYING) await patiently(() => this.#copyGroups());
+    await Promise.all(this.#storing);
+    if (isOnce && !signal?.aborted && this.#migration === COPYING) {
+      for (const { copy } of this.#topics.values()) await copy?.forgetStop().catch(expected);
+      await patiently(() => this.#copyGroups());
+    }
     return progress;
   }
 
@@ -207,15 +223,35 @@ export class Copier {
     job.dueMs = this.#now + Math.min(WARN_AFTER_MS, RETRY_MS + failingMs / 4);
     const isFinal = !mayPass(error) || (isOnce && failingMs > PATIENCE_MS);
     if (isFinal && topic !== undefined) {
-      this.#release(topic);
-      topic.outcome = { state: 'stopped', problem };
-      if (!isOnce) this.#clusters.warn(`${topic.name}: stopped: ${problem}`);
+      this.#stop(topic, problem);
     } else if (isFinal && isOnce) {
       this.#fatal ??= error;
     } else if (failingMs > WARN_AFTER_MS && !job.failure.isReported) {
       job.failure.isReported = true;
       this.#clusters.warn(`${topic === undefined ? '' : `${topic.name}: `}still trying: ${error.message}`);
     }
+  }
+
+  /** The reason is kept with the copy, since a forced switch may come months later, from another machine. */
+  #stop(topic: TopicJob, problem: string): void {
+    const { target, warn } = this.#clusters;
+    this.#release(topic);
+    topic.outcome = { state: 'stopped', problem };
+    if (!this.#options.isOnce) warn(`${topic.name}: stopped: ${problem}`);
+    if (topic.found?.properties[MIGRATION] !== this.#migration) return;
+    const reason = problem.replace(`. ${COPY_AGAIN}`, '').slice(0, REASON_LENGTH_MAX);
+    const stored: Promise<unknown> = alterCopy(target, topic.found, { properties: { [STOPPED]: reason } })
+      .catch(expected)
+      .finally(() => this.#storing.delete(stored));
+    this.#storing.add(stored);
+  }
+
+  /** A new job takes the topic's place, so that whatever still fails in the old one is ignored. */
+  #startAgain(topic: TopicJob): void {
+    this.#release(topic);
+    topic.outcome = { state: 'stopped' };
+    this.#topics.set(topic.name, new TopicJob(topic.name));
+    this.#clusters.warn(`${topic.name}: it was deleted on Varve, and is copied again`);
   }
 
   #release(topic: TopicJob): void {
@@ -230,12 +266,15 @@ export class Copier {
     const copies = await targetTopics(target);
     for (const topic of this.#topics.values()) {
       const copy = copies.get(topic.name);
-      // This needs no answer from the source, which is gone after a forced switch.
-      if (copy !== undefined && topic.topicId === copy.topicId && isSwitched(copy)) this.#switched(topic);
+      if (topic.found === undefined || topic.outcome?.state === 'switched') continue;
+      if (copy?.topicId !== topic.found.topicId) {
+        if (!this.#options.isOnce) this.#startAgain(topic);
+      } else if (isSwitched(copy)) {
+        // This needs no answer from the source, which is gone after a forced switch.
+        this.#switched(topic);
+      }
     }
-    const originals = await source.topics(
-      patterns.length === 0 || patterns.some((each) => each.endsWith('*')) ? null : patterns,
-    );
+    const originals = await source.topics(hasPrefixes(patterns) ? null : patterns);
     for (const name of chosen([...originals.values(), ...this.#topics.values()], patterns))
       if (!this.#topics.has(name)) this.#topics.set(name, new TopicJob(name));
     const active = [...this.#topics.values()].filter(({ outcome }) => outcome === undefined);
@@ -262,13 +301,16 @@ export class Copier {
   ): Promise<void> {
     if (original === undefined && topic.copy && this.#now - (topic.failure?.sinceMs ?? this.#now) < MISSING_MS_MAX)
       throw new VarveError('UNKNOWN_TOPIC', 'the source does not list it');
-    requireCopyable(original, existing);
-    if (topic.topicId === undefined ? !existing && this.#migration !== COPYING : topic.topicId !== existing?.topicId)
+    if (
+      topic.found === undefined ? !existing && this.#migration !== COPYING : topic.found.topicId !== existing?.topicId
+    )
       throw new Stop('its copy was deleted');
+    if (existing !== undefined && !isSwitched(existing)) topic.found = existing;
+    requireCopyable(original, existing);
     const configs = copiedConfigs(given);
     const copy = existing ?? (await createCopy(this.#clusters, original, configs));
     requireCopy(copy, original);
-    topic.topicId = copy.topicId;
+    topic.found = copy;
     topic.isNew ||= existing === undefined;
     if (isSwitched(copy)) return this.#switched(topic);
     if (copy.properties[MIGRATION] !== this.#migration) {
@@ -281,6 +323,7 @@ export class Copier {
       if (!topic.copy?.configs.notes.includes(note)) this.#clusters.warn(`${topic.name}: ${note}`);
     topic.copy ??= new TopicCopy(this.#clusters, original, copy, configs);
     await topic.copy.update(original, copy, configs);
+    await topic.copy?.forgetStop();
     for (const partition of topic.copy?.partitions.slice(topic.partitions.length) ?? []) {
       const job = Object.assign(new Job(), { topic, copy: partition });
       topic.partitions.push(job);

@@ -5,7 +5,8 @@ import { isTransient, retry } from '../retry.js';
 
 /** How long a command that is meant to end waits for a broker or a node. */
 export const PATIENCE_MS = 60_000;
-export const COPY_AGAIN = 'Varve keeps what it has. To start again, delete the topic on Varve';
+export const COPY_AGAIN =
+  'Varve keeps what it has. To start again, delete the topic on Varve, and run "varve migrate copy" unless it still runs';
 
 /** Kafka's errors arrive as PROTOCOL_ERROR, and a fenced request gets CHANGE_FAILED. The next metadata explains both. */
 const WAITED_OUT: readonly ErrorCode[] = [

@@ -5,11 +5,9 @@
  * Each side compacts at its own pace. So in a compacted topic, one side may lack a marker, an aborted record, or a record whose key has
  * a later committed one. The source may also lack a tombstone, since a copy keeps those until its switch.
  */
-import { createHash } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 import { VarveError } from '../errors.js';
 import { AbortedRecords } from '../record/aborted-records.js';
-import { decodeBatch } from '../record/decode.js';
+import { decodeBatch, forEachRecord } from '../record/decode.js';
 import {
   ATTRIBUTES_AT,
   baseOffsetAt,
@@ -25,9 +23,7 @@ import type { Record } from '../record/types.js';
 import { hasValidCrc } from '../record/validate-batch.js';
 import { patiently, Stop } from './failures.js';
 import type { Fetched } from './source.js';
-
-/** With more keys that only one side has, the logs are read several times, each for a share of the keys. */
-const PENDING_KEYS_MAX = 400_000;
+import { type LoneRecord, UnexplainedKeys } from './unexplained-keys.js';
 
 /** Reads committed records from an offset, or from the log start if that has passed it. */
 export type ReadLog = (offset: number) => Promise<Fetched>;
@@ -38,6 +34,7 @@ export interface ComparedLogs {
   readonly start: number;
   readonly end: number;
   readonly isCompacted: boolean;
+  /** How many keys are kept in memory. */
   readonly pendingKeysMax?: number;
 }
 
@@ -73,12 +70,11 @@ export function isSameBatch(a: Buffer, b: Buffer): boolean {
 
 /** @throws Stop at the first difference */
 export async function compareLogs(logs: ComparedLogs): Promise<Counts> {
-  for (let shares = 1; ; shares *= 4) {
-    for (let share = 0; ; share++) {
-      const counts = await new Pass(logs, share, shares).run();
-      if (counts === undefined) break;
-      if (share === shares - 1) return counts;
-    }
+  const unexplained = new UnexplainedKeys(logs.pendingKeysMax);
+  try {
+    return await new Comparison(logs, unexplained).run();
+  } finally {
+    unexplained.close();
   }
 }
 
@@ -122,32 +118,22 @@ class Cursor {
   }
 }
 
-class Pass {
+class Comparison {
   readonly #logs: ComparedLogs;
-  readonly #share: number;
-  readonly #shares: number;
+  readonly #unexplained: UnexplainedKeys;
   readonly #source: Cursor;
   readonly #copy: Cursor;
   readonly #counts: Counts = { records: 0, compacted: 0 };
-  /** The records that one side lacks and that no later one explains yet, by the digest of their key. */
-  readonly #missing = new Map<string, number>();
-  readonly #extra = new Map<string, number>();
 
-  constructor(logs: ComparedLogs, share: number, shares: number) {
+  constructor(logs: ComparedLogs, unexplained: UnexplainedKeys) {
     this.#logs = logs;
-    this.#share = share;
-    this.#shares = shares;
+    this.#unexplained = unexplained;
     this.#source = new Cursor(logs.source, 'the source', logs.start);
     this.#copy = new Cursor(logs.copy, 'Varve', logs.start);
   }
 
-  get #pending(): number {
-    return this.#missing.size + this.#extra.size;
-  }
-
-  /** @returns undefined if too many keys are pending */
-  async run(): Promise<Counts | undefined> {
-    const { end, pendingKeysMax = PENDING_KEYS_MAX } = this.#logs;
+  async run(): Promise<Counts> {
+    const { end } = this.#logs;
     const cursors = [this.#source, this.#copy];
     for (;;) {
       if (cursors.some(({ batches }) => batches.length === 0)) await Promise.all(cursors.map((each) => each.fill(end)));
@@ -157,11 +143,10 @@ class Pass {
       if (original === undefined && copied === undefined) break;
       if (!(original && copied && this.#skipEqual(original, copied))) this.#compare(original, copied);
       for (const { batches } of cursors) if (batches.at(-1)?.left?.length === 0) batches.pop();
-      if (this.#pending > pendingKeysMax) return undefined;
     }
     for (const cursor of cursors) await this.#readRest(cursor);
-    for (const offset of this.#missing.values()) if (offset >= this.#start) throw lacking(offset, true);
-    for (const offset of this.#extra.values()) if (offset >= this.#start) throw lacking(offset, false);
+    const lone = this.#unexplained.find(this.#start);
+    if (lone !== undefined) throw lacking(lone);
     return this.#counts;
   }
 
@@ -172,19 +157,27 @@ class Pass {
 
   /** A record may have been compacted away in favour of one beyond the compared range. */
   async #readRest(cursor: Cursor): Promise<void> {
-    for (const { stable } = cursor; this.#pending > 0; ) {
+    for (const { stable } = cursor; this.#unexplained.mayHaveAny; ) {
       await cursor.fill(stable);
       const batch = cursor.batches.pop();
       if (batch === undefined) return;
-      if (isVisible(batch)) for (const record of decodeBatch(batch.bytes)) this.#supersede(record);
+      this.#seeKeys(batch);
     }
   }
 
-  /** Passes two batches without decoding them, if their bytes prove enough. */
+  #seeKeys(batch: Batch): void {
+    if (!isVisible(batch) || !this.#unexplained.mayHaveAny) return;
+    forEachRecord(batch.bytes, 0, batch.bytes.length, (_offset, _timestamp, bytes, keyStart, keyLength) => {
+      if (keyLength >= 0) this.#unexplained.see(bytes.subarray(keyStart, keyStart + keyLength));
+    });
+  }
+
+  /** Passes two batches without comparing their records, if their bytes prove enough. */
   #skipEqual(original: Batch, copied: Batch): boolean {
-    if (this.#pending > 0 || original.base < this.#start || original.isAborted !== copied.isAborted) return false;
+    if (original.base < this.#start || original.isAborted !== copied.isAborted) return false;
     if (!isSameBatch(original.bytes, copied.bytes)) return false;
     if (isVisible(original)) this.#counts.records += recordCountAt(original.bytes, 0);
+    this.#seeKeys(original);
     original.left = [];
     copied.left = [];
     return true;
@@ -196,7 +189,8 @@ class Pass {
     const [ours, theirs] = [original?.left, copied?.left];
     while (ours?.length !== 0 && theirs?.length !== 0) {
       const offset = Math.min(ours?.at(-1)?.offset ?? Infinity, theirs?.at(-1)?.offset ?? Infinity);
-      const [a, b] = [ours, theirs].map((left) => (left?.at(-1)?.offset === offset ? left.pop() : undefined));
+      const a = ours?.at(-1)?.offset === offset ? ours.pop() : undefined;
+      const b = theirs?.at(-1)?.offset === offset ? theirs.pop() : undefined;
       if (offset < this.#start || offset >= this.#logs.end) continue;
       const isCommitted = isVisible((a ? original : copied)!);
       if (a && b && isCommitted !== isVisible(copied!))
@@ -206,41 +200,41 @@ class Pass {
   }
 
   #compareRecords(original: Record | undefined, copied: Record | undefined, isCommitted: boolean): void {
-    const record = (original ?? copied)!;
+    const { offset, key } = (original ?? copied)!;
     if (original && copied) {
-      const field = (['key', 'value', 'timestamp', 'headers'] as const).find(
-        (name) => !isDeepStrictEqual(original[name], copied[name]),
-      );
-      if (field !== undefined) throw new Stop(`offset ${record.offset} differs in its ${field}`);
-      if (isCommitted && this.#pending > 0) this.#supersede(record);
+      const field = differingField(original, copied);
+      if (field !== undefined) throw new Stop(`offset ${offset} differs in its ${field}`);
+      if (isCommitted && key !== null) this.#unexplained.see(key);
       if (isCommitted) this.#counts.records++;
       return;
     }
-    if (!this.#logs.isCompacted || (original?.key === null && isCommitted))
-      throw lacking(record.offset, original !== undefined);
+    const lone = { offset, isOnSource: original !== undefined };
+    if (!this.#logs.isCompacted || (original?.key === null && isCommitted)) throw lacking(lone);
     if (!isCommitted) return;
     this.#counts.compacted++;
-    // Kafka's cleaner also drops records without a key.
-    const digest = this.#supersede(record);
-    if (digest === undefined || copied?.value === null) return;
-    (original ? this.#missing : this.#extra).set(digest, record.offset);
+    // Kafka's cleaner also drops tombstones and records without a key, so those need no later record.
+    if (key !== null) this.#unexplained.see(key, copied?.value === null ? undefined : lone);
   }
+}
 
-  /** @returns the key's digest, if the record has a key of this pass's share */
-  #supersede({ key }: Record): string | undefined {
-    const hash = key && createHash('sha256').update(key).digest();
-    if (hash === null || hash.readUInt32BE() % this.#shares !== this.#share) return undefined;
-    const digest = hash.toString('latin1', 16);
-    this.#missing.delete(digest);
-    this.#extra.delete(digest);
-    return digest;
-  }
+function differingField(a: Record, b: Record): keyof Record | undefined {
+  if (!areEqual(a.key, b.key)) return 'key';
+  if (!areEqual(a.value, b.value)) return 'value';
+  if (a.timestamp !== b.timestamp) return 'timestamp';
+  const haveSameHeaders =
+    a.headers.length === b.headers.length &&
+    a.headers.every(({ key, value }, i) => key === b.headers[i]!.key && areEqual(value, b.headers[i]!.value));
+  return haveSameHeaders ? undefined : 'headers';
+}
+
+function areEqual(a: Uint8Array | null, b: Uint8Array | null): boolean {
+  return a === null || b === null ? a === b : Buffer.compare(a, b) === 0;
 }
 
 function isVisible({ bytes, isAborted }: Batch): boolean {
   return !isAborted && !isControlAt(bytes, 0);
 }
 
-function lacking(offset: number, isOnSource: boolean): Stop {
+function lacking({ offset, isOnSource }: LoneRecord): Stop {
   return new Stop(`offset ${offset} is ${isOnSource ? 'missing on Varve' : 'on Varve, but not on the source'}`);
 }

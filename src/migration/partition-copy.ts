@@ -23,7 +23,14 @@ import { validateStoredBatch } from '../record/validate-batch.js';
 import type { CopiedConfigs } from './configs.js';
 import { COPY_AGAIN, expected, Stop } from './failures.js';
 import { hasContent, isSameBatch } from './log-comparison.js';
-import type { Bounds, Fetched, Position, SourcePartition, SourceTopic } from './source.js';
+import {
+  type Bounds,
+  type Fetched,
+  hasTopicId,
+  type Position,
+  type SourcePartition,
+  type SourceTopic,
+} from './source.js';
 import { type Clusters, lastBatch, openWriter } from './target.js';
 
 const FUTURE_MS = 3_600_000;
@@ -33,6 +40,9 @@ export interface CopiedTopic {
   readonly original: SourceTopic;
   readonly copy: TopicSummary;
   readonly configs: CopiedConfigs;
+  /** How often this command has heard nothing of the topic for a while. */
+  readonly pauses: number;
+  noteAnswer(): void;
   /** Records that the copy must be compared with its source. */
   suspect(): Promise<void>;
   /** The source's bounds of all partitions, looked up once. An empty copy needs no newer ones. Empty if the lookup has failed. */
@@ -48,6 +58,8 @@ export class PartitionCopy {
   #lastEpoch = -1;
   /** When the copy last had everything, or nothing. Tombstones that it still needs stay for `delete.retention.ms` from then. */
   #completeAtMs = Number.NEGATIVE_INFINITY;
+  /** The topic's `pauses` when the last batch was checked. */
+  #checkedPauses = 0;
   #start = 0;
   #sourceStart = 0;
   /** The copy's committed end. Like the next two, it is undefined until the first `resume`. */
@@ -103,7 +115,9 @@ export class PartitionCopy {
     if (epochEnd !== undefined && epochEnd < Math.min(end, this.end!))
       throw await this.#truncated(`its records from offset ${epochEnd} on were replaced`);
     if (end !== this.end) this.#lastEpoch = -1;
-    await this.#checkLastBatch(partition, end, bounds.start, epochEnd !== undefined && end === this.end);
+    // A topic that is created again begins with the same epochs, so they prove nothing without its id.
+    const isEpochValid = epochEnd !== undefined && end === this.end && hasTopicId(partition);
+    await this.#checkLastBatch(partition, end, bounds.start, isEpochValid);
     if (end === this.#start) this.#completeAtMs = target.environment.now();
     this.end = end;
     this.#sourceStart = bounds.start;
@@ -132,18 +146,28 @@ export class PartitionCopy {
     if (!isEpochValid) await this.#topic.suspect();
   }
 
+  /** Before Kafka 2.8, a fetch cannot tell a topic that was created again. It only fails while the topic is missing or shorter. */
+  async #checkAfterPause(partition: SourcePartition, sourceStart: number): Promise<void> {
+    this.#topic.noteAnswer();
+    const { pauses } = this.#topic;
+    if (pauses !== this.#checkedPauses) await this.#checkLastBatch(partition, this.end!, sourceStart, false);
+    this.#checkedPauses = pauses;
+  }
+
   async #truncated(how: string): Promise<Stop> {
     await this.#topic.suspect();
+    const or = hasTopicId(this.#topic.original.partitions[this.index]!) ? '' : 'when a topic is created again, or ';
     return new Stop(
-      `the source has lost records that were copied, as after an unclean election: ${how}. ${COPY_AGAIN}`,
+      `the source has lost records that were copied, as ${or}after an unclean election: ${how}. ${COPY_AGAIN}`,
     );
   }
 
   /** Stores what was fetched at `position`, and follows the source's log start. @returns the bytes that were stored */
   async store({ batches, start, end: sourceEnd }: Fetched, fetchedAtMs: number): Promise<number> {
     invariant(this.#session !== undefined, 'a partition stores batches only after it has resumed');
-    const { writer } = this.#session;
+    const { writer, partition } = this.#session;
     const { offset } = this.position!;
+    if (!hasTopicId(partition)) await this.#checkAfterPause(partition, start);
     const fresh = batches.filter((batch) => lastOffsetAt(batch, 0) >= offset);
     this.sourceEnd = sourceEnd;
     if (fresh.length === 0 && offset < sourceEnd) return 0;

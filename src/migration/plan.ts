@@ -9,11 +9,13 @@ import { inParallel } from '../in-parallel.js';
 import type { AclRule } from '../main.js';
 import { retry } from '../retry.js';
 import { compareAcls, userNotes } from './access.js';
+import { type Application, applicationsOf } from './applications.js';
 import { copiedConfigs, optionsOf } from './configs.js';
-import { expected, mayPass, Stop } from './failures.js';
-import { forbiddenGroup, sourceGroups } from './groups.js';
-import { chosen, missingTopic, type Source, type SourceTopic } from './source.js';
+import { expected, mayPass, patiently, Stop } from './failures.js';
+import { sourceGroups } from './groups.js';
+import { missingTopic, type Source, type SourceTopic } from './source.js';
 import { type Clusters, isSwitched, PARALLEL_REQUESTS, requireCopy, targetTopics } from './target.js';
+import { chosenWithHidden, unseenGroups } from './visibility.js';
 
 /** A copy begins with a plan, and need not wait long for the groups' coordinators. */
 const GROUPS_MS = 5000;
@@ -31,6 +33,8 @@ export interface TopicPlan {
 
 export interface Plan {
   readonly topics: TopicPlan[];
+  /** The topics that one switch should name together. */
+  readonly applications: Application[];
   /** What the new topics need on each node, if they are spread evenly. */
   readonly nodes: { readonly id: number; readonly neededBytes: number; readonly roomBytes: number | null }[];
   readonly acls: readonly AclRule[];
@@ -51,18 +55,23 @@ export function requireCopyable(original: SourceTopic | undefined, copy: TopicSu
   if (copy !== undefined) requireCopy(copy, original);
 }
 
-export async function planMigration(clusters: Clusters, patterns: readonly string[]): Promise<Plan> {
+/** @param readsRecords looks at two batches of each partition, which a copy that is about to read them all can skip */
+export async function planMigration(
+  clusters: Clusters,
+  patterns: readonly string[],
+  readsRecords = true,
+): Promise<Plan> {
   const { source, target } = clusters;
   const [originals, copies, { nodes }] = [
     await source.topics(),
     await targetTopics(target),
     await describeCluster(target),
   ];
-  const names = chosen(originals.values(), patterns);
+  const names = await chosenWithHidden(source, originals, patterns);
   const allConfigs = await source.configs(names);
   const sizes = await source.sizes(names.flatMap((name) => originals.get(name)?.partitions ?? []));
   const acls = await compareAcls(clusters);
-  const plan: Plan = { topics: [], nodes: [], acls: acls.rules, notes: [], problems: [] };
+  const plan: Plan = { topics: [], applications: [], nodes: [], acls: acls.rules, notes: [], problems: [] };
   const groups = await retry(target.environment, { when: mayPass, timeoutMs: GROUPS_MS }, () =>
     sourceGroups(source),
   ).catch((error: unknown) => {
@@ -76,6 +85,7 @@ export async function planMigration(clusters: Clusters, patterns: readonly strin
       requireCopyable(original, copy);
       const configs = copiedConfigs(allConfigs.get(topic)!);
       await requireReadable(source, original);
+      if (readsRecords) await requireCurrentFormat(source, original);
       const replicas = Math.min(nodes.length, replicasOf(original));
       const known = original.partitions.flatMap((partition) => sizes.get(partition) ?? []);
       const { properties: _, ...settings } = optionsOf(configs);
@@ -110,7 +120,8 @@ export async function planMigration(clusters: Clusters, patterns: readonly strin
         `node ${id} has no Kafka listener, which the groups' offsets need: start it with --kafka-listen`,
       );
   }
-  plan.problems.push(...shortages(plan), ...groups.filter(({ isForbidden }) => isForbidden).map(forbiddenGroup));
+  plan.problems.push(...shortages(plan), ...(await patiently(() => unseenGroups(source, groups))));
+  plan.applications.push(...applicationsOf(groups, [...originals.keys()], names));
   const internal = [...originals.values()].filter(({ isInternal }) => isInternal).map(({ name }) => name);
   plan.notes
     .sort()
@@ -127,7 +138,7 @@ export async function planMigration(clusters: Clusters, patterns: readonly strin
         .map(({ name }) => `streams group "${name}" needs group.protocol=classic on Varve`),
       ...acls.notes,
       ...(await userNotes(source)),
-      'broker and group configs, super users, transactional ids and topics that this user may not describe are not copied',
+      'broker and group configs, super users and transactional ids are not copied',
     );
   return plan;
 }
@@ -141,4 +152,15 @@ async function requireReadable(source: Source, { partitions }: SourceTopic): Pro
   const position = { partition: partitions[0]!, offset: Number.MAX_SAFE_INTEGER, isCompacted: false };
   const [answer] = await source.fetch([position], { partitionMaxBytes: 1, maxWaitMs: 0 });
   if (answer instanceof VarveError && !mayPass(answer)) throw answer;
+}
+
+/** A topic that was upgraded has the old format at its start, and one that is set to the old format has it at its end. */
+async function requireCurrentFormat(source: Source, { partitions }: SourceTopic): Promise<void> {
+  for (const [index, { start, end }] of (await source.bounds(partitions)).entries()) {
+    for (const offset of start < end ? [start, end - 1] : []) {
+      const position = { partition: partitions[index]!, offset, isCompacted: false };
+      const [answer] = await source.fetch([position], { partitionMaxBytes: 1, maxWaitMs: 0 });
+      if (answer instanceof Stop) throw new Stop(`partition ${index}: ${answer.message}`);
+    }
+  }
 }

@@ -105,7 +105,9 @@ export class Source extends KafkaCluster {
         const configs = result.configs.flatMap(({ name, value, configSource }) =>
           value === null ? [] : [[name, { value, isDefault: configSource === DEFAULT_CONFIG }] as const],
         );
-        found.set(result.resourceName, errorOf("describe the source's configs", result) ?? new Map(configs));
+        const isForbidden = result.errorCode === Errors.TOPIC_AUTHORIZATION_FAILED;
+        const error = isForbidden ? lacksRight('DescribeConfigs') : errorOf("describe the source's configs", result);
+        found.set(result.resourceName, error ?? new Map(configs));
       }
     }
     return found;
@@ -129,8 +131,11 @@ export class Source extends KafkaCluster {
   /** The bytes of each partition on its leader's disk, if the source tells them. */
   async sizes(partitions: readonly SourcePartition[]): Promise<Map<SourcePartition, number>> {
     const led = partitions.filter(({ leader }) => leader >= 0);
-    const sizes = await new ClusterReader(this).sizes(led);
-    return new Map(sizes.flatMap((bytes, i) => (typeof bytes === 'number' ? [[led[i]!, bytes]] : [])));
+    const sizes = await this.optional(async (cluster) => {
+      await cluster.metadata();
+      return new ClusterReader(cluster).sizes(led);
+    });
+    return new Map(sizes?.flatMap((bytes, i) => (typeof bytes === 'number' ? [[led[i]!, bytes]] : [])));
   }
 
   /** Where the present leader's log leaves an epoch (KIP-320); undefined if the source does not know. */
@@ -155,7 +160,7 @@ export class Source extends KafkaCluster {
     const { partitionMaxBytes, isCommitted = false, maxWaitMs = 250 } = options;
     await this.#throttle();
     const leader = await this.broker(requireLeader(positions[0]!.partition));
-    const hasIds = positions.every(({ partition }) => /[^0]/.test(partition.topicId));
+    const hasIds = positions.every(({ partition }) => hasTopicId(partition));
     const version = hasIds && leader.versionOf(Fetch, 10, 13) === 13 ? 13 : 10;
     const keyOf = (each: { topic: string; topicId: string }): string => (version === 13 ? each.topicId : each.topic);
     const byTopic = [...groupedBy(positions, ({ partition }) => partition.topic).values()];
@@ -238,7 +243,20 @@ export class Source extends KafkaCluster {
 const unanswered = new VarveError('TIMEOUT', 'the source has not answered');
 
 export function missingTopic(): Stop {
-  return new Stop('the source has no such topic, or this user may not describe it');
+  return new Stop('the source has no such topic, or its user lacks Describe on it');
+}
+
+function lacksRight(right: 'Read' | 'DescribeConfigs'): VarveError {
+  return new VarveError('NOT_AUTHORIZED', `the source's user lacks ${right} on the topic`);
+}
+
+export function hasTopicId({ topicId }: SourcePartition): boolean {
+  return /[^0]/.test(topicId);
+}
+
+/** Whether the patterns can match topics that they do not name. */
+export function hasPrefixes(patterns: readonly string[]): boolean {
+  return patterns.length === 0 || patterns.some((each) => each.endsWith('*'));
 }
 
 function requireLeader({ index, leader }: SourcePartition): number {
@@ -247,6 +265,7 @@ function requireLeader({ index, leader }: SourcePartition): number {
 }
 
 function failureOf({ offset }: Position, errorCode: number, records: Buffer): VarveError | null {
+  if (errorCode === Errors.TOPIC_AUTHORIZATION_FAILED) return lacksRight('Read');
   if (errorCode === Errors.OFFSET_OUT_OF_RANGE)
     return new VarveError('OFFSET_OUT_OF_RANGE', `the source no longer has offset ${offset}`);
   if ((records[MAGIC_AT] ?? MAGIC) < MAGIC)

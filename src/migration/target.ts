@@ -4,14 +4,15 @@
  *   RESTORING   the source topic's origin; it keeps producers out, and the switch renames it to RESTORED
  *   MIGRATION   who may change the copy: every `copy` command, or one switch
  *   SUSPECT     the copy may have missed a change, and has not been compared with its source since
+ *   STOPPED     why `copy` has given the topic up
+ *   PROOF       how far each partition was found equal to its source (proof.ts)
  *   SWITCHED    the sum of the end offsets at the switch
  */
 import { RunWriter } from '../backup/partition-import.js';
-import { RESTORED } from '../backup/restore-topics.js';
 import { describeCluster, listTopics, type TopicChanges, type TopicSummary } from '../client/admin/topics.js';
 import type { ClusterClient } from '../client/cluster-client.js';
 import { EARLIEST, LATEST, listOffset } from '../client/list-offset.js';
-import { MIGRATION, RESTORING } from '../cluster/partition-settings.js';
+import { MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { alterCommand } from '../cluster/topic-commands.js';
 import { STORED_MOVES_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
@@ -24,6 +25,8 @@ import { COPY_AGAIN, PATIENCE_MS, Stop } from './failures.js';
 import type { Bounds, Fetched, FetchOptions, Source, SourceTopic } from './source.js';
 
 export const SUSPECT = 'varve.migration.suspect';
+export const STOPPED = 'varve.migration.stopped';
+export const PROOF = 'varve.migration.proof';
 export const SWITCHED = 'varve.migration.switched';
 export const PARALLEL_REQUESTS = 16;
 /** A partition that takes nothing for so long gives its memory back, and is read again later. */

@@ -6,9 +6,13 @@ import { type CopiedConfigs, changesOf, configDifferences, optionsOf } from './c
 import { COPY_AGAIN, expected, Stop } from './failures.js';
 import { type CopiedTopic, PartitionCopy } from './partition-copy.js';
 import { replicasOf } from './plan.js';
+import { withoutProofs } from './proof.js';
 import type { Bounds, SourceTopic } from './source.js';
-import { alterCopy, type Clusters, SUSPECT, targetTopic } from './target.js';
-import { bothBounds, compareRecords, sourceBounds } from './verify.js';
+import { alterCopy, type Clusters, STOPPED, SUSPECT, targetTopic } from './target.js';
+import { bothBounds, compareRecords, sourceBounds } from './topic-comparison.js';
+
+/** A topic cannot be deleted, created again and refilled in less time than this. */
+const PAUSE_MS = 1000;
 
 export async function createCopy(
   { target }: Clusters,
@@ -42,6 +46,8 @@ export class TopicCopy implements CopiedTopic {
   /** The source's last stable offsets, which the copy must reach together with its goals. */
   #stableOffsets: readonly number[] | undefined;
   #isComparing = false;
+  #answeredAtMs: number | undefined;
+  pauses = 0;
   #firstBounds: Promise<readonly Bounds[]> | undefined;
 
   constructor(clusters: Clusters, original: SourceTopic, copy: TopicSummary, configs: CopiedConfigs) {
@@ -68,13 +74,34 @@ export class TopicCopy implements CopiedTopic {
     // A broker that has just started may answer with old metadata.
     if (length < this.partitions.length) return;
     Object.assign(this, { original, copy, configs });
-    if (configDifferences(configs, copy).length > 0) await alterCopy(target, copy, changesOf(configs));
+    if (configDifferences(configs, copy).length > 0) await this.#copyConfigs();
     if (length > copy.partitions)
       await target.requestAny('the controller', FrameType.Command, [
         { type: 'add-partitions', topicId: copy.topicId, partitions: length },
       ]);
     while (this.partitions.length < length)
       this.partitions.push(new PartitionCopy(this.#clusters, this, this.partitions.length));
+  }
+
+  async #copyConfigs(): Promise<void> {
+    const changes = changesOf(this.configs);
+    // While only one side was compacted, it may have lost records that were proven equal.
+    const wasCompacted = `${this.copy.settings.cleanup}`.includes('compact');
+    const lapsed = wasCompacted === this.configs.isCompacted ? {} : withoutProofs(this.copy);
+    await alterCopy(this.#clusters.target, this.copy, { ...changes, properties: { ...changes.properties, ...lapsed } });
+  }
+
+  /** Removes the reason of an earlier stop, once the copy has got past it. */
+  async forgetStop(): Promise<void> {
+    if (STOPPED in this.copy.properties && this.hasReachedGoal && !this.isSuspect)
+      await alterCopy(this.#clusters.target, this.copy, { properties: { [STOPPED]: null } });
+  }
+
+  noteAnswer(): void {
+    // A suspended machine stops the monotonic clock.
+    const nowMs = this.#clusters.target.environment.now();
+    if (Math.abs(nowMs - (this.#answeredAtMs ?? 0)) > PAUSE_MS) this.pauses++;
+    this.#answeredAtMs = nowMs;
   }
 
   firstBounds(): Promise<readonly Bounds[]> {
@@ -113,7 +140,9 @@ export class TopicCopy implements CopiedTopic {
     this.#isComparing = true;
     try {
       const bounds = await bothBounds(this.#clusters, this.copy);
-      const { differences } = await compareRecords(this.#clusters, this.copy, this.configs.isCompacted, bounds);
+      const { differences } = await compareRecords(this.#clusters, this.copy, bounds, {
+        isCompacted: this.configs.isCompacted,
+      });
       const hanging = bounds.findIndex(({ copied }, i) => copied.stable < (stableOffsets[i] ?? 0));
       const difference =
         hanging < 0 ? differences[0] : `partition ${hanging}: a transaction's marker is missing on Varve`;

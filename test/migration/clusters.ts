@@ -1,15 +1,25 @@
 /** Two clusters with Kafka listeners, of which one plays the source of a migration. */
 import { afterAll, beforeAll, expect, onTestFinished, vi } from 'vitest';
-import { FindCoordinator, OffsetCommit, OffsetFetch } from '../../src/brokers/kafka/protocol/apis/groups.js';
+import {
+  FindCoordinator,
+  JoinGroup,
+  LeaveGroup,
+  OffsetCommit,
+  OffsetFetch,
+  SyncGroup,
+} from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
+import { wholeBatches } from '../../src/kafka-client/kafka-cluster.js';
 import { KafkaConnection } from '../../src/kafka-client/kafka-connection.js';
 import { BatchBuilder, type BatchProducer } from '../../src/main.js';
 import { Copier, type TopicProgress } from '../../src/migration/copier.js';
 import { Source } from '../../src/migration/source.js';
 import type { Clusters } from '../../src/migration/target.js';
+import { baseOffsetAt, stampBatch } from '../../src/record/record-batch.js';
 import { type TestKafka, until, useKafka } from '../brokers/kafka/support/cluster.js';
 import { varve } from '../cli/varve.js';
+import { readAll } from '../tier/tiered-cluster.js';
 
 /** Each record is "key=value", or only a key for a tombstone. */
 export function batch(records: string, producer?: BatchProducer, timestamp = 1_700_000_000_000): Buffer {
@@ -129,5 +139,42 @@ export function useMigration(nodes = 1, nodeOptions = (_side: string) => ({})) {
   const reaches = (name: string, end: number, index = 0) =>
     until(`the copy ends at ${end}`, async () => (await partitionOf(to, name, index)).highWatermark === end);
 
-  return { from, to, clusters, warnings, migrate, follow, topicWith, reaches };
+  const copy = (name: string, exitCode = 0) => migrate(exitCode, 'copy', '--once', name);
+
+  return { from, to, clusters, warnings, migrate, copy, follow, topicWith, reaches };
+}
+
+/** Replaces each batch that the source returns. */
+export const changeBatches = (change: (bytes: Buffer, offset: number) => Buffer | []) =>
+  intercept((api, { responses }) => {
+    for (const part of api === 'Fetch' ? responses.flatMap(({ partitions }) => partitions) : [])
+      part.records &&= Buffer.concat(wholeBatches(part.records).flatMap((each) => change(each, baseOffsetAt(each, 0))));
+  });
+
+export function at(offset: number, bytes: Buffer): Buffer {
+  stampBatch(bytes, 0, offset, 0);
+  return bytes;
+}
+
+/** Makes the source look like Kafka before 2.8. */
+export function hideTopicIds(api: string, { topics }): void {
+  for (const topic of api === 'Metadata' ? topics : []) topic.topicId = '0'.repeat(32);
+}
+
+export const contents = async (kafka: TestKafka, name: string) =>
+  readAll(await partitionOf(kafka, name), 'read_committed');
+
+/** Adds a member that reads the topic. @returns a function that lets it leave */
+export async function join(kafka: TestKafka, groupId: string, topic: string, assignor = 'range') {
+  const client = await kafka.connect();
+  const metadata = Buffer.from([0, 0, 0, 0, 0, 1, 0, topic.length, ...Buffer.from(topic)]);
+  const { memberId, generationId } = await client.send(JoinGroup, 2, {
+    groupId,
+    sessionTimeoutMs: 60_000,
+    rebalanceTimeoutMs: 60_000,
+    protocolType: 'consumer',
+    protocols: [{ name: assignor, metadata }],
+  });
+  await client.send(SyncGroup, 1, { groupId, generationId, memberId, assignments: [] });
+  return () => client.send(LeaveGroup, 1, { groupId, memberId });
 }

@@ -72,3 +72,24 @@ test('finds any one missing key among more than fit in memory', async () => {
   for (const i of values.keys())
     await expect(against(values.with(i, '-'))).rejects.toThrow(`offset ${6 + i} is missing`);
 });
+
+test('reads each log once, however many keys only one side has', async () => {
+  const keys = 150_000;
+  const reads: number[] = [];
+  // Every key is written twice, in batches of 1,000.
+  const log =
+    (isGone: (offset: number) => boolean): ReadLog =>
+    async (offset) => {
+      reads.push(offset);
+      const records = Array.from(
+        { length: 1000 },
+        (_, i) => `${`${(offset % keys) + i}`.padEnd(24 + (i % 16), 'k')}=v`,
+      );
+      const bytes = isGone(offset) ? encodeEmptyBatch(0, 999, 0) : batch(records.join(' '));
+      stampBatch(bytes, 0, offset, 0);
+      return { batches: [bytes], aborted: [], start: 0, stable: 2 * keys, end: 2 * keys };
+    };
+  const logs = { source: log((offset) => offset < keys), copy: log(() => false), end: 2 * keys };
+  expect(await compare('', '', logs)).toEqual({ records: keys, compacted: keys });
+  expect(reads).toHaveLength((4 * keys) / 1000);
+});

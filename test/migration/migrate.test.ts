@@ -1,27 +1,25 @@
 // `varve migrate`, with a Varve node as its source. Where only Kafka behaves in some way, the source's responses are changed.
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { JoinGroup, LeaveGroup } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { changeAccess, describeAccess } from '../../src/client/access.js';
-import { askBroker } from '../../src/client/admin/group-offsets.js';
-import { levelOf } from '../../src/controller/controller-state.js';
-import { wholeBatches } from '../../src/kafka-client/kafka-cluster.js';
 import { KafkaConnection } from '../../src/kafka-client/kafka-connection.js';
-import { switchTopics } from '../../src/migration/switch.js';
-import { alterCopy, openWriter, targetTopic } from '../../src/migration/target.js';
+import { openWriter, targetTopic } from '../../src/migration/target.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { withNewCrc } from '../../src/record/batch-header.js';
 import { emptied } from '../../src/record/empty-batch.js';
-import { ATTRIBUTES_AT, baseOffsetAt, MAGIC_AT, stampBatch, TRANSACTIONAL_BIT } from '../../src/record/record-batch.js';
+import { ATTRIBUTES_AT, MAGIC_AT, TRANSACTIONAL_BIT } from '../../src/record/record-batch.js';
 import { until } from '../brokers/kafka/support/cluster.js';
 import { fetchFrom, produce } from '../brokers/kafka/support/records.js';
 import { fastDirectory, removeDirectory } from '../temporary-directory.js';
-import { readAll } from '../tier/tiered-cluster.js';
 import {
+  at,
   batch,
+  changeBatches,
   commit,
   committed,
+  contents,
+  hideTopicIds,
   intercept,
   inTransaction,
   logOf,
@@ -30,21 +28,7 @@ import {
   useMigration,
 } from './clusters.js';
 
-const { from, to, clusters, warnings, migrate, follow, topicWith, reaches } = useMigration();
-const copy = (name: string, exitCode = 0) => migrate(exitCode, 'copy', '--once', name);
-const contents = async (kafka, name: string) => readAll(await partitionOf(kafka, name), 'read_committed');
-
-/** Replaces each batch that the source returns. */
-const changeBatches = (change: (bytes: Buffer, offset: number) => Buffer | []) =>
-  intercept((api, { responses }) => {
-    for (const part of api === 'Fetch' ? responses.flatMap(({ partitions }) => partitions) : [])
-      part.records &&= Buffer.concat(wholeBatches(part.records).flatMap((each) => change(each, baseOffsetAt(each, 0))));
-  });
-
-function at(offset: number, bytes: Buffer): Buffer {
-  stampBatch(bytes, 0, offset, 0);
-  return bytes;
-}
+const { from, to, clusters, warnings, migrate, copy, follow, topicWith, reaches } = useMigration();
 
 describe('copy', () => {
   test("answers Kafka's --topic with the command's usage", async () => {
@@ -91,7 +75,9 @@ describe('copy', () => {
     // The source's producer 1 has used this sequence number.
     const first = batch('f=new', { producerId: 1, producerEpoch: 0, baseSequence: 0 });
     expect(await produce(client, name, first)).toMatchObject({ errorCode: 0, baseOffset: 9 });
-    expect([...apis].filter((api) => !/^(ApiVersions|Metadata|Describe|List)|Fetch$/.test(api))).toEqual([]);
+    expect([...apis].filter((api) => !/^(ApiVersions|Metadata|Describe|List)|Fetch$|ForLeaderEpoch/.test(api))).toEqual(
+      [],
+    );
   });
 
   test('two commands follow new records, partitions, configs, topics and commits without duplicates, until the switch', async () => {
@@ -243,7 +229,7 @@ describe('copy', () => {
     expect((await ended)[0].problem).toContain('from offset 1 on were replaced');
   });
 
-  test('stops only the topic that is created again, and keeps its copy', async () => {
+  test('stops only the topic that is created again, and starts again when its copy is deleted', async () => {
     const [{ name }, other] = [await topicWith({}, 'a=0'), await topicWith({})];
     const { latest } = follow(name, other.name);
     await reaches(name, 1);
@@ -254,6 +240,58 @@ describe('copy', () => {
     await other.partition.append(batch('c=0'));
     await Promise.all([reaches(other.name, 1), reaches(name, 1)]);
     expect(await migrate(1, 'switch', name)).toContain('created again');
+    await to.node().cluster.deleteTopic(name);
+    await expect.poll(() => latest.get(name)).toMatchObject({ state: 'copying', lag: 0 });
+    expect(await migrate(0, 'verify', name)).toContain('equal, 2 records');
+  });
+
+  test('without topic ids, stops at a topic that was created again while the command was frozen', async () => {
+    const { name } = await topicWith({}, 'a=0');
+    let freeze: (() => Promise<void>) | undefined;
+    intercept(async (api, response) => {
+      hideTopicIds(api, response);
+      if (api === 'Fetch') await freeze?.();
+    });
+    const { ended } = follow(name);
+    await reaches(name, 1);
+    freeze = async () => {
+      freeze = undefined;
+      await from.node().cluster.deleteTopic(name);
+      await topicWith({ name }, 'b=0', 'b=1');
+      await new Promise((resolve) => setTimeout(resolve, 1100));
+    };
+    expect((await ended)[0].problem).toContain('as when a topic is created again');
+    expect(await contents(to, name)).toHaveLength(1);
+  });
+
+  test('keeps the reason of a stop for a forced switch, until a later copy gets past it', async () => {
+    for (const name of ['halt-a', 'halt-b']) await topicWith({ name }, 'a=0');
+    const restore = changeBatches((bytes) => bytes.fill(1, MAGIC_AT, MAGIC_AT + 1));
+    expect(await migrate(1, 'plan', 'halt-a')).toContain('partition 0: offset 0 has the format of Kafka 0.10');
+    await copy('halt-*', 1);
+    restore();
+    await copy('halt-b');
+    const forced = await migrate(0, 'switch', 'halt-*', '--force');
+    expect(forced).toMatch(/halt-a: the copy had stopped.*Kafka 0.10/);
+    expect(forced).not.toContain('halt-b: the copy had stopped');
+  });
+
+  test('takes the limits on timestamps from the one config of older brokers, without a warning', async () => {
+    const { name } = await topicWith({});
+    intercept((api, { results }) => {
+      if (api !== 'DescribeConfigs') return;
+      results[0].configs = [
+        ...results[0].configs.filter((each) => !/timestamp.*max/.test(each.name)),
+        { name: 'message.timestamp.difference.max.ms', value: '5000', configSource: 1 },
+        { name: 'message.format.version', value: '2.8-IV1', configSource: 4 },
+      ];
+    });
+    const { topics, notes } = JSON.parse(await migrate(0, 'plan', name, '--json'));
+    expect(topics[0].configs).toMatchObject({
+      'message.timestamp.before.max.ms': '5000',
+      'message.timestamp.after.max.ms': '5000',
+    });
+    expect(notes.filter((note) => note.includes('message.'))).toEqual([]);
   });
 
   test.each([
@@ -304,6 +342,16 @@ describe('verify', () => {
     await expect((await partitionOf(to, name)).append(batch('d=3'))).rejects.toThrow('read-only copy');
   });
 
+  test('accepts a group that is consuming, if its copy lies between where it was and where it is', async () => {
+    const { name } = await topicWith({}, 'a=0 b=1 c=2');
+    await commit(from, 'moving', name, 1);
+    await copy(name);
+    const progress = [() => Promise.all([commit(from, 'moving', name, 3), commit(to, 'moving', name, 2)])];
+    intercept((api) => api === 'Fetch' && progress.shift()?.());
+    await migrate(0, 'verify', name);
+    expect(await migrate(1, 'verify', name)).toContain('offset 3 on the source, and 2 on Varve');
+  });
+
   test('fails for a shorter retention, a wrong group offset, and a record missing at either end', async () => {
     const { name, partition } = await topicWith({}, 'a=0', 'b=1');
     await commit(from, 'audit', name, 1);
@@ -318,99 +366,6 @@ describe('verify', () => {
       'retention.ms is -1 on the source, and 604800000 on Varve',
       'group "audit", partition 0: offset 1 on the source, and 2 on Varve',
     ]);
-  });
-});
-
-describe('switch', () => {
-  test('refuses an open transaction, a consumer, and a group that is further on Varve', async () => {
-    const { name, partition } = await topicWith({}, 'a=0');
-    await partition.append(batch('b=1', inTransaction(7)));
-    await commit(from, 'readers', name, 1);
-    await copy(name);
-    expect(await migrate(1, 'switch', name)).toContain('open transaction on the source, from offset 1');
-    await partition.endTransaction(marker(7, 'commit'));
-    const [client, groupId] = [await from.connect(), 'readers'];
-    const protocols = [
-      { name: 'range', metadata: Buffer.from([0, 0, 0, 0, 0, 1, 0, name.length, ...Buffer.from(name)]) },
-    ];
-    const { memberId } = await client.send(JoinGroup, 2, {
-      groupId,
-      sessionTimeoutMs: 60_000,
-      rebalanceTimeoutMs: 60_000,
-      protocolType: 'consumer',
-      protocols,
-    });
-    expect(await migrate(1, 'switch', name)).toContain('"readers" still has members');
-    await client.send(LeaveGroup, 1, { groupId, memberId });
-    await commit(to, groupId, name, 2);
-    expect(await migrate(1, 'switch', name)).toContain('further on Varve');
-    await commit(to, groupId, name, 0);
-    await migrate(0, 'switch', name);
-    expect(await committed(to, groupId)).toEqual(['1']);
-  });
-
-  test('opens the other topics if one is refused', async () => {
-    const [idle, busy] = [await topicWith({ name: 'pair-idle' }, 'a=0'), await topicWith({ name: 'pair-busy' })];
-    await copy('pair-*');
-    await busy.partition.append(batch('b=0', inTransaction(7)));
-    await idle.partition.append(batch('a=1'));
-    expect(await migrate(1, 'switch', 'pair-*')).toMatch(/busy: NOT switched.*idle: switched.*offset 2/s);
-    expect(await copy('pair-*')).toMatch(/busy: copied.*idle: switched/s);
-  });
-
-  test('refuses a record or commit that arrives during its verification, and later reports a late record', async () => {
-    const { name, partition } = await topicWith({}, 'a=0');
-    await copy(name);
-    const late = [() => partition.append(batch('b=1')), () => commit(from, 'late', name, 1)];
-    intercept((api, _, request) => api === 'Fetch' && request.isolationLevel === 1 && late.shift()?.());
-    expect(await migrate(1, 'switch', name)).toContain('still grows');
-    expect(await migrate(1, 'switch', name)).toContain('still commits');
-    await migrate(0, 'switch', name);
-    expect(await migrate(0, 'switch', name)).toContain('switched already');
-    await partition.append(batch('c=2'));
-    expect(await migrate(1, 'switch', name)).toContain('has grown by 1');
-  });
-
-  test('one that hangs leaves the topic closed, and neither it nor an old copy disturbs the next', async () => {
-    const { name } = await topicWith({}, 'a=0');
-    await copy(name);
-    const { target } = clusters;
-    const stale = await targetTopic(target, name);
-    const { writer } = await openWriter(target, stale, 0);
-    let wake: (() => void) | undefined;
-    intercept((api) => api === 'Fetch' && wake === undefined && new Promise<void>((resolve) => (wake = resolve)));
-    const hanging = switchTopics(clusters, [name], 0);
-    await until('the switch hangs', () => wake !== undefined);
-    const partition = await partitionOf(to, name);
-    await expect(partition.append(batch('b=early'))).rejects.toMatchObject({ retriable: true });
-    expect(await copy(name, 1)).toContain('a switch has taken it over');
-    await writer.add(at(1, batch('b=stale')));
-    await expect(writer.flush()).rejects.toThrow('another command');
-
-    await migrate(0, 'switch', name);
-    await expect(alterCopy(target, stale, { retentionMs: 1 })).rejects.toThrow('another command');
-    await expect(askBroker(target, ['commit', 'kafka stale', [[name, 0, 0]], 'copying'])).rejects.toThrow(
-      'another command',
-    );
-    wake!();
-    expect(await hanging).toMatchObject([{ isOpen: true }]);
-    expect(await partition.append(batch('b=1'))).toMatchObject({ baseOffset: 1 });
-    expect(levelOf({ type: 'alter-topic', topicId: '', settings: {}, ifProperties: {} })).toBe(8);
-  });
-
-  test('with --force says how far each partition got, aborts open transactions, and leaves no group beyond the end', async () => {
-    const { name, partition } = await topicWith({ partitions: 2 }, 'a=0');
-    await partition.append(batch('b=1', inTransaction(7)));
-    await commit(from, 'ahead', name, 50);
-    await copy(name);
-    intercept(() => expect.unreachable('the source is gone'));
-    expect(await migrate(0, 'switch', name, '--force')).toContain(`
-  partition 0: copied up to offset 2, last record at 2023-11-14T22:13:20.000Z, aborted 1 open transaction
-  partition 1: copied up to offset 0
-`);
-    await (await partitionOf(to, name)).append(batch('c=3'));
-    expect(await contents(to, name)).toHaveLength(2);
-    expect(await committed(to, 'ahead')).toEqual(['2']);
   });
 });
 

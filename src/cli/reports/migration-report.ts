@@ -3,8 +3,9 @@ import { TOPIC_CONFIGS } from '../../brokers/kafka/configs/topic-configs.js';
 import type { TopicProgress } from '../../migration/copier.js';
 import type { SourceGroup } from '../../migration/groups.js';
 import type { Plan, TopicPlan } from '../../migration/plan.js';
-import type { SwitchedPartition, SwitchResult } from '../../migration/switch.js';
-import type { Verdict } from '../../migration/verify.js';
+import type { SwitchedPartition, SwitchResult } from '../../migration/handover.js';
+import { type Rehearsal, SESSION_MS } from '../../migration/rehearsal.js';
+import type { Verdict } from '../../migration/topic-comparison.js';
 import { plural } from './plural.js';
 
 const PROBLEMS_MAX = 20;
@@ -15,11 +16,15 @@ export function sizeText(bytes: number | null): string {
   return bytes < 2 ** 20 ? `${(bytes / 1024).toFixed(1)} KiB` : `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 }
 
-export function planLines({ topics, nodes, notes, problems }: Plan, acls: readonly string[]): string[] {
+export function planLines({ topics, applications, nodes, notes, problems }: Plan, acls: readonly string[]): string[] {
   const section = (title: string, lines: readonly string[]): string[] =>
     lines.length === 0 ? [] : [title, ...indented(lines), ''];
   return [
     ...section('Topics', topics.flatMap(topicLines)),
+    ...section(
+      'Switch together, and add the topics that the same clients only write',
+      applications.flatMap((each) => [each.topics.join(' '), `  groups: ${each.groups.join(', ')}`]),
+    ),
     ...section(
       'Room for the new topics',
       nodes.map(
@@ -80,6 +85,30 @@ export function switchLines({ topic, isOpen, partitions, problems }: SwitchResul
       ? 'was switched already'
       : 'switched, and open for writes';
   return [`${topic}: ${outcome}`, ...indented(partitions.map(partitionLine)), ...firstOf(problems)];
+}
+
+export function rehearsalLines({ topics, outage }: Rehearsal): string[] {
+  const lines = topics.flatMap(({ topic, isOpen, problems }) => {
+    if (isOpen) return [`${topic}: was switched already`, ...firstOf(problems)];
+    if (problems.length > 0) return [`${topic}: NOT ready`, ...firstOf(problems)];
+    return `${topic}: ${outage === null ? 'waits for the others' : 'ready'}`;
+  });
+  if (outage === null) {
+    const isRefused = topics.some(({ isOpen }) => !isOpen);
+    return isRefused
+      ? [...lines, 'If Varve is only behind, keep "varve migrate copy" running, and rehearse again.']
+      : lines;
+  }
+  const [wait, work] = [Math.ceil(outage.waitMs / 1000), Math.ceil(outage.workMs / 1000)];
+  return [
+    ...lines,
+    `A switch now would take about ${wait + work} s: ${wait} s of waiting, and ${work} s to copy, compare and open.`,
+    ...outage.lingeringGroups.map(
+      (group) =>
+        `The members of group "${group}" stay for their session.timeout.ms after they stop, ${SESSION_MS / 1000} s by default.`,
+    ),
+    'Add the time that your clients take to stop and to start.',
+  ];
 }
 
 function partitionLine({ end, lastTimestamp, abortedTransactions }: SwitchedPartition, index: number): string {
