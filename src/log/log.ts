@@ -5,7 +5,7 @@
  * Cursors, each the end of a gap-free prefix: durable ≤ written ≤ end. With mapped segments bytes are written (in the
  * page cache) as soon as they are accepted, so written = end, except while a journal record is awaited (docs/internals/store.md).
  */
-import type { Dating } from '../segment/dating.js';
+import type { Dating, RecordDate } from '../segment/dating.js';
 import type { Configuration } from '../journal/configuration-history.js';
 import type { OffsetTranslation } from '../journal/hidden-batches.js';
 import type { HardState, LogSpan, LogView } from '../raft/types.js';
@@ -213,6 +213,7 @@ export interface TimedSegment {
   readonly firstAppend: number;
   readonly lastAppend: number;
   readonly dating?: Dating | undefined;
+  readonly recordDate?: Readonly<RecordDate> | undefined;
 }
 
 /**
@@ -374,6 +375,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   readonly remote?: string | undefined;
   /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
   saveRemote?(remote: string | undefined): Promise<void>;
+  /** Lets this retention ignore the times of control batches. @throws VarveError CORRUPT_LOG @internal */
+  dateByRecords?(retentionMs: number): Promise<void>;
   /** Rolls the active segment if all its records are older than `retentionMs`, and it has been in use for `minAgeMs`. @internal */
   rollIfOlder?(retentionMs: number, minAgeMs: number): void;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */

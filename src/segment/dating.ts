@@ -16,3 +16,10 @@ export interface Dating {
   /** The last trusted time before an append whose own time is unknown. */
   readonly notBefore?: number;
 }
+
+/** The newest record in the first `length` bytes of a segment (log/segments/record-dates.ts). */
+export interface RecordDate {
+  length: number;
+  /** Undefined if those bytes have no records. */
+  maxTimestamp: number | undefined;
+}

@@ -13,7 +13,7 @@
  * Indexes are never trusted: an entry counts only if the batch that it names is what the entry says. If not, the search begins
  * further back, and the indexes are rebuilt before the next asynchronous read.
  */
-import type { Dating } from './dating.js';
+import type { Dating, RecordDate } from './dating.js';
 import type { SegmentFile } from '../disk/disk.js';
 import type { DiskBudget } from '../disk/disk-budget.js';
 import { VarveError } from '../errors.js';
@@ -109,6 +109,7 @@ export class Segment implements SegmentName, Evictable {
   /** The monotonic time of the last append; NaN if an earlier process made and dated it. */
   appendedAt = Number.NaN;
   dating: Dating | undefined;
+  recordDate: RecordDate | undefined = undefined;
   isActive: boolean;
   /** True if the segment is rolled and its index files are durable, so opening it needs only its checkpoint row. */
   sealed: boolean;
@@ -285,6 +286,7 @@ export class Segment implements SegmentName, Evictable {
     const isReadable = this.#damaged.at(-1)?.to !== length;
     const indexes = isReadable ? this.#indexesFor(end - 1) : undefined;
     this.#cuts++;
+    this.recordDate = undefined;
     this.length = length;
     this.end = end;
     this.isActive = false;

@@ -27,7 +27,7 @@ import { mayGo, membersOf, votersOf } from './left-replica.js';
 import { handOver } from '../replica/leadership-handover.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
-import { MIGRATION, RESTORING } from '../partition-settings.js';
+import { MIGRATION, RESTORED, RESTORING } from '../partition-settings.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
 import type { ReplicaPolicy } from '../replica/replica-host.js';
@@ -389,6 +389,7 @@ export class NodeTopics {
       minInSyncReplicas: () => settings()?.minInSyncReplicas ?? 1,
       allowsUncleanRecovery: () => settings()?.uncleanRecovery === 'longest-log',
       isRestoring: () => state.topicOf(topicId)?.properties?.[RESTORING] !== undefined,
+      wasRestored: () => state.topicOf(topicId)?.properties?.[RESTORED] !== undefined,
       migration: () => state.topicOf(topicId)?.properties?.[MIGRATION],
     };
   }

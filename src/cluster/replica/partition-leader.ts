@@ -63,6 +63,7 @@ export class PartitionLeader {
   /** The membership change in progress. The Raft core admits one at a time. */
   #change: (Waiter & { readonly wanted: ProposedMembership }) | undefined;
   readonly #transfers: Waiter[] = [];
+  #dating: Promise<void> | undefined;
   #nextRetentionCheck = 0;
   /** Whether the log was found to hold a Raft configuration during this leadership. */
   #isMembershipRecorded = false;
@@ -351,6 +352,7 @@ export class PartitionLeader {
       const next = (Math.floor(now / RETENTION_CHECK_MS) + 1) * RETENTION_CHECK_MS;
       this.#nextRetentionCheck = isSure ? next : now + SETTINGS_CHECK_MS;
       const mayExpire = isSure && replica.policy.migration?.() === undefined;
+      if (mayExpire && replica.policy.wasRestored?.()) this.#dateByRecords();
       // Check the retention point before calling `guard`, which would wake a quiesced group.
       if (mayExpire && this.#parts.deletion.retentionPoint() > this.#log.start)
         this.#parts.guard(() => this.#enforceRetention());
@@ -486,6 +488,16 @@ export class PartitionLeader {
   }
 
   /** Applies the topic's retention settings. Only the leader does this, and moves the log start of all replicas. */
+  /** Runs in the background. The next retention check uses what it has found. */
+  #dateByRecords(): void {
+    this.#dating ??= this.#log
+      .dateByRecords?.(this.#log.options.retentionMs)
+      .catch((error: unknown) => this.#replica.host.warn(this.#replica, 'retention-failed', error))
+      .finally(() => {
+        this.#dating = undefined;
+      });
+  }
+
   #enforceRetention(): void {
     const replica = this.#replica;
     if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core().isTransferring) return;

@@ -17,6 +17,8 @@ export interface ReplicaPolicy {
   allowsUncleanRecovery(): boolean;
   /** Whether the topic is being restored, so that nothing else may take its offsets. Default: false. */
   isRestoring?(): boolean;
+  /** Whether a restore or a migration has filled the topic, whose records may thus be older than their segments. */
+  wasRestored?(): boolean;
   /** The topic's property MIGRATION. While it is set, retention deletes nothing and tombstones stay. */
   migration?(): string | undefined;
 }

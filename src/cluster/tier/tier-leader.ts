@@ -158,7 +158,9 @@ export class TierLeader {
       return object;
     };
     try {
-      const times = segments.map((segment) => finalWrittenAt(segment, store.environment.testClock?.advancedMs));
+      // The summary's timestamp leaves out control batches, which in an imported log are younger than its records.
+      const newest = this.#isImported && summary.maxTimestamp >= 0 ? summary.maxTimestamp : undefined;
+      const times = segments.map((segment) => finalWrittenAt(segment, store.environment.testClock?.advancedMs, newest));
       const fields = { ...summary, place: endPlaceOf(remote.objects), writtenAt: Math.max(...times) };
       const objects = [...remote.objects, await put(fields, body)];
       for (let full = fullPageOf(objects); full !== undefined; full = fullPageOf(objects)) {
@@ -192,10 +194,18 @@ export class TierLeader {
     return { segments: segments.at(-1)?.end === this.#emptyTo ? [] : segments, isFull: false };
   }
 
+  get #isImported(): boolean {
+    const { policy } = this.#replica;
+    return policy.isRestoring?.() === true || policy.wasRestored?.() === true;
+  }
+
   /** Applies local retention: moves the local log start of all replicas, but only past records that were just seen in the store. */
   async #deleteLocal({ localRetentionMs = -1, localRetentionBytes = -1 }: PartitionSettings): Promise<void> {
     const { log } = this.#replica;
     const { now, testClock } = this.#cache.store.environment;
+    // A segment that cannot be read keeps the date that it has.
+    if (this.#isImported)
+      await log.dateByRecords!(localRetentionMs).catch((error) => isBug(error) && Promise.reject(error));
     const options = { ...log.options, retentionMs: localRetentionMs, retentionBytes: localRetentionBytes };
     const uploaded = { start: log.start, highWatermark: endOf(this.#term.remote) };
     const point = retentionPoint(log.timedSegments!, options, uploaded, now(), undefined, testClock?.advancedMs);

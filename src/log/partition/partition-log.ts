@@ -61,6 +61,7 @@ import { liveOptions } from '../resolved-options.js';
 import { BatchLocator } from '../segments/batch-locator.js';
 import { BatchTail } from '../segments/batch-tail.js';
 import type { LogSegments } from '../segments/log-segments.js';
+import { dateByRecords } from '../segments/record-dates.js';
 import { retentionPoint, type TimedSegment } from '../segments/retention.js';
 import { checkHardState } from './batch-run.js';
 import type { CommitTarget } from './commit-queue.js';
@@ -487,6 +488,12 @@ export class PartitionLog implements Log, CommitTarget {
     this.#parts.options = options;
     this.segments.reconfigure(options);
     // Roll now if due: retention deletes only rolled segments, and may have been shortened to free a full disk.
+    if (this.#host.whyRefusing() === undefined) this.rollIfDue();
+  }
+
+  async dateByRecords(retentionMs: number): Promise<void> {
+    if (retentionMs < 0 || !this.options.cleanup.includes('delete')) return;
+    await dateByRecords(this.#host, this.segments.list.all, this.highWatermark, this.agesAt - retentionMs);
     if (this.#host.whyRefusing() === undefined) this.rollIfDue();
   }
 

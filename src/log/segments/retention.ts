@@ -71,18 +71,23 @@ function isExpired(segment: TimedSegment, options: LogOptions, now: number, ahea
 }
 
 /** The time from which a segment's age counts. */
-export function writtenAt(
-  { maxTimestamp, lastAppend, dating }: Pick<TimedSegment, 'maxTimestamp' | 'lastAppend' | 'dating'>,
-  aheadMs = 0,
-): number {
+export function writtenAt(segment: TimedSegment, aheadMs = 0, maxTimestamp: number = datingTimestamp(segment)): number {
+  const { lastAppend, dating } = segment;
   const time = maxTimestamp < 0 ? lastAppend : Math.min(maxTimestamp + aheadMs, lastAppend);
   return Math.max(time, dating?.at ?? time);
 }
 
+/** Leaves out control batches, if the whole segment was read for that (record-dates.ts). */
+function datingTimestamp({ recordDate, maxTimestamp, length, isActive }: TimedSegment): number {
+  if (recordDate === undefined || recordDate.length !== length) return maxTimestamp;
+  // A rolled segment without records must not hold up the later ones. An active one has none after it.
+  return recordDate.maxTimestamp ?? (isActive ? maxTimestamp : 0);
+}
+
 /** As `writtenAt`, for a record that cannot be corrected later. While the segment's date is in doubt, the latest candidate counts. */
-export function finalWrittenAt(segment: TimedSegment, aheadMs = 0): number {
+export function finalWrittenAt(segment: TimedSegment, aheadMs = 0, newestRecord?: number): number {
   const { dating, maxTimestamp } = segment;
-  const time = writtenAt(segment, aheadMs);
+  const time = writtenAt(segment, aheadMs, newestRecord);
   if (dating?.doubt === undefined) return time;
   return Math.max(time, dating.notBefore!, Number.isFinite(maxTimestamp) ? maxTimestamp : time);
 }
