@@ -22,7 +22,7 @@ import { runMachine } from '../machine/embedded-machine.js';
 import type { CommittedLog } from '../machine/machine-log.js';
 import { MachineState } from '../machine/machine-state.js';
 import { SnapshotSearch } from '../machine/snapshot-search.js';
-import type { StateMachine } from '../machine/state-machine.js';
+import type { AnyStateMachine, StateMachine } from '../machine/state-machine.js';
 import { systemEnvironment } from '../environment.js';
 import type { Member } from '../raft/types.js';
 import { type LogName, openStore, type Store } from '../store/store.js';
@@ -85,13 +85,13 @@ export class OfflineNode {
     return result;
   }
 
-  /** Makes this node the only voter of a log, and commits everything in it. */
-  async claim(log: Log, settings: TopicSettings): Promise<void> {
+  /** Makes this node the only voter of a log, and commits everything in it. @param isAfterLoss see record/loss-gap.ts */
+  async claim(log: Log, settings: TopicSettings, isAfterLoss = false): Promise<void> {
     const term = Math.max(log.hardState.term, log.lastEpoch) + EPOCH_GAP;
     log.saveHardState({ term, vote: this.self.id }, () => {});
     const isHidden = settings['offsets'] === 'dense';
     const configuration = encodeConfiguration({ voters: [this.self], outgoing: [], learners: [] });
-    log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), term, isHidden);
+    log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), term, isHidden, undefined, isAfterLoss);
     log.appendControl(ControlKind.Configuration, configuration, term, isHidden);
     await log.flush();
     log.advanceHighWatermark(log.end);
@@ -126,7 +126,7 @@ export class OfflineNode {
 }
 
 /** Applies a whole log, committed or not, without writing to it. @throws VarveError CORRUPT_LOG, UNSUPPORTED_VERSION */
-export async function replay<Machine extends StateMachine>(log: Log, machine: Machine): Promise<Machine> {
+export async function replay<Machine extends AnyStateMachine>(log: Log, machine: Machine): Promise<Machine> {
   const name = `${log.topic}-${log.partition}`;
   const whole: CommittedLog = {
     start: log.start,

@@ -10,6 +10,7 @@ import { readdir, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { staticTopicId } from '../cluster/control/topic-id.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedTopic } from '../cluster/node-options.js';
+import { skipsLostOffsets } from '../cluster/offsets-after-loss.js';
 import { isTiered } from '../cluster/partition-settings.js';
 import { ControllerState, type TopicRecord, type TopicSettings } from '../controller/controller-state.js';
 import { PositionState } from '../controller/position-state.js';
@@ -18,6 +19,7 @@ import { VarveError } from '../errors.js';
 import type { Log } from '../log/log.js';
 import { checkOptionNames } from '../arguments.js';
 import { readOwner, type Store } from '../store/store.js';
+import { TABLE_MACHINE } from '../topic-name.js';
 import { onFiles } from './files.js';
 import { type BackupLog, type BackupManifest, fileOf, isEssential } from './manifest.js';
 import { OfflineNode, openOffline, replay } from './offline-node.js';
@@ -115,10 +117,10 @@ async function restoreInto(store: Store, backup: OpenBackup, options: RestoreOpt
   const saved = new Map(manifest.logs.map((log) => [fileOf(log), log]));
 
   /** Restores one partition. It stays empty if it was created while the backup ran. */
-  const fill = async (log: Log, oldTopicId: string, settings: TopicSettings): Promise<void> => {
+  const fill = async (log: Log, oldTopicId: string, settings: TopicSettings, isAfterLoss = false): Promise<void> => {
     const source = saved.get(fileOf({ topicId: oldTopicId, partition: log.partition }));
     if (source !== undefined) await copyInto(log, backup, source);
-    await node.claim(log, settings);
+    await node.claim(log, settings, isAfterLoss);
     if (source !== undefined) onProgress?.(source);
   };
   const fillInternal = <T>(internal: ResolvedTopic, read: (log: Log) => Promise<T>): Promise<T> =>
@@ -127,15 +129,20 @@ async function restoreInto(store: Store, backup: OpenBackup, options: RestoreOpt
       return read(log);
     });
 
-  const { topics } = await fillInternal(CONTROLLER_LOG, (log) => replay(log, new ControllerState()));
+  const original = await fillInternal(CONTROLLER_LOG, (log) => replay(log, new ControllerState()));
+  const { topics } = original;
   await fillInternal(POSITIONS_LOG, (log) => replay(log, new PositionState()));
   const newIds = new Map<string, string>();
   for (const { name, topicId, isConfigured, partitions, settings } of topics.values()) {
     if (manifest.topics?.includes(name) === false && !isEssential(name)) continue;
     const newId = isConfigured ? staticTopicId(clusterId, name) : topicId;
     newIds.set(topicId, newId);
+    // The groups' offsets go back in time together with the records, but the revisions that a table's clients hold do not.
+    const isAfterLoss = settings['machine'] === TABLE_MACHINE && skipsLostOffsets(original, topicId);
     for (const partition of partitions.keys()) {
-      await node.withLog({ topic: name, topicId: newId, partition }, settings, (log) => fill(log, topicId, settings));
+      await node.withLog({ topic: name, topicId: newId, partition }, settings, (log) =>
+        fill(log, topicId, settings, isAfterLoss),
+      );
     }
   }
 

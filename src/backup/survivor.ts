@@ -7,6 +7,7 @@
 import { randomBytes } from 'node:crypto';
 import { checkOptionNames } from '../arguments.js';
 import { CONTROLLER_LOG, INTERNAL_LOGS, POSITIONS_LOG } from '../cluster/node-options.js';
+import { skipsLostOffsets } from '../cluster/offsets-after-loss.js';
 import { configurationsOf } from '../cluster/replica/raft-options.js';
 import { timestampBefore } from '../cluster/replica/unclean-recovery.js';
 import { scanControls } from '../cluster/wire/control-batches.js';
@@ -118,10 +119,11 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
   if (!report.isApplied) return report;
 
   await node.begin();
-  for (const partition of partitions) {
+  for (const [i, partition] of partitions.entries()) {
+    const isAfterLoss = reports[i]!.state !== 'complete' && skipsLostOffsets(state, partition.topicId);
     await node.withLog(partition, partition.settings, async (log) => {
       await adoptRemote(log);
-      await node.claim(log, partition.settings);
+      await node.claim(log, partition.settings, isAfterLoss);
     });
   }
   await node.rewrite(CONTROLLER_LOG, new ControllerState(), (current) => {

@@ -8,6 +8,7 @@ import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withAdmin, wit
 import { ExitError } from './exit.js';
 import { healingCommand } from './healing-command.js';
 import { acceptClockCommand, foundCommand } from './remedy-commands.js';
+import { readersOf } from './reports/reader-report.js';
 import { renderSurvivor } from './reports/survivor-report.js';
 import { renderCluster } from './reports/topic-report.js';
 
@@ -68,6 +69,9 @@ Example:
     .addHelpText(
       'after',
       `
+Try "varve partition recover" first: while the controller has a majority, it recovers single partitions, uses the replicas
+of all nodes, and keeps the cluster running. This command is the last resort.
+
 Stop all nodes first. The survivor becomes the only replica of every partition, and all other nodes are removed. If several
 nodes survive, compare their dry runs: only one of them is kept. This cannot be undone.
 
@@ -108,11 +112,15 @@ async function replicate(flags: BrokerFlags & { readonly replicas: number }): Pr
 async function recover(flags: { data: string; acceptDataLoss?: boolean; json?: boolean }): Promise<void> {
   // Imported lazily: the other subcommands do not need the store.
   const { continueFromSurvivor } = await import('../backup/survivor.js');
-  const report = await continueFromSurvivor({
-    dataDirectory: flags.data,
-    acceptDataLoss: flags.acceptDataLoss === true,
-  });
-  print(flags.json === true ? report : renderSurvivor(report));
+  const { storedReaders } = await import('./stored-readers.js');
+  const dataDirectory = flags.data;
+  const dryRun = await continueFromSurvivor({ dataDirectory });
+  const known = await storedReaders(dataDirectory);
+  const report = flags.acceptDataLoss ? await continueFromSurvivor({ dataDirectory, acceptDataLoss: true }) : dryRun;
+  const partitions = report.partitions.map((each) =>
+    each.state === 'complete' ? each : { ...each, readers: readersOf(each, known) },
+  );
+  print(flags.json === true ? { ...report, partitions } : renderSurvivor(report, known));
 }
 
 async function describeCluster(flags: BrokerFlags): Promise<void> {

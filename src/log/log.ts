@@ -285,6 +285,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * Appends a control batch; always synced.
    * @param hide whether the batch gets no dense offset. All later control batches of this log are then hidden, too. Default false.
    * @param headers the headers of the batch's record. Default: none
+   * @param isAfterLoss whether the gap of record/loss-gap.ts precedes the batch, in the same write. Default false.
    * @internal
    */
   appendControl(
@@ -293,6 +294,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
     epoch: number,
     hide?: boolean,
     headers?: readonly Header[],
+    isAfterLoss?: boolean,
   ): AppendedRange;
   /**
    * Appends the marker that ends a producer's transaction in this partition; always synced. The transaction coordinator

@@ -2,14 +2,17 @@
 import { VarveError } from '../errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { forEachRecord } from '../record/decode.js';
+import { isLossGapAt } from '../record/loss-gap.js';
 import { baseOffsetAt, batchSizeAt, isControlAt } from '../record/record-batch.js';
 import type { RecordVisitor } from '../record/record-visitor.js';
 import type { CommittedLog } from './machine-log.js';
+import { MachineRecord } from './machine-record.js';
 
 /** Bytes read per turn of the event loop. */
 export const STEP_BYTES = 512 * 1024;
 /** The most records per event-loop turn, except that a batch is never split. */
 const STEP_RECORDS = 4096;
+const LOSS = Buffer.of(MachineRecord.Loss);
 
 /** Receives one record. `value` and `body` are views of the log: never write to them, and copy what is kept. */
 export type VisitRecord = (offset: number, timestamp: number, value: Buffer, body: Buffer | undefined) => void;
@@ -56,7 +59,9 @@ export function scanStep(
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
       const baseOffset = baseOffsetAt(view, at);
       if (baseOffset - offset >= STEP_RECORDS || (baseOffset > offset && isOver?.())) return baseOffset;
-      if (!isControlAt(view, at)) forEachRecord(view, at, view.length, visit);
+      // The step ends after a gap, by the limit above, so its records' offsets stay close together.
+      if (baseOffset >= offset && isLossGapAt(view, at)) visit(baseOffset, 0, LOSS, 0, -1, 0, LOSS.length, 0, 0, 0);
+      else if (!isControlAt(view, at)) forEachRecord(view, at, view.length, visit);
     }
   }
   return nextOffset;

@@ -14,6 +14,7 @@
  *   7       end        msgpack [id, nonce]: ends a session
  *   8       check      nothing: every replica takes a digest here (digest.ts). It changes no state, so older code may skip it
  *   9       overrule   nothing: followers restore the snapshot that is being written, since some differ. Older code may skip it
+ *   10      loss       never stored: readers put it in place of the gap after an accepted loss (record/loss-gap.ts)
  *
  * Integers are big-endian. A snapshot is its parts in order, with other records between them. Put together they are the msgpack
  * array [time, version, state, sessions]; or, from `snapshotParts`, the byte 0xc1 and then msgpack values, each after its length
@@ -42,6 +43,7 @@ export const MachineRecord = {
   End: 7,
   Check: 8,
   Overrule: 9,
+  Loss: 10,
 } as const;
 
 /** The first byte of a snapshot from `snapshotParts`. No msgpack value begins with it, so older code fails instead of misreading it. */

@@ -106,6 +106,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   ): unknown {
     const kind = bytes[start];
     this.next = offset + 1;
+    if (kind === MachineRecord.Loss) this.#guard(() => this.machine.onAcceptedLoss?.());
     if (kind === undefined || kind < MachineRecord.Command || kind > MachineRecord.End) return undefined;
     this.#time = Math.max(this.#time, timestamp);
     try {

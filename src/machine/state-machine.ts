@@ -65,6 +65,8 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
   follow?(): void;
   /** Called when a session was closed, or its node is gone. None of its commands is applied afterwards. */
   sessionEnded?(session: SessionInfo, entry: Entry): void;
+  /** Called at the place in the log where a recovery has given up commands. It may change the state. @internal */
+  onAcceptedLoss?(): void;
   /**
    * Answers `ask` on the leader. Must not change the state. It may return a promise, but other commands are applied meanwhile, so read
    * the state before the first `await`.

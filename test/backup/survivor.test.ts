@@ -65,7 +65,7 @@ test('a sole surviving node reports what may be lost, serves what it has, refuse
   await produce(survivor, [record('new 1'), record('new 2'), record('new 3')]);
   expect(values(await consume(survivor, 'events'))).toEqual(['kept', 'new 1', 'new 2', 'new 3']);
   expect(values(await consume(survivor, 'events', 'group'))).toEqual(['new 1', 'new 2', 'new 3']);
-  expect(await produce(survivor, [record('y', 'own'), record('y', 'elsewhere')])).toEqual([1, 0]);
+  expect(await produce(survivor, [record('y', 'own'), record('y', 'elsewhere')])).toEqual([1, 1_000_000_000]);
   const events = (await adminOf(survivor).listTopics()).find(({ name }) => name === 'events');
   expect([events!.settings.targetReplicas, survivor.status().peers]).toEqual([3, []]);
   expect(await survivor.cluster.newProducerId()).toBeGreaterThan(1e6);

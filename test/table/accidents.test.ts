@@ -115,5 +115,6 @@ test('a restored cluster has the values and revisions of a table whose log was t
   await restoreBackup({ directory, dataDirectory, clusterId: 'restored' });
   const restored = clientTable(await smallCluster(1, { clusterId: 'restored', topics: [], dataDirectory }));
   expect(await restored.values().all()).toEqual([LARGE, OLD]);
-  expect(await restored.batchIf([{ key: 'old', revision: 1 }], [])).toBe(22);
+  // The original may have given out revision 22.
+  expect(await restored.batchIf([{ key: 'old', revision: 1 }], [])).toBe(1_000_000_022);
 });

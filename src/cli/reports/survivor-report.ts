@@ -2,13 +2,17 @@
 import Table from 'cli-table3';
 import type { SurvivingPartition, SurvivorReport } from '../../backup/survivor.js';
 import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';
+import { type KnownReaders, readerLines } from './reader-report.js';
 
 const CONTENTS: ReadonlyMap<string, string> = new Map([
   [CONTROLLER_TOPIC, 'topic changes'],
   [POSITIONS_TOPIC, 'committed offsets'],
 ]);
 
-export function renderSurvivor({ clusterId, nodeId, isApplied, removedNodes, partitions }: SurvivorReport): string {
+export function renderSurvivor(
+  { clusterId, nodeId, isApplied, removedNodes, partitions }: SurvivorReport,
+  known: KnownReaders,
+): string {
   const table = new Table({ head: ['partition', 'last entry here', 'may be lost'], style: { head: [], border: [] } });
   for (const each of partitions) {
     const time = each.lastTimestamp < 0 ? 'none' : (new Date(each.lastTimestamp).toJSON() ?? '?');
@@ -23,8 +27,12 @@ export function renderSurvivor({ clusterId, nodeId, isApplied, removedNodes, par
     ? `Node ${nodeId} is now the only node of cluster "${clusterId}". Removed nodes: ${removed}; never start their old data directories.\n` +
       'Start this node, then add nodes with empty data directories: topics regain their replication factor by themselves.'
     : `Dry run: nothing was changed. With --accept-data-loss, node ${nodeId} becomes the only node of cluster "${clusterId}".\n` +
-      `Nodes to be removed for good: ${removed}.`;
-  return `${table.toString()}\n${next}`;
+      `Nodes to be removed for good: ${removed}.\n` +
+      'If a majority of the controller\'s nodes can still be started, use "varve partition recover" instead: it gives up less.';
+  const losses = partitions
+    .filter(({ state }) => state !== 'complete')
+    .map((each) => ({ ...each, lostFrom: each.endOffset }));
+  return [table.toString(), ...readerLines(losses, known), next].join('\n');
 }
 
 function lossOf({ topic, state, endOffset }: SurvivingPartition): string {

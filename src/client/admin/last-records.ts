@@ -1,7 +1,7 @@
 /** Finds a partition's last records by reading them. Subtracting offsets would miscount control batches and compaction gaps. */
 import { type BatchesRead, dataBatches } from '../../record/consumer-lag.js';
 import { decodeBatchAsync } from '../../record/decode.js';
-import { batchSizeAt } from '../../record/record-batch.js';
+import { baseOffsetAt, batchSizeAt, recordCountAt } from '../../record/record-batch.js';
 import { type FetchHeader, type FetchReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { EARLIEST, LATEST, listOffset } from '../list-offset.js';
@@ -17,24 +17,27 @@ export async function offsetOfLast(cluster: ClusterClient, place: TopicPartition
   for (let missing = count, window = count; missing > 0; window *= 2) {
     if (end - start <= missing) return start;
     const from = Math.max(start, end - window);
-    const offsets = await recordOffsets(cluster, place, from, end);
+    const { offsets, searchedFrom } = await recordOffsets(cluster, place, from, end);
     if (offsets.length >= missing) return offsets.at(-missing)!;
     missing -= offsets.length;
-    end = from;
+    end = Math.max(start, searchedFrom);
   }
   return end;
 }
 
+/** `searchedFrom` is below `from` if that lies in an empty batch. Else a long gap would widen the window to the whole log. */
 async function recordOffsets(
   cluster: ClusterClient,
   place: TopicPartition,
   from: number,
   to: number,
-): Promise<number[]> {
+): Promise<{ readonly offsets: number[]; readonly searchedFrom: number }> {
+  let searchedFrom = from;
   const offsets: number[] = [];
   for (let next = from; next < to; ) {
     const { body, nextOffset } = await readBatches(cluster, place, next, READ_BYTES);
     for (const at of dataBatches(body)) {
+      if (recordCountAt(body, at) === 0) searchedFrom = Math.min(searchedFrom, baseOffsetAt(body, at));
       for (const { offset } of await decodeBatchAsync(body, at, at + batchSizeAt(body, at))) {
         if (offset >= next && offset < to) offsets.push(offset);
       }
@@ -42,7 +45,7 @@ async function recordOffsets(
     if (nextOffset <= next) break;
     next = nextOffset;
   }
-  return offsets;
+  return { offsets, searchedFrom };
 }
 
 /** One fetch that does not wait for records. */

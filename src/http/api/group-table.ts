@@ -1,6 +1,7 @@
 /** The consumer groups of all protocols, with their members and lag. */
 import type { Node } from '../../cluster/node/node.js';
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
+import { LOSS_GAP } from '../../record/loss-gap.js';
 import { lagOf } from '../../cluster/partition/lag.js';
 import type { GroupDetails, GroupRow, Sampled } from './contract.js';
 import { compare, sumOf } from './lists.js';
@@ -100,7 +101,9 @@ async function correctSmallLags(
   earlier: GroupTable['exactLags'],
 ): Promise<GroupTable['exactLags']> {
   const keyOf = ({ topic, partition, offset, end }: Progress): string => `${topic} ${partition} ${offset} ${end}`;
-  const small = all.filter(({ lag }) => lag !== null && lag > 0 && lag <= EXACT.maxLag);
+  // A group that has read everything may still stand before the gap of an accepted loss, or inside it.
+  const mayBeSmall = (lag: number): boolean => lag <= EXACT.maxLag || lag > LOSS_GAP / 2;
+  const small = all.filter(({ lag }) => lag !== null && lag > 0 && mayBeSmall(lag));
   const exact = new Map(small.map((each) => [keyOf(each), earlier.get(keyOf(each))]));
   // Read idle partitions first, since the results of busy ones are soon out of date.
   const unread = small

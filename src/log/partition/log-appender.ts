@@ -12,6 +12,7 @@ import { invariant, VarveError } from '../../errors.js';
 import { holdsConfiguration } from '../../journal/configuration-history.js';
 import { encodeLogStart, encodeReset, RecordType } from '../../journal/journal-records.js';
 import { type ControlKind, deletesAllBefore, encodeControlBatch } from '../../record/control-batch.js';
+import { encodeLossGap, LOSS_GAP } from '../../record/loss-gap.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import {
   baseOffsetAt,
@@ -130,16 +131,19 @@ export class LogAppender {
     epoch: number,
     hide: boolean,
     headers?: readonly Header[],
+    isAfterLoss = false,
   ): AppendedRange {
     this.#gate.checkAccepting();
     this.#checkEpochOrder(epoch);
-    const baseOffset = this.#cursors.end;
+    const { end } = this.#cursors;
+    const baseOffset = isAfterLoss ? end + LOSS_GAP : end;
     const { count } = this.#cursors.hidden;
     // Once one control batch carries the count of hidden batches, all later ones do, so deletion never removes the
     // latest count.
     const stamp = hide || count > 0 ? count : undefined;
     const batch = encodeControlBatch(kind, value, baseOffset, epoch, this.#host.environment.now(), stamp, headers);
-    this.#storeControl(batch, 0, batch.length, baseOffset + 1);
+    const run = isAfterLoss ? Buffer.concat([encodeLossGap(end, epoch), batch]) : batch;
+    this.#storeControl(run, 0, run.length, baseOffset + 1);
     return { baseOffset, lastOffset: baseOffset };
   }
 

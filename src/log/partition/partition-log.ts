@@ -342,8 +342,9 @@ export class PartitionLog implements Log, CommitTarget {
     epoch: number,
     hide = false,
     headers?: readonly Header[],
+    isAfterLoss = false,
   ): AppendedRange {
-    return this.#appender.appendControl(kind, value, epoch, hide, headers);
+    return this.#appender.appendControl(kind, value, epoch, hide, headers, isAfterLoss);
   }
 
   appendMarker(

@@ -8,6 +8,7 @@
 import { invariant } from '../../errors.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
+import { LOSS_GAP } from '../../record/loss-gap.js';
 import { type Change, ChangeHistory, type Step } from './change-history.js';
 import { bytesOf, KeyIndex, keyOf, memoryOf, type Row } from './key-index.js';
 import type { Call, Condition, Item, Operation, Place, Range, Result } from './table-calls.js';
@@ -130,6 +131,16 @@ export class TableState implements PartedStateMachine<TableCommand, Outcome[] | 
 
   sessionEnded({ id }: SessionInfo): void {
     this.#hold(id, undefined);
+  }
+
+  /**
+   * Skips the revisions that the lost writes may have had, so that no condition takes a new write for a lost one. A watch may have seen
+   * such a write, and nothing can take it back, so all watches must start over.
+   */
+  onAcceptedLoss(): void {
+    this.revision += LOSS_GAP;
+    this.history = new ChangeHistory();
+    this.history.floor = this.revision;
   }
 
   releaseTo(): number | undefined {
