@@ -22,6 +22,7 @@ import {
 } from './machine-record.js';
 import { isBrokenInvariant, messageOf, watched } from './mistakes.js';
 import { type RequestOutcome, type SessionRow, SessionTable } from './session-table.js';
+import { SlicedMachine } from './sliced-machine.js';
 import type { AnyStateMachine, Entry, PartedStateMachine, SessionInfo, StateMachine } from './state-machine.js';
 import { ItemReader, pack, unpack, ValueWriter } from './values.js';
 
@@ -90,6 +91,17 @@ export class MachineState<Machine extends AnyStateMachine> {
     return this.#version;
   }
 
+  /** Whether the last command has slices left: see `SlicedMachine`. */
+  get isApplying(): boolean {
+    return this.machine instanceof SlicedMachine && this.machine.isApplying;
+  }
+
+  /** @throws VarveError MACHINE_FAILED */
+  applySlice(): void {
+    const { machine } = this;
+    if (machine instanceof SlicedMachine) this.#guard(() => machine.applySlice());
+  }
+
   /**
    * @param start the record's value is bytes[start, end)
    * @returns the machine's answer to a command; for the last record of a request, its `RequestOutcome`; the id of a new
@@ -104,6 +116,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     start = 0,
     end = bytes.length,
   ): unknown {
+    while (this.isApplying) this.applySlice();
     const kind = bytes[start];
     this.next = offset + 1;
     if (kind === MachineRecord.Loss) this.#guard(() => this.machine.onAcceptedLoss?.());
@@ -165,7 +178,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Encodes the state, and yields after each of the machine's parts. Nothing may be applied meanwhile.
+   * Encodes the state, and yields after each of the machine's parts. Only a `SlicedMachine` may apply entries meanwhile.
    * @throws VarveError INVALID_ARGUMENT if it is not plain data, or the machine throws; MACHINE_FAILED
    */
   *snapshot(writer: ValueWriter): Generator<void> {

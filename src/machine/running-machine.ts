@@ -21,7 +21,7 @@ import { CommandReader } from './command-reader.js';
 import { STEP_BYTES, scanStep, warmStep } from './committed-records.js';
 import type { Digest } from './digest.js';
 import { LeaderClock } from './leader-clock.js';
-import type { MachineLog } from './machine-log.js';
+import type { CommittedLog, MachineLog } from './machine-log.js';
 import {
   encodeRecord,
   encodeTime,
@@ -177,6 +177,11 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#state.sessions;
   }
 
+  /** @internal */
+  get committed(): CommittedLog {
+    return this.#log.log;
+  }
+
   /** The size of the state that the last digest has covered. @internal */
   get stateBytes(): number {
     return this.#state.stateBytes;
@@ -251,12 +256,23 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     checkSignal(options?.signal);
     this.#checkRunning();
     await this.applied(await abortable(this.#log.readIndex(), options?.signal), options);
+    return this.#state.isApplying ? this.inspect(read) : read(this.machine);
+  }
+
+  /** Calls `read` between two commands, on a state that may be stale. @throws as `applied` @internal */
+  async inspect<T>(read: (machine: Machine) => T): Promise<T> {
+    while (!this.#isSettled) await this.applied(0);
     return read(this.machine);
+  }
+
+  /** Makes the leader look at `releaseTo` again, after it has changed without a command. @internal */
+  checkRelease(): void {
+    this.#wake();
   }
 
   /** Resolves when this replica has applied everything below `offset`. @throws VarveError MACHINE_FAILED, CLOSED */
   applied(offset: number, options?: AbortOptions): Promise<void> {
-    return this.#until(() => this.#isWhole && this.#state.next >= offset, options?.signal);
+    return this.#until(() => this.#isSettled && this.#state.next >= offset, options?.signal);
   }
 
   /** Resolves when this replica has applied all that it knows to be committed, which may be nothing yet. */
@@ -325,6 +341,10 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   /** Calls `close`, for `using`. */
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  get #isSettled(): boolean {
+    return this.#isWhole && !this.#state.isApplying;
   }
 
   async #until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -421,6 +441,10 @@ export class RunningMachine<Machine extends AnyStateMachine> {
       if (this.#isWhole && state.next > log.highWatermark) throw this.#truncated();
       if (!this.#isWhole) {
         if (!(await this.#restore())) return false;
+      } else if (state.isApplying) {
+        state.applySlice();
+        if (!state.isApplying) this.#resumeWaiters();
+        await turn(this.#environment);
       } else if (state.next >= log.highWatermark) {
         return true;
       } else {
@@ -428,7 +452,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         // Check again, since a snapshot may have begun or the log may have been trimmed during the wait.
         if (this.#end !== undefined || this.#snapshotter.encoding !== undefined) continue;
         if (state.next >= log.start && state.next < log.highWatermark) this.#applyStep();
-        if (state.next >= log.highWatermark) continue;
+        if (state.next >= log.highWatermark || state.isApplying) continue;
         // Do the leader's work here too, since under load this loop may never catch up with the high watermark.
         if (this.isLeading) this.#lead();
         await turn(this.#environment);
@@ -490,7 +514,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     const { monotonic } = this.#environment;
     const deadline = monotonic() + STEP_MS;
     this.#snapshotter.noteMemory();
-    state.next = scanStep(this.#log.log, first, STEP_BYTES, visit, () => monotonic() > deadline);
+    state.next = scanStep(this.#log.log, first, STEP_BYTES, visit, () => state.isApplying || monotonic() > deadline);
     this.#resumeWaiters();
   }
 

@@ -1,7 +1,7 @@
 /**
  * Writes the leader's snapshots, and trims the log behind them.
  *
- *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still committed
+ *   encode   the state, a slice per turn of the event loop; commands are still committed, but only a `SlicedMachine` applies them
  *   compare  the replicas, up to an offset after the encoded state
  *   write    the parts, each after the one before is committed: commands are applied between them
  *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
@@ -13,6 +13,7 @@ import { RECORD_OVERHEAD_BYTES } from './batcher.js';
 import type { MachineLog } from './machine-log.js';
 import { encodePart, PART_HEADER_BYTES, type SnapshotPart } from './machine-record.js';
 import type { MachineState } from './machine-state.js';
+import { SlicedMachine } from './sliced-machine.js';
 import { SnapshotFinder } from './snapshot-search.js';
 import type { AnyStateMachine } from './state-machine.js';
 import { ValueWriter } from './values.js';
@@ -119,7 +120,9 @@ export class Snapshotter {
 
   /** Resolves once a snapshot of the present state, or a later one, is committed. */
   async take(isForced = false): Promise<void> {
-    while (this.#taking !== undefined) await this.#taking.catch(() => {});
+    const { state, environment, isLeading } = this.#options;
+    while (this.#taking !== undefined || (state.isApplying && isLeading()))
+      await (this.#taking?.catch(() => {}) ?? turn(environment));
     this.#checkLeading();
     const { commandBytes } = this;
     const peakBytes = this.#peakBytes;
@@ -148,7 +151,8 @@ export class Snapshotter {
     const asOf = state.next;
     const logStart = state.releaseTo();
     const encoded = this.#encode();
-    this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
+    if (!(state.machine instanceof SlicedMachine))
+      this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
     const parts = await encoded;
     await approve(isForced);
     // A leader in between may have trimmed the log beyond this state.
