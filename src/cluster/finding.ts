@@ -100,6 +100,7 @@ export const FINDINGS = {
   'machine-stopped': ['partitions', 'fault', 'restart', 'the state machine of {names} has stopped: {detail}'],
   'machine-stalled': ['partitions', 'warning', 'inspect', "the state machines of {names} have applied nothing for {detail} s or more: read the node's log"],
   'machine-replicas-differ': ['partitions', 'warning', 'restart', "the state machines of {names} differ between replicas, so reads depend on the leader and the log is not trimmed: restart node {detail}, one at a time, with the same deterministic code"],
+  'table-not-reclaimed': ['partitions', 'warning', 'inspect', '{detail}'],
   'topic-unserved': ['topics', 'warning', 'configure', 'this node stores {names}, but has no listener that serves it'],
   'commits-stalled': ['partitions', 'warning', 'inspect', '{names} committed nothing for {detail} s or more: check the disks and links of the replicas'],
   'leadership-given-up': ['partitions', 'warning', 'inspect', 'this node could not commit in {count} partitions, such as {names}, and has given up leading them: check the disks and connections of their replicas'],

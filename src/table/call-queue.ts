@@ -6,25 +6,32 @@
  */
 import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
-import { pack, unpack, ValueWriter } from '../machine/values.js';
+import { ValueWriter } from '../machine/values.js';
+import { hasLargeValues, withLargeValues } from './large-values.js';
 import {
   type Call,
+  type CallsRequest,
+  isStaging,
   isWrite,
   largestValue,
-  MAX_CALL_BYTES,
   MAX_CALLS,
+  needsLevel9,
+  type Read,
   type Refusal,
-  type Request,
+  type Replies,
   type Result,
   SESSION_IDLE_MS,
+  type Sent,
   SMALL_VALUE_BYTES,
 } from './machine/table-calls.js';
-import type { TableLink } from './table-link.js';
+import { GOODBYE_MS, isOldLeader, randomId, type TableLink } from './table-link.js';
 
 /** A request takes no further call beyond this size. Reading one of its values later means checking all of it. */
 const REQUEST_BYTES = 272 * 1024;
-/** How long closing waits to end the session, which would otherwise expire. */
-const GOODBYE_MS = 1000;
+/** The most that msgpack adds to a read. */
+const FRAMING_BYTES = { call: 32, key: 5 };
+/** How often a read is repeated because its large value was replaced and trimmed while it was fetched. */
+const REREADS = 3;
 /** The errors of an attempt that has had no effect, and never will. */
 const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   'NOT_LEADER',
@@ -39,8 +46,32 @@ const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
 /** The errors that may concern only one kind of call in a request. */
 const ONE_SIDED: ReadonlySet<string> = new Set(['NOT_AUTHORIZED', 'DISK_FULL', 'BATCH_TOO_LARGE']);
 
-/** Takes a partial result, and returns the call for the rest, which keeps its place in the order. */
-type Continuation = (result: Result) => Call;
+/** The calls that change no key. */
+const INVISIBLE: ReadonlySet<Call[0]> = new Set(['get', 'scan', 'stage', 'piece']);
+
+/** A call that no longer depends on its caller's buffers. */
+export interface Prepared {
+  /** Of a write, only the lengths still count. */
+  readonly call: Call;
+  readonly kind: Kind;
+  readonly size: number;
+  /** A read is encoded only if it leaves the process, or goes into the log. */
+  readonly bytes?: Buffer;
+  /** The id under which the leader pins what a read sees. */
+  readonly pin?: number;
+}
+
+/**
+ * One place in the order, which may take several calls. Later calls may share a request with a call, unless its result is partial or
+ * `isAlone` is set. So only then may it be followed by another.
+ */
+export interface Task {
+  readonly isAlone?: boolean;
+  /** Gives the first call, when it is about to be sent. */
+  first(): Prepared;
+  /** Takes a result, and gives the next call, if any. @param mayPin false if the leader keeps no pins */
+  next?(result: Result, mayPin: boolean): Prepared | undefined | Promise<Prepared | undefined>;
+}
 
 /** The leader accepts or refuses all calls of one kind alike. */
 type Kind = 'read' | 'delete' | 'small put' | 'put';
@@ -51,11 +82,19 @@ function kindOf(call: Call): Kind {
   return bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
 }
 
+/** @param read its buffers must not change */
+export function prepareRead(read: Read, pin = 0): Prepared {
+  const keys = read[0] === 'get' ? read[1] : [read[1][0], read[1][1]];
+  const size = keys.reduce((sum, key) => sum + FRAMING_BYTES.key + (key?.length ?? 0), FRAMING_BYTES.call);
+  return { call: read, kind: 'read', size, pin };
+}
+
 interface Pending {
-  readonly bytes: Buffer;
-  readonly kind: Kind;
-  readonly rest: Continuation | undefined;
-  readonly resolve: (result: Result) => void;
+  readonly task: Task;
+  /** The task's current call; undefined until it is asked for. */
+  prepared: Prepared | undefined;
+  rereads: number;
+  readonly resolve: (last: Result) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -83,32 +122,29 @@ export class CallQueue {
     this.link = link;
   }
 
-  /** Encodes the call at once, so the caller may reuse its buffers. */
-  add(call: Call, rest?: Continuation): Promise<Result> {
+  /** Encodes a write at once, so the caller may reuse its buffers. */
+  prepare(call: Call): Prepared {
+    this.#writer.value(call, 'call');
+    const bytes = this.#writer.take();
+    return { call, kind: kindOf(call), size: bytes.length, bytes };
+  }
+
+  add(call: Prepared): Promise<Result> {
+    return this.run({ first: () => call });
+  }
+
+  /** @returns the result of the task's last call */
+  run(task: Task): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#pending.push({ bytes: this.#encode(call), kind: kindOf(call), rest, resolve, reject });
+      this.#pending.push({ task, prepared: undefined, rereads: 0, resolve, reject });
       this.#sending ??= this.#sendAll();
     });
   }
 
-  /** Sends a request outside the order of calls. */
-  async request(request: Request, timeoutMs?: number): Promise<unknown> {
-    return unpack(await this.link.send(pack(request), () => {}, timeoutMs));
-  }
-
-  /** Closes the link, after the calls that were made. */
+  /** Ends the session, after the calls that were made. */
   async close(): Promise<void> {
     await this.#sending;
     await this.#endSession(GOODBYE_MS).catch(() => {});
-    await this.link.close();
-  }
-
-  #encode(call: Call): Buffer {
-    this.#writer.value(call, 'call');
-    const bytes = this.#writer.take();
-    if (bytes.length <= MAX_CALL_BYTES) return bytes;
-    const problem = `a call of ${bytes.length} bytes exceeds the limit of ${MAX_CALL_BYTES}`;
-    throw new VarveError('BATCH_TOO_LARGE', `table "${this.link.name}": ${problem}: split the batch or the value`);
   }
 
   async #sendAll(): Promise<void> {
@@ -126,32 +162,39 @@ export class CallQueue {
     this.#sending = undefined;
   }
 
-  #nextCalls(): Pending[] {
-    const calls: Pending[] = [];
+  #nextCalls(): Prepared[] {
+    const calls: Prepared[] = [];
     let bytes = 0;
-    for (const call of this.#pending) {
-      bytes += call.bytes.length;
-      const isOtherKind = this.#isSeparating && call.kind !== this.#pending[0]!.kind;
-      if (calls.length > 0 && (bytes > REQUEST_BYTES || calls.length === this.#maxCalls || isOtherKind)) break;
-      calls.push(call);
+    for (const pending of this.#pending) {
+      pending.prepared ??= pending.task.first();
+      const { prepared, task } = pending;
+      bytes += prepared.size;
+      const isApart = task.isAlone || (this.#isSeparating && prepared.kind !== calls[0]?.kind);
+      if (calls.length > 0 && (bytes > REQUEST_BYTES || calls.length === this.#maxCalls || isApart)) break;
+      calls.push(prepared);
+      if (task.isAlone) break;
     }
     return calls;
   }
 
   /** Settles the calls, or leaves them for another request. @throws the error for all pending calls, none of which took effect */
-  async #send(calls: readonly Pending[]): Promise<void> {
+  async #send(calls: readonly Prepared[]): Promise<void> {
     try {
       const session = calls.some(({ kind }) => kind !== 'read') ? await this.#openSession() : undefined;
-      this.#deliver(await this.#exchange(calls, session));
+      const { results, mayPin } = await this.#exchange(calls, session);
+      const whole = results.some(hasLargeValues) ? await this.#fetchLarge(results, session) : results;
+      await this.#deliver(whole as (Result | Refusal)[], mayPin);
     } catch (error) {
       const { code, message } = error as VarveError;
       if (this.#session?.isInDoubt) {
         const unknown = new VarveError('OUTCOME_UNKNOWN', `${message}; the write may or may not have been applied`, {
           cause: error,
         });
-        for (const call of this.#pending.splice(0, calls.length)) call.reject(call.kind === 'read' ? error : unknown);
+        for (const { call } of calls) this.#pending.shift()!.reject(INVISIBLE.has(call[0]) ? error : unknown);
         throw error;
       }
+      // This gives the space of a refused batch back at once.
+      if (isStaging(calls[0]!.call)) await this.#endSession(GOODBYE_MS).catch(() => {});
       if (!ONE_SIDED.has(code)) throw error;
       if (calls.some((call) => call.kind !== calls[0]!.kind)) this.#isSeparating = true;
       else for (const { reject } of this.#pending.splice(0, calls.length)) reject(error);
@@ -159,39 +202,82 @@ export class CallQueue {
   }
 
   /** @returns the results of the first calls; none if the session had ended before */
-  async #exchange(calls: readonly Pending[], session: Session | undefined): Promise<(Result | Refusal)[]> {
-    const writer = this.#writer;
-    writer.beginArray(3);
-    writer.value('calls', 'request');
-    writer.value(session === undefined ? null : [session.id, session.nonce, session.sequence], 'session');
-    writer.beginArray(calls.length);
-    const reply = await this.link.send(
-      Buffer.concat([writer.take(), ...calls.map(({ bytes }) => bytes)]),
-      ({ code }) => {
-        if (session !== undefined && !WITHOUT_EFFECT.has(code)) session.isInDoubt = true;
-      },
-    );
-    const results = unpack(reply) as (Result | Refusal)[] | 'ended';
+  async #exchange(
+    calls: readonly Prepared[],
+    session: Session | undefined,
+  ): Promise<{ results: (Result<Sent> | Refusal)[]; mayPin: boolean }> {
+    let mayPin = calls.some(({ kind }) => kind === 'read');
+    const results = await this.#request(calls, session, mayPin).catch((error: unknown) => {
+      if (isOldLeader(error) && isStaging(calls[0]!.call)) throw needsLevel9(this.link.name);
+      if (!isOldLeader(error) || !mayPin) throw error;
+      mayPin = false;
+      return this.#request(calls, session, mayPin);
+    });
     if (results === 'ended') {
       if (session!.isInDoubt)
         throw new VarveError('SESSION_EXPIRED', `table "${this.link.name}": the session has expired`);
       this.#session = undefined;
-      return [];
+      return { results: [], mayPin };
     }
     if (session !== undefined) {
       session.sequence++;
       session.isInDoubt = false;
     }
     this.#maxCalls = Math.min(MAX_CALLS, 2 * (results.length < calls.length ? results.length : this.#maxCalls));
-    return results;
+    return { results, mayPin };
   }
 
-  #deliver(results: readonly (Result | Refusal)[]): void {
-    for (const [i, call] of this.#pending.splice(0, results.length).entries()) {
+  #request(prepared: readonly Prepared[], session: Session | undefined, withPins: boolean): Promise<Replies['calls']> {
+    const tag = session === undefined ? null : ([session.id, session.nonce, session.sequence] as const);
+    const calls = prepared.map(({ call }) => call);
+    const pins = withPins ? prepared.map(({ pin = 0 }) => pin) : undefined;
+    const request: CallsRequest = pins === undefined ? ['calls', tag, calls] : ['calls', tag, calls, pins];
+    const encode = (): Buffer => {
+      const writer = this.#writer;
+      writer.beginArray(request.length);
+      writer.value('calls', 'request');
+      writer.value(tag, 'session');
+      writer.beginArray(calls.length);
+      const chunks = [writer.take(), ...prepared.map(({ call, bytes }) => bytes ?? this.prepare(call).bytes!)];
+      if (pins !== undefined) writer.value(pins, 'pins');
+      return Buffer.concat([...chunks, writer.take()]);
+    };
+    const onFailure = ({ code }: VarveError): void => {
+      if (session !== undefined && !WITHOUT_EFFECT.has(code)) session.isInDoubt = true;
+    };
+    return this.link.send(request, { encode, onFailure });
+  }
+
+  /**
+   * Fetches large values before the next request, until which a session keeps them in the log. Without a session there was no write, so
+   * a read whose value is gone can be left unanswered, with those after it.
+   */
+  async #fetchLarge(
+    results: readonly (Result<Sent> | Refusal)[],
+    session: Session | undefined,
+  ): Promise<(Result | Refusal)[]> {
+    const fetched: (Result | Refusal)[] = [];
+    for (const [i, result] of results.entries()) {
+      const whole = await withLargeValues(this.link, result).catch((error: VarveError) => error);
+      if (whole === 'lost' && session === undefined && this.#pending[i]!.rereads++ < REREADS) break;
+      const message = `table "${this.link.name}": a large value was replaced while it was read: read it again`;
+      fetched.push(whole === 'lost' ? { code: 'SESSION_EXPIRED', message } : whole);
+    }
+    return fetched;
+  }
+
+  async #deliver(results: readonly (Result | Refusal)[], mayPin: boolean): Promise<void> {
+    for (const [i, pending] of this.#pending.splice(0, results.length).entries()) {
       const result = results[i]!;
-      if ('code' in result) call.reject(new VarveError(result.code, result.message));
-      else if (!result[1] || call.rest === undefined) call.resolve(result);
-      else this.#pending.unshift({ ...call, bytes: this.#encode(call.rest(result)) });
+      try {
+        if ('code' in result) throw new VarveError(result.code, result.message);
+        const next = pending.task.next?.(result, mayPin);
+        pending.prepared = next instanceof Promise ? await next : next;
+        if (pending.prepared === undefined) pending.resolve(result);
+        else this.#pending.unshift(pending);
+      } catch (error) {
+        pending.reject(error);
+      }
     }
   }
 
@@ -200,8 +286,8 @@ export class CallQueue {
     const { environment } = this.link;
     const now = environment.monotonic();
     if (this.#session === undefined || now - this.#session.usedAt > SESSION_IDLE_MS / 3) {
-      const nonce = environment.randomBytes(6).readUIntBE(0, 6);
-      const id = (await this.request(['open', nonce])) as number;
+      const nonce = randomId(this.link);
+      const id = await this.link.send(['open', nonce]);
       this.#session = { id, nonce, sequence: 0, usedAt: now, isInDoubt: false };
     }
     this.#session.usedAt = now;
@@ -209,7 +295,8 @@ export class CallQueue {
   }
 
   async #endSession(timeoutMs?: number): Promise<void> {
-    if (this.#session !== undefined) await this.request(['end', this.#session.id, this.#session.nonce], timeoutMs);
+    if (this.#session !== undefined)
+      await this.link.send(['end', this.#session.id, this.#session.nonce], { timeoutMs });
     this.#session = undefined;
   }
 }

@@ -13,25 +13,36 @@ import { type Environment, systemEnvironment } from '../environment.js';
 import { VarveError } from '../errors.js';
 import { EmbeddedMachineLog } from '../machine/embedded-machine.js';
 import { RunningMachine } from '../machine/running-machine.js';
+import { pack, unpack } from '../machine/values.js';
 import { defaultMemoryLimitBytes } from '../memory-limit.js';
 import { retry } from '../retry.js';
 import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../topic-name.js';
-import { MAX_CALL_BYTES } from './machine/table-calls.js';
+import { MAX_CALL_BYTES, type Replies, type Request } from './machine/table-calls.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from './machine/table-machine.js';
 import type { TableOptions } from './table-options.js';
+
+export interface SendOptions {
+  /** Gives the request's bytes, if the caller has encoded parts of it already. */
+  readonly encode?: () => Buffer;
+  /** Sees the error of each attempt. */
+  readonly onFailure?: (error: VarveError) => void;
+  readonly timeoutMs?: number | undefined;
+}
 
 export interface TableLink {
   readonly name: string;
   readonly environment: Environment;
-  /** Repeats a request until the leader answers or refuses it. @param onFailure sees the error of each attempt */
-  send(request: Buffer, onFailure: (error: VarveError) => void, timeoutMs?: number): Promise<Buffer>;
+  /** Repeats a request until the leader answers or refuses it. Bytes in the reply must be copied before users get them. */
+  send<R extends Request>(request: R, options?: SendOptions): Promise<Replies[R[0]]>;
   close(): Promise<void>;
 }
 
 export type LinkOptions = Omit<TableOptions, 'keyEncoding' | 'valueEncoding'>;
 
+/** How long closing waits to end a session or release pins, which would otherwise expire. */
+export const GOODBYE_MS = 1000;
 const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 30_000;
 const LOCAL_TOPIC = 'table';
@@ -73,13 +84,28 @@ export function checkLocation(options: LinkOptions): void {
   resolveClientOptions(clientOptionsOf(options));
 }
 
-export function openLink(options: LinkOptions, runtime?: ClientRuntime): Promise<TableLink> {
-  if (options.directory !== undefined) return openLocal(options.directory, options);
+/** Whether a request failed because the leader runs 0.4.0, which takes what it does not know for malformed. */
+export function isOldLeader(error: unknown): boolean {
+  return error instanceof VarveError && error.code === 'INVALID_ARGUMENT';
+}
+
+/** An id that no other handle chooses. It is never 0. */
+export function randomId({ environment }: TableLink): number {
+  return 1 + environment.randomBytes(6).readUIntBE(0, 6);
+}
+
+/** @param warn gets the failures of a local table's background work */
+export function openLink(
+  options: LinkOptions,
+  warn: (error: VarveError) => void,
+  runtime?: ClientRuntime,
+): Promise<TableLink> {
+  if (options.directory !== undefined) return openLocal(options.directory, options, warn);
   if (options.node !== undefined) return openOnNode(options.node, options.name!, options);
   return openAsClient(options.name!, options, runtime);
 }
 
-async function openLocal(name: string, options: LinkOptions): Promise<TableLink> {
+async function openLocal(name: string, options: LinkOptions, warn: (error: VarveError) => void): Promise<TableLink> {
   const store = await openStore(name, { ...options.store, create: options.createIfMissing === true });
   try {
     const logs = store.listLogs();
@@ -93,19 +119,27 @@ async function openLocal(name: string, options: LinkOptions): Promise<TableLink>
       environment,
       memory: { limitBytes: options.memoryLimitBytes ?? defaultMemoryLimitBytes(), alarm: undefined },
       segmentBytes: log.options.segmentBytes,
+      // The only handle ends with the table, so it cannot leave pins behind.
+      pinIdleMs: Infinity,
+      mayUpgrade: () => true,
+      onFailure: warn,
       keepHeadroom: () => store.keepHeadroom([LOCAL_TOPIC]),
     });
     const running = new RunningMachine(new EmbeddedMachineLog(log), machine, TABLE_MACHINE_OPTIONS, BACKGROUND);
     machine.attach(running);
     await running.whenLeading();
+    void running.stopped.then((reason) => reason.code !== 'CLOSED' && warn(reason));
+    // These are the sessions of a process that crashed, perhaps within a large batch. If the disk is full, they expire later.
+    for (const { id, nonce } of running.sessions.rows) running.endSession([id, nonce]).catch(() => {});
     const send = sender(
       name,
       environment,
       options,
-      (request) => machine.serve(request, () => {}),
+      (request, encode) => machine.respond(request, encode),
       () => running.ended === undefined,
     );
-    const close = (): Promise<void> => {
+    const close = async (): Promise<void> => {
+      if (running.isLeading) await machine.beforeClose();
       running.close();
       return store.close();
     };
@@ -125,9 +159,9 @@ async function openOnNode(node: Node, name: string, options: LinkOptions): Promi
   checkKind(name, (await cluster.ensureTopic(name, topicOf(options), wait)).settings.machine);
   const { route } = node.machine(name, 0);
   let isOpen = true;
-  const attempt = async (request: Buffer): Promise<Buffer> => {
+  const attempt = async (_: Request, encode: () => Buffer): Promise<unknown> => {
     cluster.closing.throwIfAborted();
-    return (await route.call(['table'], request)) as Buffer;
+    return unpack((await route.call(['table'], encode())) as Buffer);
   };
   const close = async (): Promise<void> => {
     isOpen = false;
@@ -142,15 +176,19 @@ async function openAsClient(name: string, options: LinkOptions, runtime?: Client
     cluster.close();
     throw error;
   });
-  const send: TableLink['send'] = async (request, onFailure, timeoutMs = resolved.requestTimeoutMs) => {
-    const header: MachineCallHeader = [name, 0, topicId, crcOf(request), ['table']];
-    return cluster
-      .withLeader(name, 0, timeoutMs, async (link, knownId, leftMs) => {
-        // Either the metadata is stale, or another table has taken the name.
-        if (knownId !== topicId && (await listTopics(cluster, [name]))[0]?.topicId !== topicId) return undefined;
-        return observed(link.request(FrameType.MachineCall, header, leftMs, [request]).then(responseBytes), onFailure);
-      })
-      .then((reply) => reply ?? Promise.reject(new VarveError('UNKNOWN_TOPIC', `table "${name}" was deleted`)));
+  const send: TableLink['send'] = async (
+    request,
+    { encode, onFailure, timeoutMs = resolved.requestTimeoutMs } = {},
+  ) => {
+    const bytes = encode?.() ?? pack(request);
+    const header: MachineCallHeader = [name, 0, topicId, crcOf(bytes), ['table']];
+    const reply = await cluster.withLeader(name, 0, timeoutMs, async (link, knownId, leftMs) => {
+      // Either the metadata is stale, or another table has taken the name.
+      if (knownId !== topicId && (await listTopics(cluster, [name]))[0]?.topicId !== topicId) return undefined;
+      return observed(link.request(FrameType.MachineCall, header, leftMs, [bytes]).then(responseBytes), onFailure);
+    });
+    if (reply === undefined) throw new VarveError('UNKNOWN_TOPIC', `table "${name}" was deleted`);
+    return unpack(reply) as never;
   };
   return { name, environment: cluster.environment, send, close: async () => cluster.close() };
 }
@@ -180,23 +218,26 @@ function sender(
   name: string,
   environment: Environment,
   options: LinkOptions,
-  attempt: (request: Buffer) => Promise<Buffer>,
+  attempt: (request: Request, encode: () => Buffer) => Promise<unknown>,
   isOpen: () => boolean,
 ): TableLink['send'] {
   // A write that waited for a full disk would hold back the deletions after it.
   const when = ({ code }: VarveError): boolean => REPEATABLE.has(code) && code !== 'DISK_FULL' && isOpen();
-  return (request, onFailure, timeoutMs = options.requestTimeoutMs ?? DEFAULT_TIMEOUT_MS) => {
+  const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
+  return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
     const timedOut = (cause: VarveError): VarveError =>
       new VarveError('TIMEOUT', `table "${name}": timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
         cause,
       });
-    return retry(environment, { when, timeoutMs, timedOut }, () => observed(attempt(request), onFailure));
+    return retry(environment, { when, timeoutMs, timedOut }, () =>
+      observed(attempt(request, encode), onFailure),
+    ) as never;
   };
 }
 
-function observed(attempt: Promise<Buffer>, onFailure: (error: VarveError) => void): Promise<Buffer> {
+function observed<T>(attempt: Promise<T>, onFailure: SendOptions['onFailure']): Promise<T> {
   return attempt.catch((error: VarveError) => {
-    onFailure(error);
+    onFailure?.(error);
     throw error;
   });
 }

@@ -1,4 +1,5 @@
 /** A handle of a table: the `abstract-level` interface, with conditions, expiry and watches. docs/reference/tables.md is the manual. */
+import { isUint8Array } from 'node:util/types';
 import {
   type AbstractBatchOperation,
   type AbstractBatchOptions,
@@ -6,23 +7,19 @@ import {
   type AbstractDatabaseHooks,
   AbstractLevel,
   type AbstractPutOptions,
+  type AbstractSnapshot,
 } from 'abstract-level';
 import { abortable, checkSignal } from '../abort.js';
 import { checkInteger, checkOptionNames, invalid } from '../arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
 import { VarveError } from '../errors.js';
 import { CallQueue } from './call-queue.js';
-import {
-  type Condition,
-  type Item,
-  MAX_KEY_BYTES,
-  MAX_OPERATIONS,
-  MAX_TTL_MS,
-  type Operation,
-} from './machine/table-calls.js';
+import { type Condition, type Item, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from './machine/table-calls.js';
+import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.js';
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
 import { checkLocation, type LinkOptions, levelOptionsOf, openLink } from './table-link.js';
 import type { TableOptions } from './table-options.js';
+import { clearPinned, clearRange, writeBatch } from './table-writes.js';
 import { WatchPolls } from './watch-polls.js';
 
 /** The option of a put that makes its key expire. */
@@ -77,14 +74,14 @@ interface Attempt {
 
 type Encoded = Expiring & { readonly type: string; readonly key: Buffer; readonly value?: Buffer };
 
-/** `getMany` reads this many keys in one call. */
-const GET_KEYS = 4096;
 const MANIFEST = {
   encodings: { buffer: true },
   has: true,
   createIfMissing: true,
   errorIfExists: true,
-  implicitSnapshots: false,
+  implicitSnapshots: true,
+  explicitSnapshots: true,
+  events: { warning: true },
 };
 
 /** Members of `abstract-level` with wider types: puts also take `ttlMs`. */
@@ -108,13 +105,14 @@ export interface Table<Key = string, Value = string> {
 
 /**
  * An ordered, durable key-value table, in a local folder or replicated in a cluster. The calls of one handle take effect in order and
- * exactly once, and reads are linearizable.
+ * exactly once, and reads are linearizable. A local table emits `warning` with a `VarveError` when its background work fails.
  */
 // biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the interface only widens the types of inherited members
 export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | Uint8Array | string, Key, Value> {
   readonly #options: LinkOptions;
   readonly #runtime: ClientRuntime | undefined;
   #calls!: CallQueue;
+  #reads!: PinnedReads;
   #polls!: WatchPolls;
 
   /**
@@ -128,15 +126,18 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     this.#runtime = runtime;
   }
 
-  /** The table's current revision, which rises with each write. */
-  revision(): Promise<number> {
-    return this.#whenOpen(async () => (await this.#calls.add(['get', [], false]))[0]);
+  /** The table's current revision, which rises with each write, or that of a snapshot. */
+  revision(options?: { readonly snapshot?: AbstractSnapshot | undefined }): Promise<number> {
+    return this.#whenOpen(async () => (await this.#reads.get([], false, options))[0]);
   }
 
   /** Like `get`, with the key's revision and expiry. */
-  getEntry(key: Key): Promise<TableEntry<Value> | undefined> {
+  getEntry(
+    key: Key,
+    options?: { readonly snapshot?: AbstractSnapshot | undefined },
+  ): Promise<TableEntry<Value> | undefined> {
     return this.#whenOpen(async () => {
-      const [, value, revision, expiresAt] = (await this.#read([this.#encodeKey(key)], true))[0]!;
+      const [, value, revision, expiresAt] = (await this.#read([this.#encodeKey(key)], true, options))[0]!;
       return value === null
         ? undefined
         : { value: this.#decodeValue(value), revision, expiresAt: expiresAt || undefined };
@@ -181,36 +182,52 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     return this.#updates(checkKey(Buffer.from(prefix)), start, signal);
   }
 
+  /** Reads a range of encoded keys at one revision, with their expiries, in at least one page. @internal */
+  async *pages(range: RangeOptions): AsyncGenerator<{ revision: number; items: Item[] }> {
+    const iterator = await this.#whenOpen(async () => new TableIterator(this, this.#reads, range));
+    try {
+      yield* iterator.pages();
+    } finally {
+      await iterator.close();
+    }
+  }
+
   /** @internal */
   async _open(options: LinkOptions): Promise<void> {
-    this.#calls = new CallQueue(await openLink({ ...this.#options, ...options }, this.#runtime));
-    this.#polls = new WatchPolls(this.#calls);
+    // A listener that throws must not disturb the work that reports.
+    const warn = (error: VarveError): void => queueMicrotask(() => this.emit('warning', error));
+    const link = await openLink({ ...this.#options, ...options }, warn, this.#runtime);
+    this.#calls = new CallQueue(link);
+    this.#reads = new PinnedReads(this.#calls);
+    this.#polls = new WatchPolls(link);
   }
 
   /** @internal */
   async _close(): Promise<void> {
     this.#polls.close();
     await this.#calls.close();
+    await this.#reads.close();
+    await this.#calls.link.close();
   }
 
   /** @internal */
-  async _get(key: Buffer): Promise<Buffer | undefined> {
-    return owned((await this.#read([key], true))[0]![1]);
+  async _get(key: Buffer, options?: SnapshotOption): Promise<Buffer | undefined> {
+    return owned((await this.#read([key], true, options))[0]![1]);
   }
 
   /** @internal */
-  async _getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
-    return (await this.#readMany(keys, true)).map(([, value]) => owned(value));
+  async _getMany(keys: Buffer[], options?: SnapshotOption): Promise<(Buffer | undefined)[]> {
+    return (await this.#read(keys, true, options)).map(([, value]) => owned(value));
   }
 
   /** @internal */
-  async _has(key: Buffer): Promise<boolean> {
-    return (await this.#read([key], false))[0]![2] > 0;
+  async _has(key: Buffer, options?: SnapshotOption): Promise<boolean> {
+    return (await this.#read([key], false, options))[0]![2] > 0;
   }
 
   /** @internal */
-  async _hasMany(keys: Buffer[]): Promise<boolean[]> {
-    return (await this.#readMany(keys, false)).map(([, , revision]) => revision > 0);
+  async _hasMany(keys: Buffer[], options?: SnapshotOption): Promise<boolean[]> {
+    return (await this.#read(keys, false, options)).map(([, , revision]) => revision > 0);
   }
 
   /** @internal */
@@ -226,13 +243,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   /** @internal */
   async _batch(operations: readonly Encoded[], options: { readonly [ATTEMPT]?: Attempt }): Promise<void> {
     const attempt = options[ATTEMPT];
-    const conditions = attempt?.conditions ?? [];
-    if (Math.max(operations.length, conditions.length) > MAX_OPERATIONS)
-      throw new VarveError(
-        'BATCH_TOO_LARGE',
-        `a batch has at most ${MAX_OPERATIONS} operations or conditions: split it`,
-      );
-    const [revision] = await this.#calls.add(['write', operations.map(operationOf), conditions]);
+    const [revision] = await writeBatch(this.#calls, operations.map(operationOf), attempt?.conditions ?? []);
     if (attempt !== undefined) attempt.revision = revision;
     // Throwing keeps level from emitting a `write` event.
     if (revision === 0) throw attempt;
@@ -241,16 +252,18 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   /** @internal */
   async _clear(options: RangeOptions): Promise<void> {
     const range = rangeOf(options);
-    let left = range[3];
-    await this.#calls.add(['clear', range], ([deleted]) => {
-      left -= deleted;
-      return ['clear', [range[0], range[1], range[2], left]];
-    });
+    const pin = this.#reads.pinOf(options);
+    await (pin === undefined ? clearRange(this.#calls, range) : clearPinned(this.#calls, range, pin));
   }
 
   /** @internal */
   _iterator(options: RangeOptions): object {
-    return new TableIterator(this, this.#calls, options);
+    return new TableIterator(this, this.#reads, options);
+  }
+
+  /** @internal */
+  _snapshot(options: object): object {
+    return new TableSnapshot(this.#reads, options);
   }
 
   /** Runs a call in its place among those that level defers while the table opens. */
@@ -260,19 +273,9 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     return Promise.reject(Object.assign(new Error('Database is not open'), { code: 'LEVEL_DATABASE_NOT_OPEN' }));
   }
 
-  async #read(keys: readonly Buffer[], withValues: boolean): Promise<Item[]> {
-    const found: Item[] = [];
-    const [, , last] = await this.#calls.add(['get', keys.map(checkKey), withValues], ([, , items]) => {
-      found.push(...items);
-      return ['get', keys.slice(found.length), withValues];
-    });
-    return found.concat(last);
-  }
-
-  async #readMany(keys: readonly Buffer[], withValues: boolean): Promise<Item[]> {
-    const reads = [];
-    for (let i = 0; i < keys.length; i += GET_KEYS) reads.push(this.#read(keys.slice(i, i + GET_KEYS), withValues));
-    return (await Promise.all(reads)).flat();
+  async #read(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Item[]> {
+    const copies = keys.map((key) => Buffer.from(checkKey(key)));
+    return (await this.#reads.get(copies, withValues, options))[2];
   }
 
   async *#updates(
@@ -284,7 +287,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     const polls = this.#polls;
     while (!polls.isClosed) {
       signal?.throwIfAborted();
-      const [revision, , items] = await abortable(polls.poll(prefix, after, signal), signal);
+      const [revision, , items] = await polls.changes(prefix, after, signal);
       let changes: TableUpdate<Key, Value>['changes'] = [];
       for (const [i, [bytes, value, at]] of items.entries()) {
         const key = this.keyEncoding().decode(owned(bytes)!);
@@ -314,7 +317,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
 }
 
 function checkKey(key: Buffer): Buffer {
-  if (!ArrayBuffer.isView(key)) throw invalid('encoded key', key, 'bytes: check the key encoding');
+  if (!isUint8Array(key)) throw invalid('encoded key', key, 'bytes: check the key encoding');
   if (key.length <= MAX_KEY_BYTES) return key;
   throw new VarveError('INVALID_ARGUMENT', `a key of ${key.length} bytes exceeds the limit of ${MAX_KEY_BYTES}`);
 }
@@ -322,6 +325,6 @@ function checkKey(key: Buffer): Buffer {
 function operationOf({ type, key, value, ttlMs }: Encoded): Operation {
   checkKey(key);
   if (type === 'del') return [key];
-  if (!ArrayBuffer.isView(value)) throw invalid('encoded value', value, 'bytes: check the value encoding');
+  if (!isUint8Array(value)) throw invalid('encoded value', value, 'bytes: check the value encoding');
   return ttlMs === undefined ? [key, value] : [key, value, checkInteger('ttlMs', ttlMs, 1, MAX_TTL_MS)];
 }

@@ -1,50 +1,214 @@
-/** Sends the long polls of one handle's watches. */
-import { setMaxListeners } from 'node:events';
+/**
+ * Carries all watches of a handle in one long poll, which names only the watches that have begun or stopped waiting since the last one.
+ * The leader's side, and the protocol, are in machine/watch-groups.ts.
+ */
 import { abortable } from '../abort.js';
+import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
-import type { CallQueue } from './call-queue.js';
-import type { Refusal, Result } from './machine/table-calls.js';
+import { withLargeValues } from './large-values.js';
+import {
+  type Cursor,
+  type Delivery,
+  type Item,
+  MAX_CALLS,
+  type PollRequest,
+  type Refusal,
+  type Result,
+  type Sent,
+} from './machine/table-calls.js';
+import { isOldLeader, randomId, type TableLink } from './table-link.js';
 
-/** Further polls wait for their turn, so that a node's limit on a connection's requests leaves room for the handle's calls. */
-const MAX_POLLS = 100;
 /** Longer than the leader keeps a poll waiting, which `requestTimeoutMs` need not be. */
-const TIMEOUT_MS = 10_000;
+const WAIT = { timeoutMs: 10_000 };
+/** A poll adds no further watch beyond this many bytes of prefixes. */
+const PREFIX_BYTES = 256 * 1024;
+
+interface Page {
+  readonly result: Result<Sent> | Refusal;
+  readonly steps: number;
+}
+
+/** A watch that waits for its next page. */
+interface Waiter {
+  readonly id: number;
+  readonly prefix: Buffer;
+  cursor: Cursor;
+  readonly resolve: (page: Page) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** What the leader knew of this handle's watches at its last reply. */
+interface Group {
+  readonly id: number;
+  token: number;
+  /** The waiters up to this id have no changes up to the revision `quietTo`. */
+  lastWaiter: number;
+  quietTo: number;
+  readonly cancelled: number[];
+}
 
 export class WatchPolls {
-  readonly #calls: CallQueue;
-  readonly #closing = new AbortController();
-  readonly #waiting: (() => void)[] = [];
-  #polls = 0;
+  isClosed = false;
+  readonly #link: TableLink;
+  /** Both are in the order of their ids. */
+  readonly #waiters = new Map<number, Waiter>();
+  #unsent = new Set<Waiter>();
+  #lastId = 0;
+  #group: Group;
+  /** In the state 'waiting', the poll must be interrupted to tell the leader anything. */
+  #state: 'stopped' | 'busy' | 'waiting' = 'stopped';
 
-  constructor(calls: CallQueue) {
-    this.#calls = calls;
-    setMaxListeners(0, this.#closing.signal);
+  constructor(link: TableLink) {
+    this.#link = link;
+    this.#group = this.#newGroup();
   }
 
-  get isClosed(): boolean {
-    return this.#closing.signal.aborted;
-  }
-
-  /** @returns the next changes; none if the leader did not answer or the handle was closed */
-  async poll(prefix: Buffer, after: number, signal: AbortSignal | undefined): Promise<Result> {
-    if (++this.#polls > MAX_POLLS) await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    try {
-      signal?.throwIfAborted();
-      this.#closing.signal.throwIfAborted();
-      const reply = this.#calls.request(['watch', prefix, after], TIMEOUT_MS);
-      const result = (await abortable(reply, this.#closing.signal)) as Result | Refusal;
-      if ('code' in result) throw new VarveError(result.code, result.message);
-      return result;
-    } catch (error) {
-      if (this.isClosed || (error instanceof VarveError && error.code === 'TIMEOUT')) return [after, false, []];
-      throw error;
-    } finally {
-      this.#polls--;
-      this.#waiting.shift()?.();
+  /** @returns the next changes in whole revisions, and the revision up to which they are complete; none if the handle was closed */
+  async changes(prefix: Buffer, after: number, signal: AbortSignal | undefined): Promise<Result> {
+    const pages: Item[][] = [];
+    for (let cursor: Cursor = [after, 0]; !this.isClosed; ) {
+      try {
+        const { result, steps } = await this.#nextPage(prefix, cursor, signal);
+        const whole = await abortable(withLargeValues(this.#link, result), signal);
+        // The next poll tells whether the history still has the change.
+        if (whole === 'lost') continue;
+        const [reached, , items] = whole;
+        pages.push(items);
+        if (reached > after || steps === 0) return [reached, false, pages.flat().filter((item) => item[2] <= reached)];
+        cursor = [reached, steps];
+      } catch (error) {
+        if (signal?.aborted || !(this.isClosed || isTimeout(error))) throw error;
+      }
     }
+    return [after, false, []];
   }
 
   close(): void {
-    this.#closing.abort();
+    this.isClosed = true;
+    this.#rejectAll(new VarveError('CLOSED', `table "${this.#link.name}" was closed`));
   }
+
+  #nextPage(prefix: Buffer, cursor: Cursor, signal: AbortSignal | undefined): Promise<Page> {
+    const id = ++this.#lastId;
+    const page = new Promise<Page>((resolve, reject) => {
+      const waiter = { id, prefix, cursor, resolve, reject };
+      this.#waiters.set(id, waiter);
+      this.#unsent.add(waiter);
+    });
+    if (this.#state === 'stopped') void this.#pollAll();
+    else this.#interrupt();
+    return abortable(page, signal, () => {
+      if (this.#take(id) !== undefined) this.#group.cancelled.push(id);
+    });
+  }
+
+  #interrupt(): void {
+    if (this.#state !== 'waiting') return;
+    this.#state = 'busy';
+    // If this fails, the poll still returns by itself.
+    this.#link.send(['interrupt', this.#group.id], WAIT).catch(() => {});
+  }
+
+  async #pollAll(): Promise<void> {
+    for (;;) {
+      this.#state = 'busy';
+      // Watches that have just been answered ask for more in this turn.
+      await turn(this.#link.environment);
+      if (this.#waiters.size === 0) break;
+      try {
+        await this.#poll().catch((error: unknown) =>
+          isOldLeader(error) ? this.#pollOldLeader() : Promise.reject(error),
+        );
+      } catch (error) {
+        if (!isTimeout(error)) this.#rejectAll(error);
+        this.#regroup();
+      }
+    }
+    this.#state = 'stopped';
+  }
+
+  async #poll(): Promise<void> {
+    const group = this.#group;
+    const added = this.#takeUnsent();
+    const cancelled = group.cancelled.splice(0, MAX_CALLS);
+    // A group cannot be interrupted before the leader knows it.
+    const mayWait = group.token !== 0 && this.#unsent.size + group.cancelled.length === 0;
+    if (mayWait) this.#state = 'waiting';
+    const reply = await this.#link
+      .send(['poll', group.id, group.token, added, cancelled, mayWait], WAIT)
+      .finally(() => {
+        this.#state = 'busy';
+      });
+    if (reply === 'lost') return this.#regroup();
+    if ('code' in reply) throw new VarveError(reply.code, reply.message);
+    const [token, quietTo, deliveries] = reply;
+    group.token = token;
+    group.quietTo = quietTo;
+    group.lastWaiter = added.at(-1)?.[0] ?? group.lastWaiter;
+    for (const delivery of deliveries) this.#deliver(delivery);
+  }
+
+  #takeUnsent(): PollRequest[3] {
+    const added = [];
+    let bytes = 0;
+    for (const waiter of this.#unsent) {
+      if (added.length === MAX_CALLS || bytes > PREFIX_BYTES) break;
+      this.#unsent.delete(waiter);
+      added.push([waiter.id, waiter.prefix, waiter.cursor] as const);
+      bytes += waiter.prefix.length;
+    }
+    return added;
+  }
+
+  #deliver([all, steps, receivers]: Delivery): void {
+    for (const [ids, indexes] of receivers) {
+      const result: Page['result'] = 'code' in all ? all : [all[0], all[1], indexes.map((index) => all[2][index]!)];
+      for (const id of ids) this.#take(id)?.resolve({ result, steps });
+    }
+  }
+
+  /** A leader of 0.4.0 takes one prefix in a poll. So the handle watches all keys from the earliest cursor, and filters them. */
+  async #pollOldLeader(): Promise<void> {
+    this.#regroup();
+    const waiters = [...this.#waiters.values()];
+    if (waiters.length === 0) return;
+    const earliest = waiters.reduce((least, { cursor }) => Math.min(least, cursor[0]), Infinity);
+    const all = await this.#link.send(['watch', Buffer.alloc(0), earliest], WAIT);
+    for (const { id, prefix, cursor } of waiters) {
+      const [after] = cursor;
+      if ('code' in all ? after > earliest : after > all[0]) continue;
+      const isWanted = ([key, , revision]: Item<Sent>): boolean =>
+        revision > after && prefix.equals(key!.subarray(0, prefix.length));
+      this.#take(id)?.resolve({ result: 'code' in all ? all : [all[0], all[1], all[2].filter(isWanted)], steps: 0 });
+    }
+  }
+
+  /** Gives up the group, since the leader may have lost it, or answered watches in a reply that was lost. */
+  #regroup(): void {
+    const { lastWaiter, quietTo } = this.#group;
+    for (const waiter of this.#waiters.values()) {
+      if (waiter.id <= lastWaiter && quietTo > waiter.cursor[0]) waiter.cursor = [quietTo, 0];
+    }
+    this.#unsent = new Set(this.#waiters.values());
+    this.#group = this.#newGroup();
+  }
+
+  #newGroup(): Group {
+    return { id: randomId(this.#link), token: 0, lastWaiter: 0, quietTo: 0, cancelled: [] };
+  }
+
+  #take(id: number): Waiter | undefined {
+    const waiter = this.#waiters.get(id);
+    this.#waiters.delete(id);
+    if (waiter !== undefined) this.#unsent.delete(waiter);
+    return waiter;
+  }
+
+  #rejectAll(error: unknown): void {
+    for (const id of this.#waiters.keys()) this.#take(id)!.reject(error);
+  }
+}
+
+function isTimeout(error: unknown): boolean {
+  return error instanceof VarveError && error.code === 'TIMEOUT';
 }

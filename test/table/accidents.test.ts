@@ -64,6 +64,20 @@ test('a corrupted value without another copy fails only the calls that read it',
     expect(await Promise.all(calls.map(codeOf))).toEqual(['CORRUPT_LOG', 'ok', 'ok']);
   }, 1));
 
+test('a corrupted value that stops the reclaiming is a finding, until its key is deleted', () =>
+  simulate(async (cluster, table) => {
+    for (const key of keysOf(12)) await table.put(key, LARGE);
+    await cluster.sleep(6000);
+    corrupt(cluster, 1);
+    await table.clear({ lt: 'l' });
+    const { node } = cluster.sim(1);
+    const finding = () => node.status().health.findings?.find(({ code }) => code === 'table-not-reclaimed');
+    await cluster.until(() => finding() !== undefined);
+    expect(finding().message).toMatch(/table "kv" cannot reclaim disk space: the value of 'old' is corrupted/);
+    await table.del('old');
+    await cluster.until(() => finding() === undefined && node.replica('kv', 0).log.start > 0);
+  }, 1));
+
 test('a table that has filled its disk can be read and emptied, and then takes writes again', () =>
   simulate(async (cluster, table) => {
     const { fileSystem } = cluster.sim(1).machine;

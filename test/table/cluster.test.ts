@@ -42,7 +42,7 @@ test('overwritten values give their space back despite an old one, and a replica
   expect((await table.getEntry('old')).revision).toBe(1);
 });
 
-test('the largest value travels to a client and to a follower, beside more watches than may wait at once', async () => {
+test('the largest value of one call travels to a client and to a follower, beside many watches', async () => {
   const { cluster, table: client } = await simulateTable(2);
   const value = 'x'.repeat(4 * MIB - 30);
   for (const table of [client, tableOf({ node: cluster.node(3 - (await cluster.leader('kv'))), name: 'kv' })]) {

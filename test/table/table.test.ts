@@ -114,8 +114,8 @@ test('a call past a limit fails alone', async () => {
     table.put('k'.repeat(65_537), ''),
     table.put('k', '', { ttlMs: 0.5 }),
     table.batchIf([{ key: 'k', value: '' }], []),
-    table.put('k', 'x'.repeat(4 * MIB)),
-    table.batch(Array(65_537).fill(del('k'))),
+    table.put('k', Buffer.alloc(256 * MIB), { valueEncoding: 'buffer' }),
+    table.batchIf(Array(65_537).fill({ key: 'k', revision: 0 }), []),
     table.put('k'.repeat(65_536), 'x'.repeat(4 * MIB - 65_600)),
   ];
   expect(await Promise.all(calls.map(codeOf))).toEqual([

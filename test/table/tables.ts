@@ -29,6 +29,8 @@ export async function simulateTable(size: number, overrides?: Overrides) {
   return { cluster, table: clientTable(cluster) };
 }
 
+export const machineOf = (cluster: TestCluster, id = 1) => cluster.node(id).machine('kv', 0).local.machine;
+
 export const put = (key: string, value = key) => ({ type: 'put', key, value }) as const;
 export const del = (key: string) => ({ type: 'del', key }) as const;
 export const keysOf = (count: number, prefix = 'k') =>

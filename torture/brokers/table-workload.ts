@@ -1,8 +1,10 @@
 /**
  * `varve/table`, unchanged, in plain clients and on the nodes. Handles make bursts of calls without awaiting them. Failpoints make
- * the leader copy values, take snapshots and end sessions early. Disks are also corrupted and lost. What is checked:
+ * handles stage small batches, and the leader copy values, take snapshots and end sessions early.
+ * Disks are also corrupted and lost. What is checked:
  *
  *   - The calls are linearizable, in order on their handle, and take effect once: table-history.ts.
+ *   - An iterator or a snapshot that is read slowly gives the table as it was at its creation, or fails.
  *   - A watch of a prefix, resumed now and then, yields exactly that prefix's part of the updates.
  *   - Every value that is read is whole, and keys with an expiry are gone in the end.
  *   - The replicas have the same state, and keep the log that it needs: table-replicas.ts.
@@ -13,7 +15,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Prng } from '../../harness/prng.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import type { Node, NodeOptions, RunningMachine, VarveError } from '../../src/main.js';
-import type { TableState } from '../../src/table/machine/table-state.js';
+import type { TableMachine } from '../../src/table/machine/table-machine.js';
 import { Table, type TableOptions, type TableUpdate } from '../../src/table/main.js';
 import { FAULTS, type Fault } from '../sim/cluster-faults.js';
 import { FAST_DISK, type SimMachine } from '../sim/sim-machine.js';
@@ -33,6 +35,8 @@ import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const NAME = 'table';
 const WATCHED = 'a/';
+/** These watches share one handle. The last is idle for long. */
+const PREFIXES = [WATCHED, `${WATCHED}1`, 'b/'];
 const KEYS = [WATCHED, CLEARED].flatMap((prefix) => [0, 1, 2, 3].map((i) => prefix + i));
 /** Keys that are seldom written, so that their values have to be copied. */
 const COLD_KEYS = ['b/0', 'b/1', 'b/2'];
@@ -84,6 +88,8 @@ class TableWorkload implements Workload {
   readonly #updates: SeenUpdate[] = [];
   /** Each key's last revision that the watch has shown, from which conditions are made. */
   readonly #revisions = new Map<string, number>();
+  /** Those of clients, which do not crash. */
+  readonly #slowReads: Promise<unknown>[] = [];
   #acknowledged = 0;
   #handles = 0;
   #haveClocksJumped = false;
@@ -99,10 +105,20 @@ class TableWorkload implements Workload {
     this.damaged = new DamagedMachine(world, NAME);
     this.failpoints = {
       'table-copy': world.random.pick([0, 0.03, 0.1]),
+      'table-staging': world.random.pick([0, 0.1, 0.3]),
       'table-snapshot': 0.02,
       'table-session-expiry': 0.25,
     };
-    for (const what of ['reads', 'failed conditions', 'unknown outcomes', 'resumed watches', 'trimmed logs'])
+    for (const what of [
+      'reads',
+      'failed conditions',
+      'unknown outcomes',
+      'resumed watches',
+      'trimmed logs',
+      'slow reads',
+      'lost pins',
+      'staged batches seen',
+    ])
       world.count(what, 0);
   }
 
@@ -130,7 +146,7 @@ class TableWorkload implements Workload {
       this.#client(),
     ]);
     this.#record(recorder).catch((error: unknown) => world.fail(error));
-    const watched = this.#watchPrefix(watcher);
+    const watched = Promise.all(PREFIXES.map((prefix) => this.#watchPrefix(watcher, prefix)));
     watched.catch((error: unknown) => world.fail(error));
     this.#waitsFor = 'the outcome of every call';
     this.#inspect(recorder).catch((error: unknown) => world.fail(error));
@@ -139,10 +155,11 @@ class TableWorkload implements Workload {
       this.#onlyRead(watcher),
       ...writers.map((handle) => this.#work(handle, () => true)),
     ]);
+    await Promise.all(this.#slowReads);
     this.#waitsFor = 'the last updates and expiries';
     while (!(await this.#isChecked(recorder))) await sleep(recorder.environment, 500);
     await watcher.table.close();
-    for (const [after, seen] of await watched) this.#checkWatch(WATCHED, after, seen);
+    for (const watch of (await watched).flat()) this.#checkWatch(...watch);
     await this.#readEachReplica(recorder);
     const logs = world.nodeIds.flatMap((id) => world.node(id)?.replicas.map(({ log }) => log) ?? []);
     world.count('trimmed logs', logs.filter(({ topic, start }) => topic === NAME && start > 0).length);
@@ -156,9 +173,9 @@ class TableWorkload implements Workload {
     while ((await attempt().catch(outageOf)) !== value) await sleep(environment, 100);
   }
 
-  #runningOn(id: number): RunningMachine<TableState> | undefined {
+  #runningOn(id: number): RunningMachine<TableMachine> | undefined {
     const node = this.#world.node(id);
-    return node?.cluster.view.topic(NAME) && node.machine<TableState>(NAME, 0).local;
+    return node?.cluster.view.topic(NAME) && node.machine<TableMachine>(NAME, 0).local;
   }
 
   async #inspect({ table, environment }: Handle): Promise<void> {
@@ -171,13 +188,10 @@ class TableWorkload implements Workload {
         if (running === undefined || inspected.get(running) === running.next) continue;
         inspected.set(running, running.next);
         const { log } = this.damaged.replicaOn(id)!;
+        if (running.machine.staged.memoryBytes > 0) this.#world.count('staged batches seen');
         running
-          .applied(0)
-          .then(
-            () => replicas.check(id, running, log.start),
-            () => {},
-          )
-          .catch((error: unknown) => this.#world.fail(error));
+          .inspect(() => replicas.check(id, running, log.start))
+          .catch((error: unknown) => error === running.ended || this.#world.fail(error));
       }
     }
   }
@@ -305,6 +319,7 @@ class TableWorkload implements Workload {
   #anyCall(handle: Handle): Promise<TableCall> {
     const { table } = handle;
     const dice = this.#random.below(20);
+    if (this.#random.below(15) === 0) this.#readSlowly(handle);
     if (dice < 10 && this.#acknowledged - this.#updates.length < MAX_LAG) return this.#write(handle);
     if (dice === 10) {
       const fits = (contents: Contents): boolean => ![...contents.keys()].some((key) => key.startsWith(CLEARED));
@@ -315,6 +330,38 @@ class TableWorkload implements Workload {
     return this.#read(handle, `get ${keys}`, table.getMany(keys), (contents) =>
       keys.map((key) => contents.get(key)?.value),
     );
+  }
+
+  /** Pins the table in the middle of a burst, and reads one key at a time while the handle goes on writing. */
+  #readSlowly(handle: Handle): void {
+    const { table, environment } = handle;
+    const pauseMs = this.#random.pick([1, 50, 2 * BEAT_MS]);
+    const snapshot = this.#random.chance(0.5) ? table.snapshot() : undefined;
+    const iterator = table.iterator({ snapshot });
+    const get = async (key: string): Promise<string | undefined> => {
+      if (snapshot !== undefined && this.#random.chance(0.5)) return table.get(key, { snapshot });
+      iterator.seek(key);
+      const entry = await iterator.next();
+      return entry?.[0] === key ? entry[1] : undefined;
+    };
+    const readAll = async (): Promise<unknown[]> => {
+      const values = [];
+      for (const key of ALL_KEYS) {
+        values.push(await get(key));
+        await sleep(environment, pauseMs);
+      }
+      return values;
+    };
+    const done = this.#read(handle, 'slow read', readAll(), (contents) =>
+      ALL_KEYS.map((key) => contents.get(key)?.value),
+    )
+      .then(({ result }) => {
+        if (Array.isArray(result)) this.#world.count('slow reads');
+        if (result === 'SESSION_EXPIRED') this.#world.count('lost pins');
+        return Promise.all([iterator.close(), snapshot?.close()]);
+      })
+      .catch((error: unknown) => this.#world.fail(error));
+    if (handle.name.startsWith('client')) this.#slowReads.push(done);
   }
 
   #scan(handle: Handle): Promise<TableCall> {
@@ -389,14 +436,14 @@ class TableWorkload implements Workload {
   }
 
   /** @returns each watch's start and what it yielded, once the table is closed */
-  async #watchPrefix({ table }: Handle): Promise<[after: number, TableUpdate[]][]> {
-    const watches: [number, TableUpdate[]][] = [];
+  async #watchPrefix({ table }: Handle, prefix: string): Promise<[prefix: string, after: number, TableUpdate[]][]> {
+    const watches: [string, number, TableUpdate[]][] = [];
     while (table.status === 'open') {
       const after = Math.max(0, this.#updates.length - this.#random.below(this.#random.pick([5, 200])));
       const seen: TableUpdate[] = [];
-      watches.push([after, seen]);
+      watches.push([prefix, after, seen]);
       try {
-        for await (const update of table.watch({ prefix: WATCHED, after })) if (seen.push(update) === 30) break;
+        for await (const update of table.watch({ prefix, after })) if (seen.push(update) === 30) break;
         this.#world.count('resumed watches');
       } catch (error) {
         if ((error as VarveError).code !== 'OFFSET_OUT_OF_RANGE') throw error;

@@ -5,6 +5,7 @@
  * A replica without a working machine (no factory, or one that threw) still stores and votes, but gives up leadership. Calls wait for the
  * next leader, unless no replica has a working machine.
  */
+import { SAFE_RECOVERY_LEVEL } from '../../controller/controller-state.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { type Environment, sleep, type Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -33,6 +34,7 @@ const REPORT_ELECTIONS = 2;
 /** Calls are refused this late, so that a caller who repeats them at once cannot starve the event loop. */
 const REFUSAL_MS = 50;
 const REPEATED_MISTAKE_MS = 60_000;
+const TABLE_PIN_IDLE_MS = 5 * 60_000;
 
 type ReportRequest = readonly [topic: string, partition: number, topicId: string, checkOffset: number | undefined];
 
@@ -92,8 +94,19 @@ export class HostedMachines {
     return running?.ended === undefined ? running : undefined;
   }
 
-  /** Any replica may be the wrong one, so the remedy names them all. */
   get findings(): Finding[] {
+    return [...this.#differences(), ...this.#unreclaimedTables()];
+  }
+
+  #unreclaimedTables(): Finding[] {
+    return [...this.#hosted].flatMap(([{ name }, { running }]) => {
+      const failure = running.machine instanceof TableMachine ? running.machine.reclaimingFailure : undefined;
+      return failure === undefined ? [] : found('table-not-reclaimed', [name], { detail: failure.message });
+    });
+  }
+
+  /** Any replica may be the wrong one, so the remedy names them all. */
+  #differences(): Finding[] {
     const differing = [...this.#hosted].flatMap(([replica, { comparison }]) => (comparison.differs ? [replica] : []));
     const nodes = [...new Set(differing.flatMap((replica) => this.#peersOf(replica))), this.#options.self.id];
     const names = differing.map(({ name }) => name);
@@ -261,13 +274,16 @@ export class HostedMachines {
   }
 
   #createTable(replica: Replica): Hosted {
-    const { environment, node } = this.#options;
+    const { environment, node, plane } = this.#options;
     const { topic, options } = replica.log;
     const table = new TableMachine({
       name: topic,
       environment,
       memory: node.memory,
       segmentBytes: options.segmentBytes,
+      pinIdleMs: TABLE_PIN_IDLE_MS,
+      mayUpgrade: () =>
+        plane.controller.state.hasBegunLevel9 || plane.controller.nodesBelow(SAFE_RECOVERY_LEVEL).length === 0,
       keepHeadroom: () => node.keepHeadroom([topic]),
       readFailure: (error) => replica.readFailure(error),
     });

@@ -1,5 +1,8 @@
 /** A table's latest changes, for watches. It is replicated state, so a watch continues on the next leader. */
-import { bytesOf, keyOf } from './key-index.js';
+import { invariant } from '../../errors.js';
+import { bytesOf, keyOf } from './key-map.js';
+import { type Cursor, type Item, isLarge, type Location } from './table-calls.js';
+import { TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { countWhile } from './value-space.js';
 
 const KEEP_MS = 5 * 60_000;
@@ -9,10 +12,24 @@ const SWEEP_MS = 60_000;
 const CHANGE_BYTES = 128;
 const STEP_BYTES = 256;
 
-/** `position` and `length` locate the value in the step's command. A deletion has the length −1. */
-export type Change<Key = string> = readonly [key: Key, revision: number, position: number, length: number];
-/** The changes of one log entry, at least one. `input` is the bytes that clients had written by then. */
+/** `position` and `length` locate the value in the command at the step's offset, unless it is `elsewhere`. A deletion has the length −1. */
+export type Change<Key = string> = readonly [
+  key: Key,
+  revision: number,
+  position: number,
+  length: number,
+  elsewhere?: Location,
+];
+/**
+ * The changes of one log entry, or of one slice of a bulk revision; at least one. None has a value before `offset`. `input` is the bytes
+ * that clients had written by then.
+ */
 export type Step<Key = string> = readonly [offset: number, time: number, input: number, changes: Change<Key>[]];
+export type HistoryPart = readonly ['step', Step<Buffer>];
+
+export function changeOf(key: string, revision: number, value: Location, stepOffset: number): Change {
+  return isLarge(value) || value[0] !== stepOffset ? [key, revision, 0, 0, value] : [key, revision, value[1], value[2]];
+}
 
 export class ChangeHistory {
   /** Every change after this revision is kept. */
@@ -22,9 +39,9 @@ export class ChangeHistory {
   #steps: (Step | undefined)[] = [];
   #first = 0;
 
-  /** No change refers to a value before this offset. */
+  /** No change refers to a value before this offset. A staged batch may have older values than the steps before it. */
   get firstOffset(): number {
-    return this.#steps[this.#first]?.[0] ?? Infinity;
+    return this.#steps.reduce((first, step) => Math.min(first, step?.[0] ?? Infinity), Infinity);
   }
 
   /** When the oldest step is dropped for its age. */
@@ -50,23 +67,63 @@ export class ChangeHistory {
     this.#first = 0;
   }
 
-  /** The steps that have a change after this revision. */
-  *after(revision: number): Generator<Step> {
-    const first = countWhile(this.#steps, (step) => step === undefined || lastRevisionOf(step) <= revision);
-    for (let i = first; i < this.#steps.length; i++) yield this.#steps[i]!;
+  /**
+   * Reads a page of changes, in whole steps.
+   * @param mayCut whether the page may end within a bulk revision
+   * @param isWanted gets each key, and the index that its item would have
+   * @returns `next` unless the page reaches the end of the history
+   */
+  read(
+    [after, seenSteps]: Cursor,
+    mayCut: boolean,
+    isWanted: (key: string, item: number) => boolean,
+  ): { items: Item<Location>[]; next?: Cursor; work: number } {
+    invariant(after >= this.floor, 'a watch reads only the changes that are kept');
+    const items: Item<Location>[] = [];
+    let work = 0;
+    for (let i = this.#indexAfter(after) + seenSteps; i < this.#steps.length; i++) {
+      const [offset, , , changes] = this.#steps[i]!;
+      if (work >= WORK) {
+        const complete = changes[0]![1] - 1;
+        const steps = i - this.#indexAfter(complete);
+        if (steps === 0 || mayCut) return { items, next: [complete, steps], work };
+      }
+      for (const [key, revision, position, length, elsewhere] of changes) {
+        work += TOUCH_WORK;
+        if (revision <= after || !isWanted(key, items.length)) continue;
+        const value: Location | null = length < 0 ? null : (elsewhere ?? [offset, position, length]);
+        items.push([bytesOf(key), value, revision, 0]);
+        work += workOf(key.length, value);
+      }
+    }
+    return { items, work };
   }
 
-  *parts(): Generator<Step<Buffer>> {
-    for (const step of this.after(0)) yield withKeys(step, bytesOf);
+  /** The history as it is at this call. */
+  parts(): Iterable<HistoryPart> {
+    return partsOf(this.#steps.slice(this.#first) as Step[]);
   }
 
-  restore(part: Step<Buffer>): void {
-    this.add(withKeys(part, keyOf));
+  restore([, step]: HistoryPart): void {
+    this.add(withKeys(step, keyOf));
+  }
+
+  /** The index of the first step that has a change after this revision. */
+  #indexAfter(revision: number): number {
+    return countWhile(this.#steps, (step) => step === undefined || lastRevisionOf(step) <= revision);
   }
 }
 
+function* partsOf(steps: readonly Step[]): Generator<HistoryPart> {
+  for (const step of steps) yield ['step', withKeys(step, bytesOf)];
+}
+
 function withKeys<From, To>([offset, time, input, changes]: Step<From>, convert: (key: From) => To): Step<To> {
-  return [offset, time, input, changes.map((change) => [convert(change[0]), change[1], change[2], change[3]])];
+  const converted = changes.map(
+    ([key, revision, position, length, elsewhere]): Change<To> =>
+      elsewhere === undefined ? [convert(key), revision, position, length] : [convert(key), revision, 0, 0, elsewhere],
+  );
+  return [offset, time, input, converted];
 }
 
 function lastRevisionOf(step: Step): number {

@@ -1,167 +1,187 @@
 /**
- * A table's keys in order, each with the place of its value in the log. A key is a Latin-1 string of its bytes, which sorts as they
- * do. Rows are packed into pages outside the heap, at a third of an object's size. Snapshots hold the same bytes:
+ * A table's keys in order, each with the location of its value in the log: an ordered map of packed pages (key-page.ts).
  *
- *   0            6              9            12             18               24
- *   | u48 offset | u24 position | u24 length | u48 revision | u48 expires at |      big-endian
+ * `freeze` gives a view of the present keys in constant time. It begins a new generation, and a page of an earlier one is copied
+ * before it is changed. So a view costs only the pages that are written while it is held.
  */
-import sortedBtree from 'sorted-btree';
-import type { Range } from './table-calls.js';
+import { BTree, bytesOf, compareKeys, type KeyMap, keyMap, keyOf } from './key-map.js';
+import { KeyPage, PAGE_BYTES, type Row as PageRow } from './key-page.js';
+import { isLarge, type LargeValue, type Location, MAX_KEY_BYTES, type Place, type Range } from './table-calls.js';
 
-// The package is CommonJS with a default export, which only some loaders unwrap.
-const BTree = sortedBtree.default ?? sortedBtree;
-
-const ROW_BYTES = 24;
-const PAGE_ROWS = 2048;
-/** The memory of a key besides its bytes and its row: the string's header, and its share of the tree. */
-const KEY_BYTES = 44;
+/** The memory of a key besides its bytes. Commands are refused by this estimate, so only a new machine version may change it. */
+const KEY_BYTES = 68;
 /** The memory of a key's place in the order of expiry, besides a second copy of its bytes. */
 const EXPIRY_BYTES = 128;
-const NODE_KEYS = 128;
+/** The memory of each piece of a large value. */
+export const PIECE_BYTES = 128;
+/** The memory of a page's copy besides its buffer: its order, and the nodes above it. */
+const COPY_BYTES = 2048;
 const PART_BYTES = 64 * 1024;
+/** Stands in a page for a large value. No command is this long. */
+const LARGE: Place = [0, 0, 0xff_ffff];
 
-export interface Row {
-  readonly offset: number;
-  readonly position: number;
-  readonly length: number;
-  readonly revision: number;
-  /** 0 if the key does not expire. */
-  readonly expiresAt: number;
-}
-
+export type Row = PageRow<Location>;
+export type IndexPart = readonly ['keys', Buffer] | readonly ['large', key: Buffer, LargeValue];
 type Expiry = readonly [at: number, key: string];
-
-const compareKeys = (a: string, b: string): number => (a < b ? -1 : a === b ? 0 : 1);
-
-export const keyOf = (bytes: Buffer): string => bytes.toString('latin1');
-export const bytesOf = (key: string): Buffer => Buffer.from(key, 'latin1');
 
 /** The memory that a key takes in the index. */
 export function memoryOf(keyLength: number, expires: boolean): number {
-  return KEY_BYTES + ROW_BYTES + keyLength + (expires ? EXPIRY_BYTES + keyLength : 0);
+  return KEY_BYTES + keyLength + (expires ? EXPIRY_BYTES + keyLength : 0);
 }
 
-export class KeyIndex {
+export class KeyView {
+  /** Each page under the lowest key that it may hold. Invariant: there is one under the empty key. */
+  protected readonly pages: KeyMap<KeyPage>;
+  protected readonly largeValues: KeyMap<LargeValue>;
+
+  constructor(pages: KeyMap<KeyPage>, largeValues: KeyMap<LargeValue>) {
+    this.pages = pages;
+    this.largeValues = largeValues;
+  }
+
+  get(key: string): Row | undefined {
+    const [, page] = this.pages.getPairOrNextLower(key)!;
+    const index = page.search(key);
+    return index < 0 ? undefined : this.rowAt(page, index);
+  }
+
+  /** Yields views of the keys. The index must not change during the iteration. */
+  *range([lower, upper, isReverse, limit]: Range): Generator<readonly [Buffer, Row]> {
+    const from = keyOf(lower);
+    const to = upper === null ? undefined : keyOf(upper);
+    const [first] = this.pages.getPairOrNextLower(from)!;
+    let left = limit;
+    for (const [lowest, page] of isReverse
+      ? this.pages.entriesReversed(to, undefined, true)
+      : this.pages.entries(first)) {
+      if (lowest < first || (to !== undefined && lowest >= to)) return;
+      const start = page.countBelow(from);
+      const end = to === undefined ? page.count : page.countBelow(to);
+      for (let i = 0; i < end - start; i++) {
+        if (left-- === 0) return;
+        const index = isReverse ? end - 1 - i : start + i;
+        yield [page.keyAt(index), this.rowAt(page, index)];
+      }
+    }
+  }
+
+  /** The parts depend on the content alone, not on how it is paged. Each overwrites the one before. */
+  *parts(): Generator<IndexPart> {
+    const part = Buffer.allocUnsafe(PART_BYTES + 2 * MAX_KEY_BYTES);
+    let at = 0;
+    for (const page of this.pages.values()) {
+      for (let i = 0; i < page.count; i++) {
+        at = page.copyEntry(i, part, at);
+        if (at < PART_BYTES) continue;
+        yield ['keys', part.subarray(0, at)];
+        at = 0;
+      }
+    }
+    yield ['keys', part.subarray(0, at)];
+    for (const [key, value] of this.largeValues.entries()) yield ['large', bytesOf(key), value];
+  }
+
+  protected rowAt(page: KeyPage, index: number): Row {
+    const row = page.rowAt(index);
+    return row.value[2] === LARGE[2] ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! } : row;
+  }
+}
+
+export class KeyIndex extends KeyView {
   /** A function of the content alone, so commands may depend on it. */
   memoryBytes = 0;
-  readonly #slots = new BTree<string, number>(undefined, compareKeys, NODE_KEYS);
+  /** The memory of all pages that were left to views so far. It differs between replicas. */
+  copiedBytes = 0;
   readonly #expiries = new BTree<Expiry, undefined>(undefined, (a, b) => a[0] - b[0] || compareKeys(a[1], b[1]));
-  readonly #pages: Buffer[] = [];
-  /** The first free slot, whose row holds the number of the next one; −1 if there is none. */
-  #free = -1;
+  #generation = 0;
+
+  constructor() {
+    super(keyMap([['', new KeyPage(0)]]), keyMap());
+  }
 
   /** The key that expires first. */
   get nextExpiry(): Expiry | undefined {
     return this.#expiries.minKey();
   }
 
-  get(key: string): Row | undefined {
-    const slot = this.#slots.get(key);
-    return slot === undefined ? undefined : this.#read(slot);
+  freeze(): KeyView {
+    this.#generation++;
+    return new KeyView(this.pages.clone(), this.largeValues.clone());
   }
 
   /** @returns the row that was replaced */
-  set(key: string, row: Row): Row | undefined {
-    let slot = this.#slots.get(key);
-    const old = slot === undefined ? undefined : this.#forget(key, slot);
-    if (slot === undefined) {
-      slot = this.#allocate();
-      this.#slots.set(key, slot);
-    }
-    writeRow(this.#pageOf(slot), startOf(slot), row);
-    if (row.expiresAt > 0) this.#expiries.set([row.expiresAt, key], undefined);
-    this.memoryBytes += memoryOf(key.length, row.expiresAt > 0);
+  set(key: string, { value, revision, expiresAt }: Row): Row | undefined {
+    const page = this.#writable(...this.pages.getPairOrNextLower(key)!);
+    const found = page.search(key);
+    const index = found < 0 ? ~found : found;
+    const old = found < 0 ? undefined : this.#forget(key, this.rowAt(page, index));
+    if (found < 0) page.insert(index, key);
+    page.setRow(index, isLarge(value) ? LARGE : value, revision, expiresAt);
+    if (isLarge(value)) this.#addLarge(key, value);
+    if (expiresAt > 0) this.#expiries.set([expiresAt, key], undefined);
+    this.memoryBytes += memoryOf(key.length, expiresAt > 0);
+    if (page.liveBytes > PAGE_BYTES && page.count > 1) this.#addPage(page.split());
     return old;
   }
 
   delete(key: string): Row | undefined {
-    const slot = this.#slots.get(key);
-    if (slot === undefined) return undefined;
-    const old = this.#forget(key, slot);
-    this.#slots.delete(key);
-    this.#pageOf(slot).writeInt32BE(this.#free, startOf(slot));
-    this.#free = slot;
+    const [lowest, shared] = this.pages.getPairOrNextLower(key)!;
+    const index = shared.search(key);
+    if (index < 0) return undefined;
+    const page = this.#writable(lowest, shared);
+    const old = this.#forget(key, this.rowAt(page, index));
+    page.remove(index);
+    if (page.liveBytes < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
     return old;
   }
 
-  /** The index must not change during the iteration. */
-  *range([lower, upper, isReverse, limit]: Range): Generator<readonly [string, Row]> {
-    const from = keyOf(lower);
-    const to = upper === null ? undefined : keyOf(upper);
-    let left = limit;
-    for (const [key, slot] of isReverse
-      ? this.#slots.entriesReversed(to, undefined, true)
-      : this.#slots.entries(from)) {
-      if (left-- === 0 || key < from || (to !== undefined && key >= to)) return;
-      yield [key, this.#read(slot)];
+  /** Takes the parts of a snapshot in order. */
+  restore(part: IndexPart): void {
+    if (part[0] === 'large') this.#addLarge(keyOf(part[1]), part[2]);
+    else for (const page of KeyPage.decode(part[1], this.#generation)) this.#restorePage(page);
+  }
+
+  #restorePage(page: KeyPage): void {
+    this.#addPage(page);
+    for (let i = 0; i < page.count; i++) {
+      const { expiresAt } = page.rowAt(i);
+      if (expiresAt > 0) this.#expiries.set([expiresAt, keyOf(page.keyAt(i))], undefined);
+      this.memoryBytes += memoryOf(page.keyLengthAt(i), expiresAt > 0);
     }
   }
 
-  /** Encodes all keys in parts, each a run of: u24 key length, key, row. */
-  *parts(): Generator<Buffer> {
-    const part = Buffer.allocUnsafe(3 * PART_BYTES);
-    let at = 0;
-    for (const [key, slot] of this.#slots.entries()) {
-      at = part.writeUIntBE(key.length, at, 3);
-      at += part.write(key, at, 'latin1');
-      const page = this.#pageOf(slot);
-      for (let from = startOf(slot), end = at + ROW_BYTES; at < end; ) part[at++] = page[from++]!;
-      if (at < PART_BYTES) continue;
-      yield part.subarray(0, at);
-      at = 0;
-    }
-    yield part.subarray(0, at);
+  #addPage(page: KeyPage): void {
+    this.pages.set(keyOf(page.keyAt(0)), page);
   }
 
-  restore(part: Buffer): void {
-    for (let at = 0; at < part.length; at += ROW_BYTES) {
-      const start = at + 3;
-      at = start + part.readUIntBE(at, 3);
-      this.set(part.toString('latin1', start, at), readRow(part, at));
-    }
+  #writable(lowest: string, page: KeyPage): KeyPage {
+    if (page.generation === this.#generation) return page;
+    const copy = page.clone(this.#generation);
+    this.pages.set(lowest, copy);
+    this.copiedBytes += COPY_BYTES + page.capacity;
+    return copy;
   }
 
-  #forget(key: string, slot: number): Row {
-    const row = this.#read(slot);
+  /** Moves a small page's keys into the page before it, if they fit. */
+  #mergeDown(lowest: string, page: KeyPage): void {
+    const before = this.pages.nextLowerPair(lowest);
+    if (before === undefined || (page.count > 0 && before[1].liveBytes + page.liveBytes > PAGE_BYTES)) return;
+    this.#writable(...before).append(page);
+    this.pages.delete(lowest);
+  }
+
+  #addLarge(key: string, value: LargeValue): void {
+    this.largeValues.set(key, value);
+    this.memoryBytes += key.length + PIECE_BYTES * value.pieces.length;
+  }
+
+  #forget(key: string, row: Row): Row {
+    if (isLarge(row.value)) {
+      this.largeValues.delete(key);
+      this.memoryBytes -= key.length + PIECE_BYTES * row.value.pieces.length;
+    }
     if (row.expiresAt > 0) this.#expiries.delete([row.expiresAt, key]);
     this.memoryBytes -= memoryOf(key.length, row.expiresAt > 0);
     return row;
   }
-
-  #allocate(): number {
-    const slot = this.#free < 0 ? this.#slots.size : this.#free;
-    if (this.#free >= 0) this.#free = this.#pageOf(slot).readInt32BE(startOf(slot));
-    else if (slot === this.#pages.length * PAGE_ROWS) this.#pages.push(Buffer.alloc(PAGE_ROWS * ROW_BYTES));
-    return slot;
-  }
-
-  #pageOf(slot: number): Buffer {
-    return this.#pages[Math.floor(slot / PAGE_ROWS)]!;
-  }
-
-  #read(slot: number): Row {
-    return readRow(this.#pageOf(slot), startOf(slot));
-  }
-}
-
-function startOf(slot: number): number {
-  return (slot % PAGE_ROWS) * ROW_BYTES;
-}
-
-function readRow(bytes: Buffer, at: number): Row {
-  return {
-    offset: bytes.readUIntBE(at, 6),
-    position: bytes.readUIntBE(at + 6, 3),
-    length: bytes.readUIntBE(at + 9, 3),
-    revision: bytes.readUIntBE(at + 12, 6),
-    expiresAt: bytes.readUIntBE(at + 18, 6),
-  };
-}
-
-function writeRow(bytes: Buffer, at: number, row: Row): void {
-  bytes.writeUIntBE(row.offset, at, 6);
-  bytes.writeUIntBE(row.position, at + 6, 3);
-  bytes.writeUIntBE(row.length, at + 9, 3);
-  bytes.writeUIntBE(row.revision, at + 12, 6);
-  bytes.writeUIntBE(row.expiresAt, at + 18, 6);
 }

@@ -8,12 +8,20 @@ import type { SessionKey } from '../../machine/machine-record.js';
 import { unpack } from '../../machine/values.js';
 import { isPlainMsgpack } from '../../plain-msgpack.js';
 
+/** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
+export const BULK_VERSION = 2;
+
 export const MAX_KEY_BYTES = 64 * 1024;
 /** The size limit of one encoded call. */
 export const MAX_CALL_BYTES = 4 * 1024 * 1024;
-/** The limit on the operations and conditions of one batch, which is applied in one turn of the event loop. */
+/** The limits of a staged batch. Its bytes are those of its keys and values. */
+export const MAX_BATCH = { bytes: 256 * 1024 * 1024, operations: 4 * 1024 * 1024 };
+export const MAX_PIECE_BYTES = 1024 * 1024;
+/** The most keys that one read returns. */
+export const PAGE_KEYS = 4096;
+/** The limit on the operations and conditions of one call, which is applied in one turn of the event loop. */
 export const MAX_OPERATIONS = 65_536;
-/** The limit on the calls of one request. */
+/** The limit on the calls of one request, and on the pins or watches that it names. */
 export const MAX_CALLS = 2048;
 /** A hundred years, so that an expiry time fits into six bytes. */
 export const MAX_TTL_MS = 100 * 365 * 86_400_000;
@@ -29,41 +37,121 @@ export type Condition = readonly [key: Buffer, revision: number];
 /** At most `limit` keys of [from, to). */
 export type Range = readonly [from: Buffer, to: Buffer | null, isReverse: boolean, limit: number];
 
-export type Call =
-  | readonly ['write', readonly Operation[], readonly Condition[]]
-  | readonly ['clear', Range]
+export type Read =
   | readonly ['get', readonly Buffer[], withValues: boolean]
   | readonly ['scan', Range, withValues: boolean];
+/** The calls of a large batch, numbered from 0. A `piece` extends the value of the last put, which was staged empty. */
+export type StagingCall =
+  | readonly ['stage', number: number, readonly Operation[]]
+  | readonly ['piece', number: number, Buffer]
+  | readonly ['commit', number: number, readonly Condition[]];
+export type Call =
+  | Read
+  | StagingCall
+  | readonly ['write', readonly Operation[], readonly Condition[]]
+  | readonly ['clear', Range];
 
 export type SessionTag = readonly [...SessionKey, sequence: number];
 
-/** Each request may be repeated. The replies are: the session's id; null; results or 'ended'; one result. */
+/**
+ * `pins` has an id for each call, or 0. The leader pins what a `scan` or a partial `get` has read under that id. Replicas of 0.4.0 ignore
+ * the field, and its leaders refuse it. Its handles never send it, and cannot read large values.
+ */
+export type CallsRequest = readonly ['calls', SessionTag | null, readonly Call[], pins?: readonly number[]];
+
+/** A watch has seen all revisions up to `after`, and this many steps of the next one, if that is a bulk revision. */
+export type Cursor = readonly [after: number, steps: number];
+/** See watch-groups.ts. The first poll of a group has the token 0. */
+export type PollRequest = readonly [
+  'poll',
+  group: number,
+  token: number,
+  added: readonly (readonly [watch: number, prefix: Buffer, Cursor])[],
+  cancelled: readonly number[],
+  mayWait: boolean,
+];
+/** The changes for some watches. The result's number and `steps` are their next cursor. Receivers name items by their index. */
+export type Delivery<Value = Sent> = readonly [
+  result: Result<Value> | Refusal,
+  steps: number,
+  receivers: [watches: number[], items: number[]][],
+];
+/** The watches that are still waiting have no changes up to the revision `quietTo`. */
+export type PollReply<Value = Sent> = readonly [token: number, quietTo: number, Delivery<Value>[]] | Refusal | 'lost';
+
+/** Each request may be repeated. 0.4.0 knows only the first four. */
 export type Request =
   | readonly ['open', nonce: number]
   | readonly ['end', ...SessionKey]
-  | readonly ['calls', SessionTag | null, readonly Call[]]
-  | readonly ['watch', prefix: Buffer, after: number];
+  | CallsRequest
+  | readonly ['watch', prefix: Buffer, after: number]
+  | PollRequest
+  | readonly ['interrupt', group: number]
+  | readonly ['read', pin: number, revision: number, Read]
+  | readonly ['unpin', pins: readonly number[]]
+  | readonly ['fetch', Piece];
+
+export interface Replies {
+  /** The session's id. */
+  open: number;
+  end: null;
+  calls: (Result<Sent> | Refusal)[] | 'ended';
+  watch: Result<Sent> | Refusal;
+  poll: PollReply;
+  interrupt: null;
+  read: Result<Sent> | Refusal | 'lost';
+  unpin: null;
+  fetch: Buffer | Refusal | 'lost';
+}
 
 /** Where a value is: the offset of its command, and its bytes within that command's body. */
-export type Place = readonly [offset: number, position: number, length: number];
+export type Place = readonly [offset: number, position: number, length: number, crc?: number];
+/** A handle fetches a piece from whichever node leads. The CRC tells if the offset has other bytes by then, as after a restore. */
+export type Piece = Required<Place>;
+export interface LargeValue {
+  readonly pieces: readonly Piece[];
+}
+export type Location = Place | LargeValue;
+/** A value in a reply. */
+export type Sent = Buffer | LargeValue;
 /** A key that was read. `revision` is 0 if it is absent, and `expiresAt` if it does not expire. */
 export type Item<Value = Buffer> = [key: Buffer | null, value: Value | null, revision: number, expiresAt: number];
 
 /**
- * The result of a call. `number` is the table's revision; for a write whose conditions failed, 0; for `clear`, the keys deleted.
+ * The result of a call. `number` is the table's revision; for a write whose conditions failed, 0; for `clear`, its first page's keys.
  * A request may be answered in part, and no call runs after a partial `get` or `clear`: the handle sends the rest again.
  */
 export type Result<Value = Buffer> = readonly [number: number, isPartial: boolean, items: Item<Value>[]];
 /** Takes the place of a result when one call fails alone. */
 export type Refusal = { readonly code: ErrorCode; readonly message: string };
 
+export function isLarge(value: Location | Sent): value is LargeValue {
+  return 'pieces' in value;
+}
+
+export function placesOf(value: Location | null): readonly Place[] {
+  if (value === null) return [];
+  return isLarge(value) ? value.pieces : [value];
+}
+
 export function isWrite([kind]: Call): boolean {
-  return kind === 'write' || kind === 'clear';
+  return kind !== 'get' && kind !== 'scan';
+}
+
+export function isStaging([kind]: Call): boolean {
+  return kind === 'stage' || kind === 'piece' || kind === 'commit';
 }
 
 /** The length of the largest value that a call writes; −1 if it writes none. */
 export function largestValue(call: Call): number {
-  return call[0] === 'write' ? call[1].reduce((most, [, value]) => Math.max(most, value?.length ?? -1), -1) : -1;
+  if (call[0] === 'piece') return Infinity;
+  const operations = call[0] === 'write' ? call[1] : call[0] === 'stage' ? call[2] : [];
+  return operations.reduce((most, [, value]) => Math.max(most, value?.length ?? -1), -1);
+}
+
+export function needsLevel9(table: string): VarveError {
+  const problem = `a batch of more than ${MAX_CALL_BYTES} bytes or ${MAX_OPERATIONS} operations needs feature level 9`;
+  return new VarveError('BATCH_TOO_LARGE', `table "${table}": ${problem}: upgrade all nodes, or split the batch`);
 }
 
 type Test = (value: unknown) => boolean;
@@ -91,27 +179,42 @@ const isCount: Test = (value) => isInteger(value, 0);
 const isFlag: Test = (value) => typeof value === 'boolean';
 const isTtl: Test = (value) => isInteger(value, 1, MAX_TTL_MS);
 const isRange = tuple(isBytes, or(null, isBytes), isFlag, isCount);
-const isOperation = tuple(isKey, or(undefined, isBytes), or(undefined, isTtl));
+const isLength: Test = (value) => isInteger(value, 0, MAX_CALL_BYTES);
+const isIds = listOf(isCount, MAX_CALLS);
+const isOperations = listOf(tuple(isKey, or(undefined, isBytes), or(undefined, isTtl)), MAX_OPERATIONS);
+const isConditions = listOf(tuple(isKey, isCount), MAX_OPERATIONS);
+const READS = { get: [listOf(isKey, MAX_OPERATIONS), isFlag], scan: [isRange, isFlag] };
 const isCall = tagged({
-  write: [listOf(isOperation, MAX_OPERATIONS), listOf(tuple(isKey, isCount), MAX_OPERATIONS)],
+  ...READS,
+  write: [isOperations, isConditions],
   clear: [isRange],
-  get: [listOf(isKey, MAX_OPERATIONS), isFlag],
-  scan: [isRange, isFlag],
+  stage: [isCount, isOperations],
+  piece: [isCount, (value) => Buffer.isBuffer(value) && value.length <= MAX_PIECE_BYTES],
+  commit: [isCount, isConditions],
 });
 const isRequest = tagged({
   open: [isCount],
   end: [isCount, isCount],
-  calls: [or(null, tuple(isCount, isCount, isCount)), listOf(isCall, MAX_CALLS)],
+  calls: [or(null, tuple(isCount, isCount, isCount)), listOf(isCall, MAX_CALLS), or(undefined, isIds)],
   watch: [isKey, isCount],
+  poll: [isCount, isCount, listOf(tuple(isCount, isKey, tuple(isCount, isCount)), MAX_CALLS), isIds, isFlag],
+  interrupt: [isCount],
+  read: [isCount, isCount, tagged(READS)],
+  unpin: [isIds],
+  fetch: [tuple(isCount, isLength, isLength, isCount)],
 });
+
+/** Writes need a session, and a call of a large batch goes alone. */
+function isConsistent([, session, calls]: CallsRequest): boolean {
+  return calls.some(isWrite) === (session !== null) && (calls.length === 1 || !calls.some(isStaging));
+}
 
 /** Decodes and checks a request, since a command that cannot be applied would stop every replica. @throws VarveError INVALID_ARGUMENT */
 export function readRequest(bytes: Buffer): Request {
   let cause: unknown;
   try {
     const request = bytes.length <= MAX_CALL_BYTES + 64 && isPlainMsgpack(bytes) && (unpack(bytes) as Request);
-    if (request && isRequest(request) && (request[0] !== 'calls' || request[2].some(isWrite) === (request[1] !== null)))
-      return request;
+    if (request && isRequest(request) && (request[0] !== 'calls' || isConsistent(request))) return request;
   } catch (error) {
     cause = error;
   }

@@ -5,38 +5,54 @@
  * machine session (machine/session-table.ts), which makes it take effect once.
  */
 import { buggify } from '../../buggify.js';
-import type { Environment, Timer } from '../../environment.js';
+import { crc32c } from '../../disk/addon.js';
+import type { Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../../machine/running-machine.js';
-import type { Entry } from '../../machine/state-machine.js';
+import type { Entry, SessionInfo } from '../../machine/state-machine.js';
 import { pack, unpack } from '../../machine/values.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import type { DiskLevel, DiskRoom } from '../../store/headroom.js';
-import { keyOf } from './key-index.js';
+import type { Change } from './change-history.js';
+import { type PinHost, Pins } from './pins.js';
 import {
+  BULK_VERSION,
   type Call,
+  type CallsRequest,
+  type Delivery,
   type Item,
+  isLarge,
+  isStaging,
   isWrite,
+  type Location,
   largestValue,
+  MAX_CALL_BYTES,
+  needsLevel9,
+  type Piece,
   type Place,
+  type PollRequest,
+  type Read,
   type Refusal,
+  type Replies,
+  type Request,
   type Result,
   readRequest,
   SESSION_IDLE_MS,
+  type Sent,
   type SessionTag,
   SMALL_VALUE_BYTES,
 } from './table-calls.js';
+import { readPage } from './table-reads.js';
 import { type Outcome, type TableCommand, TableState } from './table-state.js';
-import { readValues } from './value-reader.js';
-import { ValueReclaimer } from './value-reclaimer.js';
+import { ValueReader } from './value-reader.js';
+import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
+import { WatchGroups } from './watch-groups.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
-export interface TableHost {
-  readonly name: string;
-  readonly environment: Environment;
-  readonly memory: { readonly limitBytes: number; readonly alarm: string | undefined };
-  readonly segmentBytes: number;
+export interface TableHost extends PinHost, ReclaimerHost {
+  /** Whether every replica's code knows `BULK_VERSION`. */
+  mayUpgrade(): boolean;
   keepHeadroom(): Promise<DiskRoom>;
   /** Turns corruption into another error while an intact replica can take over. */
   readFailure?(error: VarveError): VarveError;
@@ -50,46 +66,76 @@ export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: 
 
 /** Beyond this, the session that has been idle longest is ended. Its handle opens another with its next write. */
 const MAX_SESSIONS = 4096;
-/** A watch without changes is answered after this long or this many revisions, so that its position stays within the history. */
-const POLL = { ms: 2000, revisions: 1024 };
+/** A handle of 0.4.0 needs each revision in one reply, which may have this size. An item takes up to 32 bytes besides its content. */
+const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
 const DUTIES_MS = 1000;
 const DISK_CHECK_MS = 100;
 
 export class TableMachine extends TableState {
+  readonly pins: Pins;
   readonly #host: TableHost;
-  readonly #reclaimer: ValueReclaimer;
   readonly #builder = new BatchBuilder();
-  readonly #watches = new Set<() => void>();
+  readonly #watches: WatchGroups;
+  /** The sessions whose request this replica has submitted. Nobody would read or release the pins of any other. */
+  readonly #submitted = new Set<number>();
   /** When this leader last heard from each session. */
   #heardAt = new Map<number, number>();
   #duties: Timer | undefined;
   #disk: DiskLevel = 'ample';
   #diskCheckedAt = -Infinity;
   #running!: RunningMachine<TableState>;
+  #values!: ValueReader;
+  #reclaimer!: ValueReclaimer;
+  /** The pins' first offset at the last round of duties. */
+  #pinnedFrom = Infinity;
 
   constructor(host: TableHost) {
     super();
     this.#host = host;
-    this.#reclaimer = new ValueReclaimer(this, host.environment, host.segmentBytes);
+    this.pins = new Pins(this, host);
+    this.#watches = new WatchGroups(this, host);
   }
 
   /** Must be called in the turn in which the machine is started. */
   attach(running: RunningMachine<TableState>): void {
     this.#running = running;
+    this.#values = new ValueReader(running.committed, this.#host.environment);
+    this.#reclaimer = new ValueReclaimer(running, this.#values, this.#host);
+  }
+
+  /** Why this leader cannot give disk space back. */
+  get reclaimingFailure(): VarveError | undefined {
+    return this.#running.isLeading ? this.#reclaimer.failure : undefined;
+  }
+
+  /** Prepares a local table for a quick reopening. */
+  beforeClose(): Promise<void> {
+    return this.#reclaimer.close();
   }
 
   override apply(command: TableCommand, entry: Entry): Outcome[] | null {
-    entry.effect(this.#onChange);
+    entry.effect(this.#reclaim);
     this.#checkDisk();
+    this.pins.checkIfGrown();
     return super.apply(command, entry);
   }
 
-  override wake(entry: Entry): void {
-    entry.effect(this.#onChange);
-    super.wake(entry);
+  override onAcceptedLoss(): void {
+    this.#forgetReaders();
+    super.onAcceptedLoss();
+  }
+
+  override releaseTo(): number | undefined {
+    const first = Math.min(super.releaseTo() ?? Infinity, this.pins.firstOffset);
+    return first === Infinity ? undefined : first;
+  }
+
+  override memoryBytes(): number {
+    return this.stateBytes + this.pins.memoryBytes + this.#watches.memoryBytes;
   }
 
   override async restoreParts(parts: Parameters<TableState['restoreParts']>[0]): Promise<void> {
+    this.#forgetReaders();
     await super.restoreParts(parts);
     this.#reclaimer.snapshotAt = this.space.written;
   }
@@ -98,7 +144,9 @@ export class TableMachine extends TableState {
     this.#duties = this.#host.environment.every(DUTIES_MS, () => {
       this.#endIdleSessions();
       this.#checkDisk();
-      void this.#reclaimer.run(this.#running);
+      this.#checkPins();
+      this.#watches.dropIdle();
+      this.#reclaim();
     });
     this.#duties.unref();
   }
@@ -106,125 +154,205 @@ export class TableMachine extends TableState {
   follow(): void {
     this.#host.environment.cancel(this.#duties);
     this.#heardAt.clear();
-    for (const wake of this.#watches) wake();
+    this.#forgetReaders();
   }
 
-  /** Answers an encoded `Request`. @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not */
+  /** Checks and answers an encoded `Request`. @throws as `respond` */
   async serve(bytes: Buffer, authorize: Authorize): Promise<Buffer> {
     const request = readRequest(bytes);
-    if (request[0] !== 'calls') authorize(request[0] === 'watch' ? 'consume' : 'produce');
+    if (request[0] === 'calls') {
+      const [, session, calls] = request;
+      if (session === null || !calls.every(isWrite)) authorize('consume');
+      if (session !== null) authorize('produce');
+    } else {
+      authorize(request[0] === 'open' || request[0] === 'end' ? 'produce' : 'consume');
+    }
+    return pack(await this.respond(request, () => bytes));
+  }
+
+  /**
+   * Answers a well-formed request. The keys in the reply may be views of the index.
+   * @param encode is called only if the request goes into the log
+   * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not
+   */
+  async respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
     switch (request[0]) {
       case 'open':
-        return pack(await this.#running.openSession([request[1], 0, '']));
+        return this.#running.openSession([request[1], 0, '']);
       case 'end':
         await this.#running.endSession([request[1], request[2]]);
-        return pack(null);
+        return null;
+      case 'calls':
+        return this.#calls(request, encode);
       case 'watch':
-        return pack(await this.#watch(keyOf(request[1]), request[2]));
-      case 'calls': {
-        const [, session, calls] = request;
-        if (session === null || !calls.every(isWrite)) authorize('consume');
-        if (session !== null) authorize('produce');
-        if (session !== null && this.#disk !== 'ample') this.#requireSpace(session, calls);
-        const outcomes = await (session === null ? this.#read(calls) : this.#submit(session, bytes));
-        return pack(outcomes === 'ended' ? outcomes : await this.#resultsOf(outcomes));
-      }
+        return this.#watchForOldHandle(request[1], request[2]);
+      case 'poll':
+        return this.#poll(request);
+      case 'interrupt':
+        this.#watches.interrupt(request[1]);
+        return null;
+      case 'read':
+        return this.#readPinned(request[1], request[2], request[3]);
+      case 'unpin':
+        for (const pin of request[1]) this.pins.release(pin);
+        return null;
+      case 'fetch':
+        return this.#fetch(request[1]);
     }
   }
 
-  readonly #onChange = (): void => {
-    for (const wake of this.#watches) wake();
-    void this.#reclaimer.run(this.#running);
-  };
+  protected override onPin(pin: number, session: SessionInfo | undefined): void {
+    if (session === undefined || this.#submitted.has(session.id)) this.pins.add(pin);
+  }
 
-  async #read(calls: readonly Call[]): Promise<Outcome[]> {
+  protected override onChanges(changes: readonly Change[]): void {
+    this.#watches.notify(changes);
+  }
+
+  readonly #reclaim = (): void => this.#reclaimer.start();
+
+  #forgetReaders(): void {
+    this.#submitted.clear();
+    this.pins.clear();
+    this.#watches.clear();
+    this.#values.clear();
+  }
+
+  async #calls(request: CallsRequest, encode: () => Buffer): Promise<Replies['calls']> {
+    const [, session, calls, pins] = request;
+    const outcomes = await (session === null ? this.#read(request) : this.#submit(session, calls, encode()));
+    if (outcomes === 'ended') return outcomes;
+    const results = outcomes.map((outcome) => (typeof outcome === 'string' ? this.#refusal(outcome) : outcome));
+    return this.#withValues(pins === undefined ? results.map((result) => this.#forOldHandle(result)) : results);
+  }
+
+  async #read(request: CallsRequest): Promise<Outcome[]> {
     const running = this.#running;
     const isOverdue = (): boolean => (this.index.nextExpiry?.[0] ?? Infinity) <= this.#host.environment.now();
-    const outcomes = await running.query(() => (isOverdue() ? undefined : this.run(calls)));
+    const outcomes = await running.query(() => (isOverdue() ? undefined : this.run(request)));
     if (outcomes !== undefined) return outcomes;
     // The timer has not fired yet, as after a restart. A full disk delays the expiry, but not the read.
     await running.submit(['tick']).catch(() => {});
-    return running.query(() => this.run(calls));
+    return running.query(() => this.run(request));
   }
 
-  async #submit([id, nonce, sequence]: SessionTag, request: Buffer): Promise<Outcome[] | 'ended'> {
+  async #submit(session: SessionTag, calls: readonly Call[], request: Buffer): Promise<Outcome[] | 'ended'> {
+    const [id, nonce, sequence] = session;
     const { memory, environment } = this.#host;
+    if (this.#disk !== 'ample') this.#requireSpace(session, calls);
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
+    if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
     await this.#reclaimer.backlog;
     const command: TableCommand = ['calls', [memory.limitBytes, this.#host.segmentBytes, memory.alarm === undefined]];
     this.#builder.append(0, null, BLANK_REQUEST);
     this.#builder.append(0, request, encodeRecord(MachineRecord.Command, command));
-    const answers = await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]);
-    // A handle sends one request at a time, so only a stale duplicate meets a gap.
-    return Buffer.isBuffer(answers) ? (unpack(answers) as [Outcome[]])[0] : 'ended';
-  }
-
-  async #watch(prefix: string, after: number): Promise<Result | Refusal> {
-    const { environment } = this.#host;
-    const deadline = environment.monotonic() + POLL.ms;
-    let found = await this.#running.query(() => this.#changes(after, prefix));
-    while (!found[1] && found[2].length === 0 && found[0] - after < POLL.revisions) {
-      const leftMs = deadline - environment.monotonic();
-      if (leftMs < 1) break;
-      if (found[0] === this.revision) await this.#nextChange(leftMs);
-      if (!this.#running.isLeading) break;
-      found = this.#changes(found[0], prefix);
+    this.#submitted.add(id);
+    try {
+      const answers = await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]);
+      // A handle sends one request at a time, so only a stale duplicate meets a gap.
+      return Buffer.isBuffer(answers) ? (unpack(answers) as [Outcome[]])[0] : 'ended';
+    } finally {
+      this.#submitted.delete(id);
     }
-    return (await this.#resultsOf([found]))[0]!;
   }
 
-  #changes(after: number, prefix: string): Result<Place> {
-    const { floor } = this.history;
-    if (after >= floor && after <= this.revision) return this.changesAfter(after, prefix);
-    const kept = `a watch can begin after revisions ${floor} to ${this.revision}, not after ${after}`;
-    const advice = 'take revision(), read the keys again, and watch after that revision';
-    throw new VarveError('OFFSET_OUT_OF_RANGE', `table "${this.#host.name}": ${kept}: ${advice}`);
+  /** Raises the version when a call first needs it. Until all nodes know it, `clear` works in pages. */
+  async #upgradeFor(calls: readonly Call[]): Promise<void> {
+    const running = this.#running;
+    if (!calls.some((call) => call[0] === 'clear' || isStaging(call))) return;
+    if (this.#host.mayUpgrade()) return running.upgrade(BULK_VERSION);
+    // A new leader may not have applied an earlier upgrade yet.
+    if (calls.some(isStaging) && (await running.query(() => running.version < BULK_VERSION)))
+      throw needsLevel9(this.#host.name);
   }
 
-  #nextChange(waitMs: number): Promise<void> {
-    const { environment } = this.#host;
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        environment.cancel(timer);
-        this.#watches.delete(wake);
-        resolve();
-      };
-      const timer = environment.after(waitMs, wake);
-      this.#watches.add(wake);
-    });
+  /** A pinned revision never changes, so even a deposed leader may serve it. */
+  async #readPinned(pin: number, revision: number, read: Read): Promise<Replies['read']> {
+    const view = this.pins.read(pin, revision);
+    return view === undefined ? 'lost' : (await this.#withValues([readPage(view, revision, read).result]))[0]!;
   }
 
-  /** Replaces places by values. A corrupted value fails only the calls that read it. */
-  async #resultsOf(outcomes: readonly Outcome[]): Promise<(Result | Refusal)[]> {
-    const items: Item<Place | Buffer>[] = [];
-    for (const outcome of outcomes) {
-      if (typeof outcome !== 'string') for (const item of outcome[2]) if (item[1] !== null) items.push(item);
+  async #fetch(piece: Piece): Promise<Replies['fetch']> {
+    const [offset, , length, crc] = piece;
+    // A new leader may not know yet that the piece is committed.
+    if (offset >= this.#running.next) await this.#running.query(() => {});
+    try {
+      const [bytes] = await this.#values.read([piece]);
+      return crc32c(bytes!, 0, length) === crc ? bytes! : 'lost';
+    } catch (error) {
+      return (error as VarveError).code === 'OFFSET_OUT_OF_RANGE' ? 'lost' : this.#unreadable(error);
+    }
+  }
+
+  async #poll(request: PollRequest): Promise<Replies['poll']> {
+    const reply = await this.#watches.poll(this.#running, request);
+    if (reply === 'lost' || 'code' in reply) return reply;
+    const [token, quietTo, deliveries] = reply;
+    const results = await this.#withValues(deliveries.map(([result]) => result));
+    return [token, quietTo, deliveries.map(([, steps, receivers], i): Delivery => [results[i]!, steps, receivers])];
+  }
+
+  async #watchForOldHandle(prefix: Buffer, after: number): Promise<Replies['watch']> {
+    const result = await this.#watches.pollAlone(this.#running, prefix, after);
+    return (await this.#withValues([this.#forOldHandle(result)]))[0]!;
+  }
+
+  /** Refuses a result that a handle of 0.4.0 would misread, or could not receive. */
+  #forOldHandle(result: Result<Location> | Refusal): Result<Location> | Refusal {
+    let bytes = 0;
+    for (const [key, value] of 'code' in result ? [] : result[2]) {
+      bytes += OLD_REPLY.itemBytes + (key?.length ?? 0);
+      if (value !== null) bytes += isLarge(value) ? Infinity : value[2];
+    }
+    if (bytes <= OLD_REPLY.bytes) return result;
+    const message = `table "${this.#host.name}": this client cannot read a large value or batch: upgrade it`;
+    return { code: 'UNSUPPORTED_VERSION', message };
+  }
+
+  /** Replaces places by values. A corrupted value fails only the results that have it. */
+  async #withValues(results: readonly (Result<Location> | Refusal)[]): Promise<(Result<Sent> | Refusal)[]> {
+    const items: Item<Location | Sent>[] = [];
+    for (const result of results) {
+      for (const item of 'code' in result ? [] : result[2]) if (item[1] !== null && !isLarge(item[1])) items.push(item);
     }
     try {
-      const values = await readValues(
-        this.#running,
-        items.map((item) => item[1] as Place),
-      );
-      for (const [i, item] of items.entries()) item[1] = values[i]!;
-    } catch (cause) {
-      if (!(cause instanceof VarveError) || cause.code === 'INVARIANT_BROKEN') throw cause;
-      const message = `table "${this.#host.name}": cannot read a value: ${cause.message}`;
-      // Another replica takes over, or the value was moved and trimmed meanwhile. The handle repeats the request.
-      if ((this.#host.readFailure?.(cause) ?? cause).code !== 'CORRUPT_LOG')
-        throw new VarveError('OUTCOME_UNKNOWN', message, { cause });
-      if (outcomes.length === 1) return [{ code: cause.code, message }];
-      const results = [];
-      for (const outcome of outcomes) results.push(...(await this.#resultsOf([outcome])));
-      return results;
+      const values = items.length === 0 ? [] : await this.#values.read(items.map((item) => item[1] as Place));
+      for (let i = 0; i < items.length; i++) items[i]![1] = values[i]!;
+      return results as (Result<Sent> | Refusal)[];
+    } catch (error) {
+      const refusal = this.#unreadable(error);
+      if (results.length === 1) return [refusal];
+      const each = [];
+      for (const result of results) each.push(...(await this.#withValues([result])));
+      return each;
     }
-    return outcomes.map((outcome) => (outcome === 'memory' ? this.#refusal() : (outcome as unknown as Result)));
   }
 
-  #refusal(): Refusal {
+  /** @returns the refusal for a corrupted value; throws for any other failure of a read */
+  #unreadable(cause: unknown): Refusal {
+    if (!(cause instanceof VarveError) || cause.code === 'INVARIANT_BROKEN') throw cause;
+    const message = `table "${this.#host.name}": cannot read a value: ${cause.message}`;
+    if ((this.#host.readFailure?.(cause) ?? cause).code === 'CORRUPT_LOG') return { code: cause.code, message };
+    // Another replica takes over, or the value was moved and trimmed meanwhile. The handle repeats the request.
+    throw new VarveError('OUTCOME_UNKNOWN', message, { cause });
+  }
+
+  #refusal(reason: 'memory' | 'abandoned'): Refusal {
     const { name, memory } = this.#host;
+    if (reason === 'abandoned') {
+      const message = `table "${name}": a large batch was interrupted for too long. Nothing was written; write it again`;
+      return { code: 'SESSION_EXPIRED', message };
+    }
     const why = memory.alarm ?? `they would pass the memory limit of ${memory.limitBytes} bytes`;
-    const advice = 'Nothing was written; delete keys, or raise memoryLimitBytes';
+    const advice = 'Nothing was written; delete keys, split a large batch, or raise memoryLimitBytes';
     return { code: 'OVERLOADED', message: `table "${name}" takes no new keys: ${why}. ${advice}` };
+  }
+
+  #checkPins(): void {
+    this.pins.check();
+    const { firstOffset } = this.pins;
+    if (firstOffset > this.#pinnedFrom) this.#running.checkRelease();
+    this.#pinnedFrom = firstOffset;
   }
 
   /** Every replica keeps headroom, since deleting keys and copying values write to the log before it shrinks. */
@@ -234,6 +362,7 @@ export class TableMachine extends TableState {
     this.#diskCheckedAt = now;
     const note = ({ level }: DiskRoom): void => {
       this.#disk = level;
+      this.pins.isDiskLow = level !== 'ample';
       this.#reclaimer.isDiskLow = level !== 'ample';
     };
     // The store reports a failed disk itself.

@@ -1,26 +1,53 @@
 /**
  * The replicated state of a table: its keys, where their values are in the log, and its latest changes. A value stays in the body of
- * the command that wrote it, until a `copy` command moves it forward. Reads return places, which the leader turns into bytes.
+ * the command that wrote it, until a `copy` command moves it forward.
  *
  * A request that mixes reads and writes is applied as one command, so its reads see exactly the writes before them, also when the
  * request is repeated on another leader.
+ *
+ * Version 2 adds bulk revisions: the commit of a staged batch, and a `clear` of more than a page. Either is decided by its command, and
+ * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  */
+import { crc32c } from '../../disk/addon.js';
 import { invariant } from '../../errors.js';
+import { SlicedMachine } from '../../machine/sliced-machine.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
 import { LOSS_GAP } from '../../record/loss-gap.js';
-import { type Change, ChangeHistory, type Step } from './change-history.js';
-import { bytesOf, KeyIndex, keyOf, memoryOf, type Row } from './key-index.js';
-import type { Call, Condition, Item, Operation, Place, Range, Result } from './table-calls.js';
+import { type Change, ChangeHistory, changeOf, type HistoryPart } from './change-history.js';
+import { type IndexPart, KeyIndex, memoryOf } from './key-index.js';
+import { keyOf } from './key-map.js';
+import { type StagedBatch, StagedBatches, type StagedPart, type Write } from './staged-batches.js';
+import {
+  BULK_VERSION,
+  type Call,
+  type CallsRequest,
+  type Condition,
+  isLarge,
+  type Location,
+  type Operation,
+  type Piece,
+  type Place,
+  placesOf,
+  type Range,
+  type Read,
+  type Result,
+  type StagingCall,
+} from './table-calls.js';
+import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
 export type Limits = readonly [memoryBytes: number, segmentBytes: number, mayAddKeys: boolean];
-/** The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` only lets time pass. */
-export type TableCommand = readonly ['calls', Limits] | readonly ['copy'] | readonly ['tick'];
-export type Copy = readonly [key: Buffer, revision: number, value: Buffer];
-/** 'memory' refuses a write for want of it. */
-export type Outcome = Result<Place> | 'memory';
+/**
+ * The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` lets time pass, and in a local table may count
+ * the snapshot that follows it as dead bytes.
+ */
+export type TableCommand = readonly ['calls', Limits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
+/** A value, or one piece of a large value. */
+export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
+/** 'memory' refuses a write for want of it, and 'abandoned' a call whose staged batch is gone. */
+export type Outcome = Result<Location> | 'memory' | 'abandoned';
 
 /** What a session's last answer needs while it may be asked for again: the log from this offset, and its own memory. */
 type Hold = readonly [offset: number, bytes: number];
@@ -32,40 +59,51 @@ type Head = readonly [
   limits: Limits,
   space: SpaceSnapshot,
   holds: [number, Hold][],
+  bulkUntil?: number,
 ];
-type Part = readonly ['head', Head] | readonly ['keys', Buffer] | readonly ['step', Step<Buffer>];
+type Part = readonly ['head', Head] | IndexPart | HistoryPart | StagedPart;
 
-/** A call, a request and a round of expiry each stop after this much work: see `workOf`. */
-const WORK = 1024 * 1024;
 const HISTORY = { memoryShare: 1 / 16, memoryBytes: 16 * 1024 * 1024, segments: 2 };
+/** A bulk revision may exceed the history by itself. So the history is larger for a while, in which watches can read it. */
+const BULK_HISTORY = { memoryShare: 1 / 4, ms: 30_000 };
+const STAGED_MEMORY_SHARE = 1 / 2;
 const EXTENTS_PER_SEGMENT = 32;
 /** The encoded size of a result or an item, besides its key. */
 const ANSWER_BYTES = 32;
+const CONDITION_FAILED: Outcome = [0, false, []];
 
-/** Weighs an item, so that `WORK` is 4,096 keys, 256 KiB of keys or 1 MiB of values. */
-function workOf(keyLength: number, valueLength = 0): number {
-  return Math.max(256, 4 * keyLength, valueLength);
-}
-
-export class TableState implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
-  /** Rises by one with each write whose conditions hold, and with each round of `clear` or expiry. */
+export class TableState extends SlicedMachine implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
+  readonly version = BULK_VERSION;
+  /** Rises by one with each write whose conditions hold, each `clear` that deletes a key, and each round of expiry. */
   revision = 0;
   index = new KeyIndex();
   space = new ValueSpace();
   history = new ChangeHistory();
+  staged = new StagedBatches(this.space);
   #limits: Limits = [0, 0, false];
   /** The bytes of all `calls` commands so far. */
   #input = 0;
   /** The next round of expiry is no earlier than this, so that many keys expire over many entries. */
   #expireFrom = 0;
+  /** `BULK_HISTORY` applies until this time. */
+  #bulkUntil = 0;
   #holds = new Map<number, Hold>();
   #heldBytes = 0;
-  /** The changes and the work of the entry that is being applied. */
+  /** The changes and the work of the request that is being run. */
   #changes: Change[] = [];
   #work = 0;
 
+  /** The memory of the replicated state, which is the same on all replicas. */
+  get stateBytes(): number {
+    return this.index.memoryBytes + this.history.memoryBytes + this.staged.memoryBytes + this.#heldBytes;
+  }
+
   apply(command: TableCommand, entry: Entry): Outcome[] | null {
-    if (command[0] === 'tick') return null;
+    invariant(!this.isApplying, 'a bulk revision is finished before the next command');
+    if (command[0] === 'tick') {
+      this.space.written += command[1] ?? 0;
+      return null;
+    }
     const body = entry.body!;
     if (command[0] === 'calls') this.#limits = command[1];
     this.space.record(entry.offset, body.length, this.#limits[1] / EXTENTS_PER_SEGMENT);
@@ -73,64 +111,48 @@ export class TableState implements PartedStateMachine<TableCommand, Outcome[] | 
       for (const copy of unpack(body) as Copy[]) this.#move(copy, entry);
       return null;
     }
-    this.#trimHistory(entry);
+    this.#trimHistory(entry.time);
     this.#input += COMMAND_BYTES + body.length;
-    const outcomes = this.run((unpack(body) as [unknown, unknown, Call[]])[2], entry);
+    const outcomes = this.run(unpack(body) as CallsRequest, entry);
     this.#hold(entry.session!.id, holdOf(outcomes));
-    this.#recordChanges(entry);
+    this.#recordChanges(entry.offset, entry.time);
     return outcomes;
   }
 
-  /** Runs the first calls, at least one. @param entry needed for writes */
-  run(calls: readonly Call[], entry?: Entry): Outcome[] {
+  /** Runs the first calls of a request, at least one. @param entry needed for writes */
+  run([, , calls, pins]: CallsRequest, entry?: Entry): Outcome[] {
     const outcomes: Outcome[] = [];
-    let work = 0;
+    this.#work = 0;
     for (const call of calls) {
-      this.#work = 0;
-      const outcome = this.#call(call, entry!);
-      outcomes.push(outcome);
+      const isRead = call[0] === 'get' || call[0] === 'scan';
+      outcomes.push(isRead ? this.#read(call, pins?.[outcomes.length], entry) : this.#change(call, entry!));
       // A partial result has used up all the work, so it is the last.
-      work += this.#work;
-      if (work >= WORK) break;
+      if (this.#work >= WORK || this.isApplying) break;
     }
     return outcomes;
-  }
-
-  /** The next changes of keys with this prefix, in whole revisions, and the revision up to which they are complete. */
-  changesAfter(after: number, prefix: string): Result<Place> {
-    invariant(after >= this.history.floor, 'a watch reads only the changes that are kept');
-    const items: Item<Place>[] = [];
-    let work = 0;
-    for (const [offset, , , changes] of this.history.after(after)) {
-      for (const [key, revision, position, length] of changes) {
-        const isWanted = revision > after && key.startsWith(prefix);
-        if (isWanted) items.push([bytesOf(key), length < 0 ? null : [offset, position, length], revision, 0]);
-        work += isWanted ? workOf(key.length, length) : 16;
-      }
-      if (work >= WORK) return [changes.at(-1)![1], true, items];
-    }
-    return [this.revision, false, items];
   }
 
   wakeAt(): number | undefined {
-    const at = Math.min(this.index.nextExpiry?.[0] ?? Infinity, this.history.sweepAt);
+    const at = Math.min(this.index.nextExpiry?.[0] ?? Infinity, this.history.sweepAt, this.staged.nextExpiry);
     return at === Infinity ? undefined : Math.max(at, this.#expireFrom);
   }
 
-  wake(entry: Entry): void {
-    this.#expireFrom = entry.time + 1;
-    this.#trimHistory(entry);
-    for (let work = 0; work < WORK && (this.index.nextExpiry?.[0] ?? Infinity) <= entry.time; ) {
+  wake({ offset, time }: Entry): void {
+    this.#expireFrom = time + 1;
+    this.#trimHistory(time);
+    this.staged.dropExpired(time);
+    for (let work = 0; work < WORK && (this.index.nextExpiry?.[0] ?? Infinity) <= time; ) {
       const [, key] = this.index.nextExpiry!;
       if (work === 0) this.revision++;
       this.#delete(key);
       work += workOf(key.length);
     }
-    this.#recordChanges(entry);
+    this.#recordChanges(offset, time);
   }
 
   sessionEnded({ id }: SessionInfo): void {
     this.#hold(id, undefined);
+    this.staged.drop(id);
   }
 
   /**
@@ -144,154 +166,213 @@ export class TableState implements PartedStateMachine<TableCommand, Outcome[] | 
   }
 
   releaseTo(): number | undefined {
-    let first = Math.min(this.space.firstOffset, this.history.firstOffset);
+    let first = Math.min(this.space.firstOffset, this.history.firstOffset, this.staged.firstOffset);
     for (const [offset] of this.#holds.values()) first = Math.min(first, offset);
     return first === Infinity ? undefined : first;
   }
 
   memoryBytes(): number {
-    return this.index.memoryBytes + this.history.memoryBytes + this.#heldBytes;
+    return this.stateBytes;
   }
 
   *snapshotParts(): Iterable<Part> {
+    invariant(!this.isApplying, 'a snapshot holds whole revisions');
     const { revision, history, space } = this;
+    const frozen = [this.index.freeze().parts(), history.parts(), this.staged.parts()];
     const holds = [...this.#holds];
-    yield ['head', [revision, history.floor, this.#input, this.#expireFrom, this.#limits, space.snapshot, holds]];
-    for (const part of this.index.parts()) yield ['keys', part];
-    for (const step of history.parts()) yield ['step', step];
+    yield [
+      'head',
+      [revision, history.floor, this.#input, this.#expireFrom, this.#limits, space.snapshot, holds, this.#bulkUntil],
+    ];
+    for (const parts of frozen) yield* parts;
   }
 
   async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
     for await (const part of parts) {
       if (part[0] === 'head') this.#restoreHead(part[1]);
-      else if (part[0] === 'keys') this.index.restore(part[1]);
-      else this.history.restore(part[1]);
+      else if (part[0] === 'step') this.history.restore(part);
+      else if (part[0] === 'staged') this.staged.restore(part);
+      else this.index.restore(part);
     }
   }
 
-  #restoreHead([revision, floor, input, expireFrom, limits, space, holds]: Head): void {
+  /** Called when a read asks to pin the present index. It must not change the state. */
+  protected onPin(_pin: number, _session: SessionInfo | undefined): void {}
+
+  /** Called with the changes that join the history. It must not change the state. */
+  protected onChanges(_changes: readonly Change[]): void {}
+
+  #restoreHead([revision, floor, input, expireFrom, limits, space, holds, bulkUntil = 0]: Head): void {
+    this.continueWith(undefined);
     this.revision = revision;
     this.index = new KeyIndex();
     this.space = new ValueSpace(space);
+    this.staged = new StagedBatches(this.space);
     this.history = new ChangeHistory();
     this.history.floor = floor;
     this.#input = input;
     this.#expireFrom = expireFrom;
+    this.#bulkUntil = bulkUntil;
     this.#limits = limits;
     this.#holds = new Map(holds);
     this.#heldBytes = holds.reduce((sum, [, [, bytes]]) => sum + bytes, 0);
   }
 
-  #call(call: Call, entry: Entry): Outcome {
-    switch (call[0]) {
-      case 'write':
-        return this.#write(call[1], call[2], entry);
-      case 'clear':
-        return this.#clear(call[1]);
-      case 'get':
-        return this.#get(call[1], call[2]);
-      case 'scan':
-        return this.#scan(call[1], call[2]);
+  #read(read: Read, pin = 0, entry?: Entry): Result<Location> {
+    const { result, work } = readPage(this.index, this.revision, read);
+    const [, isPartial] = result;
+    this.#work += work;
+    if (pin > 0 && (read[0] === 'scan' || isPartial)) this.onPin(pin, entry?.session);
+    return result;
+  }
+
+  #change(call: Exclude<Call, Read>, entry: Entry): Outcome {
+    const session = entry.session!.id;
+    if (call[0] === 'write' || call[0] === 'clear') {
+      this.staged.drop(session);
+      return call[0] === 'write' ? this.#write(call[1], call[2], entry) : this.#clear(call[1], entry);
     }
+    const outcome = this.#stage(call, session, entry);
+    if (typeof outcome === 'string' || outcome === CONDITION_FAILED) this.staged.drop(session);
+    return outcome;
   }
 
   #write(operations: readonly Operation[], conditions: readonly Condition[], entry: Entry): Outcome {
-    this.#work += 16 * (operations.length + conditions.length);
-    if (conditions.some(([key, revision]) => (this.index.get(keyOf(key))?.revision ?? 0) !== revision))
-      return [0, false, []];
-    if (!this.#hasMemoryFor(operations)) return 'memory';
-    const revision = ++this.revision;
-    for (const [bytes, value, ttlMs] of operations) {
-      const key = keyOf(bytes);
-      if (value === undefined) {
-        this.#delete(key);
-      } else {
-        const position = this.#set(key, value, revision, ttlMs === undefined ? 0 : entry.time + ttlMs, entry);
-        this.#changes.push([key, revision, position, value.length]);
-      }
-    }
-    return [revision, false, []];
+    this.#work += TOUCH_WORK * (operations.length + conditions.length);
+    if (!this.#allHold(conditions)) return CONDITION_FAILED;
+    const writes = writesOf(operations, entry);
+    if (!this.#hasMemoryFor(writes)) return 'memory';
+    this.revision++;
+    for (const [key, value] of writes) if (value !== null) this.space.add(key, value);
+    this.#applyWrites(writes, entry.offset, entry.time);
+    return [this.revision, false, []];
   }
 
-  /** A batch that does not enlarge the index always fits, so that a full table can be worked off. */
-  #hasMemoryFor(operations: readonly Operation[]): boolean {
-    const [limitBytes, , mayAddKeys] = this.#limits;
-    const room = mayAddKeys ? Math.max(0, limitBytes - this.memoryBytes()) : 0;
-    if (operations.reduce((most, [key]) => most + memoryOf(key.length, true), 0) <= room) return true;
-    let growth = 0;
-    for (const [key, [, value, ttlMs]] of new Map(operations.map((each) => [keyOf(each[0]), each]))) {
-      const old = this.index.get(key);
-      if (old !== undefined) growth -= memoryOf(key.length, old.expiresAt > 0);
-      if (value !== undefined) growth += memoryOf(key.length, ttlMs !== undefined);
+  #stage(call: StagingCall, session: number, entry: Entry): Outcome {
+    invariant(entry.version >= BULK_VERSION, 'the leader raises the version before it stages a batch');
+    const { staged } = this;
+    if (call[0] === 'stage' && call[1] === 0) staged.begin(session, entry.offset, entry.time);
+    const batch = staged.admit(session, call[1]);
+    if (batch === undefined) return 'abandoned';
+    if (call[0] === 'commit') {
+      if (!this.#allHold(call[2])) return CONDITION_FAILED;
+      this.revision++;
+      this.continueWith(this.#commit(session, batch, entry.time));
+      return [this.revision, false, []];
     }
-    return growth <= room;
+    if (call[0] === 'stage') {
+      const writes = writesOf(call[2], entry);
+      // Deletions make no room here: another writer may have used it by the commit.
+      if (!this.#hasMemoryFor(writes.filter(([, value]) => value !== null))) return 'memory';
+      staged.addWrites(batch, writes);
+    } else if (!staged.addPiece(batch, pieceOf(call[2], entry))) {
+      return 'abandoned';
+    }
+    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits[0] ? 'memory' : [this.revision, false, []];
   }
 
-  #clear(range: Range): Outcome {
-    const [, isPartial, items] = this.#scan(range, false);
+  *#commit(session: number, { slices, firstOffset }: StagedBatch, time: number): Generator<void> {
+    for (const writes of slices) {
+      this.#applyWrites(writes, firstOffset, time);
+      this.#recordSlice(firstOffset, time);
+      yield;
+    }
+    this.staged.remove(session);
+  }
+
+  #clear(range: Range, { offset, time, version }: Entry): Outcome {
+    const [, isPartial, items] = this.#read(['scan', range, false]);
     if (items.length > 0) this.revision++;
+    if (isPartial && version >= BULK_VERSION) {
+      this.continueWith(this.#clearAll(range, offset, time));
+      return [items.length, false, []];
+    }
     for (const [key] of items) this.#delete(keyOf(key!));
     return [items.length, isPartial, []];
   }
 
-  #get(keys: readonly Buffer[], withValues: boolean): Result<Place> {
-    const items: Item<Place>[] = [];
-    for (const key of keys) {
-      if (this.#work >= WORK) break;
-      items.push(this.#item(null, this.index.get(keyOf(key)), withValues));
+  *#clearAll([from, to, isReverse, limit]: Range, offset: number, time: number): Generator<void> {
+    for (let left = limit; ; ) {
+      const [, isPartial, items] = this.#read(['scan', [from, to, isReverse, left], false]);
+      for (const [key] of items) this.#delete(keyOf(key!));
+      this.#recordSlice(offset, time);
+      if (!isPartial) return;
+      left -= items.length;
+      yield;
     }
-    return [this.revision, items.length < keys.length, items];
   }
 
-  #scan(range: Range, withValues: boolean): Result<Place> {
-    const items: Item<Place>[] = [];
-    for (const [key, row] of this.index.range(range)) {
-      if (this.#work >= WORK) return [this.revision, true, items];
-      items.push(this.#item(bytesOf(key), row, withValues));
+  #allHold(conditions: readonly Condition[]): boolean {
+    return conditions.every(([key, revision]) => (this.index.get(keyOf(key))?.revision ?? 0) === revision);
+  }
+
+  /** A batch that does not enlarge the index always fits, so that a full table can be worked off. */
+  #hasMemoryFor(writes: readonly Write[]): boolean {
+    const [limitBytes, , mayAddKeys] = this.#limits;
+    const room = mayAddKeys ? Math.max(0, limitBytes - this.stateBytes) : 0;
+    if (writes.reduce((most, [key]) => most + memoryOf(key.length, true), 0) <= room) return true;
+    let growth = 0;
+    for (const [key, value, ttlMs] of new Map(writes.map((write) => [write[0], write])).values()) {
+      const old = this.index.get(key);
+      if (old !== undefined) growth -= memoryOf(key.length, old.expiresAt > 0);
+      if (value !== null) growth += memoryOf(key.length, ttlMs > 0);
     }
-    return [this.revision, false, items];
+    return growth <= room;
   }
 
-  #item(key: Buffer | null, row: Row | undefined, withValue: boolean): Item<Place> {
-    this.#work += workOf(key?.length ?? 0, withValue ? row?.length : 0);
-    if (row === undefined) return [key, null, 0, 0];
-    return [key, withValue ? [row.offset, row.position, row.length] : null, row.revision, row.expiresAt];
-  }
-
-  /** Points a key to the copy of its value, unless it was written since the copy was read. */
-  #move([bytes, revision, value]: Copy, entry: Entry): void {
-    const key = keyOf(bytes);
-    const row = this.index.get(key);
-    if (row?.revision !== revision) return;
-    invariant(row.length === value.length, 'a copy is as long as its value');
-    this.#set(key, value, revision, row.expiresAt, entry);
-  }
-
-  /** @returns the value's position in the entry's body */
-  #set(key: string, value: Buffer, revision: number, expiresAt: number, { offset, body }: Entry): number {
-    invariant(value.buffer === body!.buffer, "a decoded value is a view of its command's body");
-    const row = { offset, position: value.byteOffset - body!.byteOffset, length: value.length, revision, expiresAt };
-    const old = this.index.set(key, row);
-    this.space.add(key, row);
-    if (old !== undefined) this.space.remove(key, old);
-    return row.position;
+  /** @param writes their values are already counted in `space` */
+  #applyWrites(writes: readonly Write[], stepOffset: number, time: number): void {
+    const { revision } = this;
+    for (const [key, value, ttlMs] of writes) {
+      if (value === null) {
+        this.#delete(key);
+      } else {
+        const old = this.index.set(key, { value, revision, expiresAt: ttlMs > 0 ? time + ttlMs : 0 });
+        if (old !== undefined) this.space.remove(key, old.value);
+        this.#changes.push(changeOf(key, revision, value, stepOffset));
+      }
+    }
   }
 
   #delete(key: string): void {
     const old = this.index.delete(key);
     if (old === undefined) return;
-    this.space.remove(key, old);
+    this.space.remove(key, old.value);
     this.#changes.push([key, this.revision, 0, -1]);
   }
 
-  #trimHistory({ time }: Entry): void {
+  /** Points a key to the copy of its value, unless it was written since the copy was read. */
+  #move([keyBytes, revision, bytes, piece = 0]: Copy, entry: Entry): void {
+    const key = keyOf(keyBytes);
+    const row = this.index.get(key);
+    if (row?.revision !== revision) return;
+    const from = placesOf(row.value)[piece];
+    const to = placeOf(bytes, entry);
+    invariant(from?.[2] === bytes.length, 'a copy is as long as its value');
+    const value = isLarge(row.value) ? { pieces: row.value.pieces.with(piece, pieceOf(bytes, entry)) } : to;
+    this.index.set(key, { ...row, value });
+    this.space.add(key, to);
+    this.space.remove(key, from);
+  }
+
+  #trimHistory(time: number): void {
     const [memoryBytes, segmentBytes] = this.#limits;
-    const maxBytes = Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * memoryBytes);
+    const usualBytes = Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * memoryBytes);
+    const maxBytes = time < this.#bulkUntil ? BULK_HISTORY.memoryShare * memoryBytes : usualBytes;
     this.history.trim(time, this.#input - HISTORY.segments * segmentBytes, maxBytes);
   }
 
-  #recordChanges({ offset, time }: Entry): void {
-    if (this.#changes.length > 0) this.history.add([offset, time, this.#input, this.#changes.splice(0)]);
+  #recordSlice(offset: number, time: number): void {
+    this.#recordChanges(offset, time);
+    this.#bulkUntil = time + BULK_HISTORY.ms;
+    this.#trimHistory(time);
+  }
+
+  #recordChanges(offset: number, time: number): void {
+    if (this.#changes.length === 0) return;
+    const changes = this.#changes.splice(0);
+    this.history.add([offset, time, this.#input, changes]);
+    this.onChanges(changes);
   }
 
   #hold(session: number, hold: Hold | undefined): void {
@@ -301,14 +382,32 @@ export class TableState implements PartedStateMachine<TableCommand, Outcome[] | 
   }
 }
 
+function writesOf(operations: readonly Operation[], entry: Entry): Write[] {
+  return operations.map(([key, value, ttlMs = 0]) => [
+    keyOf(key),
+    value === undefined ? null : placeOf(value, entry),
+    ttlMs,
+  ]);
+}
+
+function placeOf(value: Buffer, { offset, body }: Entry): Place {
+  invariant(value.buffer === body!.buffer, "a decoded value is a view of its command's body");
+  return [offset, value.byteOffset - body!.byteOffset, value.length];
+}
+
+function pieceOf(bytes: Buffer, entry: Entry): Piece {
+  const [offset, position, length] = placeOf(bytes, entry);
+  return [offset, position, length, crc32c(bytes, 0, length)];
+}
+
 function holdOf(outcomes: readonly Outcome[]): Hold {
-  let offset = Infinity;
+  let first = Infinity;
   let bytes = ANSWER_BYTES * outcomes.length;
   for (const outcome of outcomes) {
-    for (const [key, place] of typeof outcome === 'string' ? [] : outcome[2]) {
-      offset = Math.min(offset, place?.[0] ?? Infinity);
+    for (const [key, value] of typeof outcome === 'string' ? [] : outcome[2]) {
+      for (const [offset] of placesOf(value)) if (offset < first) first = offset;
       bytes += ANSWER_BYTES + (key?.length ?? 0);
     }
   }
-  return [offset, bytes];
+  return [first, bytes];
 }

@@ -1,6 +1,6 @@
 /** Counts the live values in each stretch of a table's log, to know where the log may start and when copying would free space. */
 import { invariant } from '../../errors.js';
-import type { Row } from './key-index.js';
+import { type Location, placesOf } from './table-calls.js';
 
 /** No less than the log bytes of a copied value, besides itself and its key. Otherwise copying would never catch up. */
 const VALUE_BYTES = 24;
@@ -33,9 +33,14 @@ export class ValueSpace {
     return this.liveBytes === 0 ? Infinity : this.#extents[0]![0];
   }
 
+  /** The bytes before `firstOffset`. */
+  get freedBytes(): number {
+    return this.#extents[0]![1];
+  }
+
   /** The bytes after `firstOffset` that no key refers to. */
   get deadBytes(): number {
-    return this.liveBytes === 0 ? 0 : this.written - this.#extents[0]![1] - this.liveBytes;
+    return this.liveBytes === 0 ? 0 : this.written - this.freedBytes - this.liveBytes;
   }
 
   /** The end of the shortest run of oldest extents that spans these bytes or has this many values. The newest extent is left out. */
@@ -55,16 +60,21 @@ export class ValueSpace {
     this.#dropEmpty();
   }
 
-  add(key: string, { length }: Row): void {
-    this.#extents.at(-1)![2]++;
-    this.liveBytes += VALUE_BYTES + key.length + length;
+  /** Counts a value of the latest command. */
+  add(key: string, value: Location): void {
+    for (const [, , length] of placesOf(value)) {
+      this.#extents.at(-1)![2]++;
+      this.liveBytes += VALUE_BYTES + key.length + length;
+    }
   }
 
-  remove(key: string, { offset, length }: Row): void {
-    const extent = this.#extents[countWhile(this.#extents, (each) => each[0] <= offset) - 1];
-    invariant(extent !== undefined && extent[2] > 0, "a table's live value is counted in its extent");
-    extent[2]--;
-    this.liveBytes -= VALUE_BYTES + key.length + length;
+  remove(key: string, value: Location): void {
+    for (const [offset, , length] of placesOf(value)) {
+      const extent = this.#extents[countWhile(this.#extents, (each) => each[0] <= offset) - 1];
+      invariant(extent !== undefined && extent[2] > 0, "a table's live value is counted in its extent");
+      extent[2]--;
+      this.liveBytes -= VALUE_BYTES + key.length + length;
+    }
     this.#dropEmpty();
   }
 

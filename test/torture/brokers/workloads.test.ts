@@ -17,7 +17,7 @@ test.each([
   ['stomp', 2, { simulatedMs: 8000 }, ['acknowledged']],
   ['streams', 1, { simulatedMs: 6000 }, ['transaction']],
   ['streams', 2, { simulatedMs: 6000 }, ['transaction']],
-  ['table', 1, { simulatedMs: 10_000 }, ['reads', 'failed conditions', 'resumed watches']],
+  ['table', 1, { simulatedMs: 10_000 }, ['reads', 'failed conditions', 'resumed watches', 'slow reads']],
   ['tier', 1, { simulatedMs: 30_000, faultEveryMs: 4000 }, ['uploads', 'remote reads']],
 ])('under faults, the workload %s keeps its guarantees (seed %i)', async (workload, seed, options, events) => {
   const { happened } = await simulate(seed, { workload, ...options });
