@@ -9,6 +9,9 @@ export function identifiedValue(producer: string, sequence: number): Buffer {
   return Buffer.concat([Buffer.from(`${producer}-${sequence} `), fillerOf(sequence)]);
 }
 
+/** The first sequence number from this one on whose value has the largest size. */
+export const largestFrom = (sequence: number): number => sequence - (sequence % SIZES.length) + SIZES.length - 1;
+
 /** Returns `producer-sequence`, or for a corrupted value an identity that was never sent. */
 export function identityOf(value: Buffer | null): string {
   const end = value?.indexOf(' ') ?? -1;

@@ -9,8 +9,8 @@ const APPEND = `INSERT INTO log SELECT (SELECT coalesce(max(id), 0) FROM log) + 
 
 export default {
   nodes: 1,
-  // The last two do not keep the default promises, and fail.
-  settings: { 'fsync=on': {}, 'synchronous_commit=off': {}, 'fsync=off': {} },
+  // The last three do not keep the default promises, and fail.
+  settings: { 'fsync=on': {}, 'synchronous_commit=off': {}, 'fsync=off': {}, 'full_page_writes=off': {} },
   user: 'postgres',
   // On SIGTERM the server waits for its clients to leave.
   stopSignal: 'SIGINT',
@@ -42,9 +42,15 @@ export default {
     // The sends that arrive during one commit share the next.
     const batch = [];
     let committed = Promise.resolve();
+    let commits = 0;
+    const commit = async () => {
+      // Only a checkpoint overwrites the table's pages, and by itself none would come within a run.
+      if (++commits % 10 === 0) await client.query('CHECKPOINT');
+      await client.query(APPEND, [batch.splice(0)]);
+    };
     return {
       async send(value) {
-        if (batch.push(value) === 1) committed = committed.then(() => client.query(APPEND, [batch.splice(0)]));
+        if (batch.push(value) === 1) committed = committed.then(commit);
         await committed;
       },
       read: async (from) =>

@@ -15,6 +15,8 @@ function expect(isRight: boolean, what: string, found: unknown, expected: string
 }
 
 const isOffset = (value: unknown): boolean => isInteger(value, 0);
+const isCommand = (value: unknown): value is string[] =>
+  Array.isArray(value) && Boolean(value[0]) && value.every((word) => typeof word === 'string');
 const isValue = (value: unknown): boolean => typeof value === 'string' || value instanceof Uint8Array;
 
 function checkKeys(what: string, object: object, known: readonly string[]): void {
@@ -39,14 +41,18 @@ function checkStore(target: Partial<KeyValueTarget & WorkloadTarget>): TargetDes
   const { settings = { default: {} }, open, prepare } = target;
   const roles: StoreRole[] = 'open' in target ? [] : ['workload', 'check'];
   checkKeys('the default export', target, ['settings', 'prepare', ...('open' in target ? ['open'] : roles)]);
-  expect(roles.length > 0 || typeof open === 'function', 'open', open, 'a function');
+  expect(
+    roles.length > 0 || isCommand(open) || typeof open === 'function',
+    'open',
+    open,
+    'a function, or [program, ...arguments]',
+  );
   if (prepare !== undefined) roles.push('prepare');
   const store: StoreRoles = {};
   for (const role of roles) {
     const value = target[role];
-    const isCommand = Array.isArray(value) && Boolean(value[0]) && value.every((word) => typeof word === 'string');
-    expect(isCommand || typeof value === 'function', role, value, 'a function, or [program, ...arguments]');
-    store[role] = isCommand ? value : 'function';
+    expect(isCommand(value) || typeof value === 'function', role, value, 'a function, or [program, ...arguments]');
+    store[role] = isCommand(value) ? value : 'function';
   }
   checkSettings(settings, open ? ['flush', 'ordered'] : ['flush']);
   return { nodes: 1, settings, user: undefined, stopSignal: 'SIGTERM', store };

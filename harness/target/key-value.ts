@@ -1,148 +1,107 @@
 /**
- * The workload and the check of a key-value store. The workload makes one write at a time. After a crash, the store must be as some
- * prefix of those writes left it, and that prefix must include every write that is owed. A write that threw may be there or not.
+ * The workload of a key-value store. It writes in rounds: the writes of a round run concurrently on different keys, and a round begins
+ * when the one before has finished. The seed fixes all writes, so the check (key-value-check.ts) only needs to learn their outcomes.
  */
-import { identifiedValue, identityOf } from '../identified-value.js';
+import { setTimeout as delay } from 'node:timers/promises';
+import { identifiedValue, largestFrom } from '../identified-value.js';
 import { Prng } from '../prng.js';
 import type { KeyValueChange, KeyValueStore } from './store-target.js';
 
-const KEYS = Array.from({ length: 8 }, (_, i) => `key${i}`);
-const WRITES = 60;
+export const KEYS = Array.from({ length: 32 }, (_, i) => `key${i}`);
+/** The first writes come one at a time, and overwrite a few keys often. Saved images rely on these numbers. */
+const SERIAL = { writes: 60, keys: 8 };
+const WRITERS = 3;
+/** The last writer of a round starts this much later, so that it arrives during the sync of the others. */
+const STAGGER_MS = 10;
 /** Many stores compact or checkpoint when they are closed or opened. */
-const REOPEN_AFTER = 40;
+export const REOPEN_AFTER = 40;
 /** The check tries every subset of the writes that threw. */
 const ERRORS_MAX = 4;
-const PROBE = 'probe';
+/** The workload ends this soon after its last error, before a compaction or an overwrite can hide the damage. */
+const WRITES_AFTER_ERROR = 8;
 
-/** What the workload promises: first its seed, and then for each write whether it was acknowledged. */
-export type Outcomes = readonly [seed?: number, ...isAcknowledged: boolean[]];
-/** For each key that exists, the identity of its value. */
-type Content = ReadonlyMap<string, string | undefined>;
-type Write = readonly KeyValueChange[];
-type Open = () => Promise<KeyValueStore>;
-
-/** The store opens, but has the wrong content. */
-export class WrongContent extends Error {}
-
-function writesOf(seed: number, store: KeyValueStore): Write[] {
-  const random = new Prng(seed);
-  return Array.from({ length: WRITES }, (_, i) => {
-    const keys = [...KEYS];
-    return Array.from({ length: store.batch && i % 3 === 2 ? 2 + random.below(3) : 1 }, (): KeyValueChange => {
-      const key = keys.splice(random.below(keys.length), 1)[0]!;
-      if (store.del && i >= KEYS.length && random.chance(0.25)) return { type: 'del', key };
-      return { type: 'put', key, value: `${identifiedValue(`${key}@${i + 1}`, random.below(1000))}` };
-    });
-  });
+export interface KeyValueLoad {
+  readonly writes: number;
+  readonly isConcurrent: boolean;
 }
 
-/** @param rest waits until the store has had its time to flush, so that `close` does not do that instead */
+/** A longer load has only the largest values after these writes, to reach a compaction soon. */
+export const SHORTEST_LOAD: KeyValueLoad = { writes: 78, isConcurrent: true };
+
+export interface Write {
+  /** Counted from 1. */
+  readonly number: number;
+  readonly changes: readonly KeyValueChange[];
+}
+
+export type Open = () => Promise<KeyValueStore>;
+
+/** The rounds that hold the first `count` writes. */
+export function* roundsOf(seed: number, store: KeyValueStore, count: number): Generator<Write[]> {
+  const random = new Prng(seed);
+  const changeOf = (number: number, key: string): KeyValueChange => {
+    if (store.del && number > SERIAL.keys && random.chance(0.25)) return { type: 'del', key };
+    const variant = number > SHORTEST_LOAD.writes ? largestFrom(random.below(1000)) : random.below(1000);
+    return { type: 'put', key, value: `${identifiedValue(`${key}@${number}`, variant)}` };
+  };
+  for (let number = 0; number < count; ) {
+    const isSerial = number < SERIAL.writes;
+    const unused = KEYS.slice(0, isSerial ? SERIAL.keys : KEYS.length);
+    const takeKey = (): string => unused.splice(random.below(unused.length), 1)[0]!;
+    yield Array.from({ length: isSerial ? 1 : WRITERS }, () => {
+      number++;
+      const length = store.batch && number % 3 === 0 ? 2 + random.below(3) : 1;
+      return { number, changes: Array.from({ length }, () => changeOf(number, takeKey())) };
+    });
+  }
+}
+
+function apply(store: KeyValueStore, { changes }: Write): unknown {
+  if (changes.length > 1) return store.batch!([...changes]);
+  const change = changes[0]!;
+  return change.type === 'put' ? store.put(change.key, change.value) : store.del!(change.key);
+}
+
+/**
+ * @param promise gets the seed, and then the number of each write as it finishes: negative if the write threw
+ * @param rest waits until the store has had its time to flush, so that `close` does not do that instead
+ */
 export async function writeKeys(
   open: Open,
-  seed: number,
-  promise: (value: unknown) => void,
+  { seed, writes, isConcurrent }: KeyValueLoad & { readonly seed: number },
+  promise: (value: number) => void,
   rest: () => Promise<void>,
 ): Promise<void> {
   let store = await open();
   promise(seed);
   const errors: unknown[] = [];
-  for (const [i, write] of writesOf(seed, store).entries()) {
-    if (i === REOPEN_AFTER && store.close && errors.length === 0) {
+  let lastNumber = Infinity;
+  const attempt = async (write: Write): Promise<void> => {
+    try {
+      await apply(store, write);
+      promise(write.number);
+    } catch (error) {
+      promise(-write.number);
+      errors.push(error);
+      lastNumber = write.number + WRITES_AFTER_ERROR;
+    }
+  };
+  for (const round of roundsOf(seed, store, writes)) {
+    const { number } = round[0]!;
+    if (errors.length >= ERRORS_MAX || number > lastNumber) break;
+    if (number === REOPEN_AFTER + 1 && store.close && errors.length === 0) {
       await store.close();
       store = await open();
     }
-    const change = write[0]!;
-    try {
-      if (write.length > 1) await store.batch!([...write]);
-      else await (change.type === 'put' ? store.put(change.key, change.value) : store.del!(change.key));
-      promise(true);
-    } catch (error) {
-      promise(false);
-      if (errors.push(error) === ERRORS_MAX) break;
+    const running: Promise<void>[] = [];
+    for (const write of round) {
+      if (!isConcurrent) await Promise.all(running);
+      else if (running.length === WRITERS - 1) await Promise.race([Promise.all(running), delay(STAGGER_MS)]);
+      running.push(attempt(write));
     }
+    await Promise.all(running);
   }
   await rest();
   if (errors.length > 0) throw errors[0];
   await store.close?.();
-}
-
-/**
- * @param owed how many of the outcomes had taken effect at the crash
- * @param isOrdered false if each key may have a prefix of its own
- * @throws WrongContent
- */
-export async function checkKeys(
-  open: Open,
-  [seed = 0, ...outcomes]: Outcomes,
-  owed: number,
-  isOrdered: boolean,
-): Promise<void> {
-  let store = await open();
-  const found = await contentOf(store, KEYS);
-  const writes = writesOf(seed, store);
-  const due = outcomes.slice(0, Math.max(0, owed - 1)).lastIndexOf(true) + 1;
-  const prefixes = prefixesOf(writes, outcomes);
-  for (const keys of isOrdered ? [KEYS] : KEYS.map((key) => [key])) {
-    const distance = ({ content }: Prefix): number => keys.filter((key) => content.get(key) !== found.get(key)).length;
-    const nearest = prefixes.filter(({ length }) => length >= due).sort((a, b) => distance(a) - distance(b))[0]!;
-    if (distance(nearest) === 0) continue;
-    const older = prefixes.findLast((prefix) => distance(prefix) === 0);
-    const headline = older
-      ? `write ${due} was acknowledged and is lost`
-      : `no prefix of the writes leaves this content; the nearest ends with write ${nearest.length}`;
-    throw new WrongContent(`${headline}: ${differences(keys, found, nearest.content)}`);
-  }
-  // A recovery that appends behind a torn write shows only at the next opening.
-  const probe = identifiedValue(PROBE, process.pid);
-  await store.put(PROBE, `${probe}`);
-  if (!store.close) return;
-  await store.close();
-  store = await open();
-  const keys = [...KEYS, PROBE];
-  const changed = differences(keys, await contentOf(store, keys), new Map(found).set(PROBE, identityOf(probe)));
-  if (changed) throw new WrongContent(`after the recovery, a write and a clean restart, ${changed}`);
-  await store.close!();
-}
-
-interface Prefix {
-  readonly length: number;
-  readonly content: Content;
-}
-
-function prefixesOf(writes: readonly Write[], outcomes: readonly boolean[]): Prefix[] {
-  let contents: Content[] = [new Map()];
-  const prefixes = [{ length: 0, content: contents[0]! }];
-  for (const [i, write] of writes.slice(0, outcomes.length + 1).entries()) {
-    const entries = write.map(
-      (one) => [one.key, one.type === 'put' ? identityOf(Buffer.from(one.value)) : undefined] as const,
-    );
-    const applied = contents.map((content) => new Map([...content, ...entries]));
-    contents = outcomes[i] === false ? [...contents, ...applied] : applied;
-    prefixes.push(...contents.map((content) => ({ length: i + 1, content })));
-  }
-  return prefixes;
-}
-
-async function contentOf(store: KeyValueStore, keys: readonly string[]): Promise<Content> {
-  const content = new Map<string, string>();
-  for (const key of keys) {
-    const value = await store.get(key);
-    if (value === undefined || value === null) continue;
-    content.set(key, identityOf(value instanceof Uint8Array ? Buffer.from(value) : Buffer.from(String(value))));
-  }
-  return content;
-}
-
-function differences(keys: readonly string[], found: Content, expected: Content): string {
-  const nameOf = (key: string, content: Content): string => {
-    const identity = content.get(key);
-    if (identity === undefined) return 'no value';
-    if (identity.startsWith(`${key}@`))
-      return `the value of write ${Number.parseInt(identity.slice(key.length + 1), 10)}`;
-    return identity.includes(' ') ? 'a damaged value' : `the value ${identity}`;
-  };
-  const [key, ...more] = keys.filter((key) => found.get(key) !== expected.get(key));
-  if (key === undefined) return '';
-  const others = more.length > 0 ? `; also wrong: ${more.join(', ')}` : '';
-  return `${key} has ${nameOf(key, found)} instead of ${nameOf(key, expected)}${others}`;
 }

@@ -1,12 +1,17 @@
 /**
- * The process that runs one function of a store's module. It reads its `StoreTask` from standard input. To descriptor 3 a workload
- * writes each promise as a line of JSON, and a check that fails writes why.
+ * The process that runs one function of a store's module. It reads its `StoreTask` from standard input. Each promise goes to
+ * descriptor 3 as a line of JSON, and a check that finds the wrong data says so on descriptor 4.
  */
 import { readFileSync, writeSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import { checkKeys, type Outcomes, WrongContent, writeKeys } from './key-value.js';
+import { framesOf, markCalls } from './call-marks.js';
+import { checkKeys, type KeyValuePromise, WrongContent } from './key-value-check.js';
+import { type KeyValueLoad, writeKeys } from './key-value.js';
+import { openPiped } from './piped-store.js';
 import type { KeyValueStore, KeyValueTarget, StoreContext, WorkloadTarget } from './store-target.js';
+
+const MESSAGE_LINES_MAX = 10;
 
 export type StoreRole = 'prepare' | 'workload' | 'check';
 
@@ -16,18 +21,25 @@ export interface StoreTask extends StoreContext {
   readonly seed: number;
   /** How long the process lives on after the workload, for a store that flushes in the background. */
   readonly idleMs: number;
-  /** All promises of the workload, and how many of them had taken effect at the crash. */
-  readonly lines: readonly string[];
-  readonly owed: number;
+  readonly load: KeyValueLoad;
+  readonly isTraced: boolean;
+  /** All promises so far, and those of them that had taken effect at the crash. */
+  readonly made: readonly unknown[];
+  readonly owed: readonly unknown[];
 }
 
-const { file, role, data, setting, seed, idleMs, lines, owed }: StoreTask = JSON.parse(readFileSync(0, 'utf8'));
-const target: Partial<KeyValueTarget & WorkloadTarget> = (await import(pathToFileURL(file).href)).default;
-const values = lines.map((line): unknown => JSON.parse(line));
+type StoreModule = Partial<WorkloadTarget> & { readonly open?: KeyValueTarget['open'] | readonly string[] };
+
+const { file, role, data, setting, seed, idleMs, load, isTraced, made, owed }: StoreTask = JSON.parse(
+  readFileSync(0, 'utf8'),
+);
+const target: StoreModule = (await import(pathToFileURL(file).href)).default;
 const promise = (value: unknown): void => void writeSync(3, `${JSON.stringify(value) ?? null}\n`);
+if (isTraced) markCalls();
 
 async function open(): Promise<KeyValueStore> {
-  const store = await target.open!({ data, setting });
+  if (typeof target.open !== 'function') return openPiped([...target.open!, data, setting]);
+  const store = await target.open({ data, setting });
   if (typeof store?.get === 'function' && typeof store.put === 'function') return store;
   throw new TypeError('open() must return an object with the functions get and put');
 }
@@ -35,19 +47,25 @@ async function open(): Promise<KeyValueStore> {
 async function run(): Promise<void> {
   const own = target[role];
   if (typeof own === 'function') {
-    const result = await own({ data, setting, promise, promised: values.slice(0, owed) });
+    const result = await own({ data, setting, promise: role === 'workload' ? promise : () => {}, promised: owed });
     if (role === 'check' && result === false) throw new Error('check() returned false');
     await delay(idleMs);
-  } else if (role === 'workload') await writeKeys(open, seed, promise, () => delay(idleMs));
-  else await checkKeys(open, values as unknown as Outcomes, owed, target.settings?.[setting]?.ordered ?? true);
+  } else if (role === 'workload') await writeKeys(open, { ...load, seed }, promise, () => delay(idleMs));
+  else {
+    const isOrdered = target.settings?.[setting]?.ordered ?? true;
+    await checkKeys(open, { made: made as KeyValuePromise[], owed: owed as KeyValuePromise[], isOrdered }, promise);
+  }
 }
 
 try {
   await run();
   process.exit(0);
 } catch (error) {
-  if (error instanceof WrongContent) writeSync(3, error.message);
-  else if (role === 'check' && target.check) writeSync(3, `the check fails: ${error}`);
-  else writeSync(2, `${error}${error instanceof Error && error.cause ? `: ${error.cause}` : ''}\n`);
+  const { stack, cause }: Partial<Error> = error instanceof Error ? error : {};
+  const message = `${error}${cause ? `: ${cause}` : ''}`.trim().split('\n').slice(0, MESSAGE_LINES_MAX).join('\n');
+  const text = [message, ...framesOf(stack)].join('\n    at ');
+  if (error instanceof WrongContent) writeSync(4, error.message);
+  else if (role === 'check' && target.check) writeSync(4, `the check fails: ${text}`);
+  else writeSync(2, `${text}\n`);
   process.exit(1);
 }

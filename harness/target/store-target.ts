@@ -31,7 +31,10 @@ export type KeyValueChange =
   | { readonly type: 'put'; readonly key: string; readonly value: string }
   | { readonly type: 'del'; readonly key: string };
 
-/** An open key-value store. Each method may return a promise. A change is acknowledged when its method has finished. */
+/**
+ * An open key-value store. Each method may return a promise. A change is acknowledged when its method has finished. Up to three changes
+ * of different keys run concurrently.
+ */
 export interface KeyValueStore {
   /** Returns the value as a string or a Buffer; undefined or null if there is none. */
   get(key: string): unknown;

@@ -17,9 +17,13 @@ export class Findings {
     return this.all.some((finding) => finding.name === name);
   }
 
+  accepts(name: string): boolean {
+    return this.#accept.some((accepted) => covers(accepted, name));
+  }
+
   /** Keeps the first finding of each name. A failure of the tool cannot be accepted. */
   add(name: string, { kind, message }: Failure): void {
-    const isAccepted = kind !== 'tool' && this.#accept.some((accepted) => covers(accepted, name));
+    const isAccepted = kind !== 'tool' && this.accepts(name);
     if (!this.has(name)) this.all.push({ name, kind, message, isAccepted });
   }
 

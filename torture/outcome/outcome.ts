@@ -12,7 +12,7 @@ export type TargetStage = 'hold-fsync' | 'fail-fsync' | 'fail-write' | 'crash-st
 
 /** A way in which a target broke a promise. */
 export interface TargetFinding {
-  /** The fault, the symptom and, for a crash state, the lost operation, joined by colons. */
+  /** The fault, the symptom and, for a crash state, the lost operation and its call site, joined by colons. */
   readonly name: string;
   readonly kind: FailureKind;
   readonly message: string;

@@ -36,10 +36,8 @@ export function writeTimeline(folder: string, story: TimelineStory, outcome: obj
   writeFileSync(join(folder, 'timeline.json'), JSON.stringify({ ...about(), ...outcome, timeline }));
 }
 
-function timelinePage({ title, isFailed, text }: TimelineStory, data: TimelineData): string {
-  const nodes = Object.keys(data.answered).map(Number);
-  const hasLogs = Object.keys(data.logs).length > 0;
-  const legend = nodes.map((node) => `<span><i style="background:${colourOf(node)}"></i>node ${node}</span>`).join('');
+/** A page that opens with the story. */
+export function framedPage({ title, isFailed, text }: TimelineStory, body: string): string {
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -51,13 +49,23 @@ function timelinePage({ title, isFailed, text }: TimelineStory, data: TimelineDa
 <body>
 <h1>${escapeHtml(title)}</h1>
 <pre class="status${isFailed ? ' bad' : ' good'}">${escapeHtml(text)}</pre>
-<p class="legend">${hasLogs ? legend : ''}<span><i class="bad"></i>a fault</span></p>
-${drawing(data, nodes)}
-<p class="note">${hasLogs ? LOGS_NOTE : ''}
-Per node: green while it responded. Hover for details.</p>
+${body}
 </body>
 </html>
 `;
+}
+
+function timelinePage(story: TimelineStory, data: TimelineData): string {
+  const nodes = Object.keys(data.answered).map(Number);
+  const hasLogs = Object.keys(data.logs).length > 0;
+  const legend = nodes.map((node) => `<span><i style="background:${colourOf(node)}"></i>node ${node}</span>`).join('');
+  return framedPage(
+    story,
+    `<p class="legend">${hasLogs ? legend : ''}<span><i class="bad"></i>a fault</span></p>
+${drawing(data, nodes)}
+<p class="note">${hasLogs ? LOGS_NOTE : ''}
+Per node: green while it responded. Hover for details.</p>`,
+  );
 }
 
 function drawing(data: TimelineData, nodes: readonly number[]): string {

@@ -5,9 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { signalProcess } from '../../harness/process-family.js';
 import { CALL_MS, TargetCluster } from '../../harness/target/target-cluster.js';
-import type { Image } from '../images/image-kinds.js';
 import { RunError } from '../outcome/outcome.js';
-import { readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
+import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
 import type { TracedDisk } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
@@ -87,6 +86,7 @@ export class BrokerSubject implements Subject {
       const paths = injection?.paths?.map((path) => join(root, path));
       return new Tracer(place, injection ? { ...injection, paths } : script.holds?.[i], this.#needsData);
     });
+    const running = script.scene?.majority ?? this.cluster.nodeIds;
     let readyMs = Infinity;
     let error: RunError | undefined;
     this.#start(scene, tracers);
@@ -94,14 +94,14 @@ export class BrokerSubject implements Subject {
       const hasFailed = (): boolean =>
         injection !== undefined && injection.holdMs === undefined && tracers.some(({ hits }) => hits > 0);
       const patienceMs = this.plan.patienceMs * (this.#hasStarted ? TRACED_PATIENCE : 1);
-      await this.#clients.of(this.cluster.nodeIds, patienceMs).ready(ledger, hasFailed);
+      await this.#clients.of(running, patienceMs).ready(ledger, hasFailed);
       this.#hasStarted = true;
       if (hasFailed()) throw new RunError('liveness', 'a call failed during the start');
       readyMs = Date.now();
       const atStart = tracers.map(({ hits }) => hits);
       const isHit = (): boolean => injection?.when === undefined || tracers.every(({ hits }, i) => hits > atStart[i]!);
-      let enough = ledger.entries.size + HIT_SENDS_MAX;
-      await this.#clients.load(ledger, recordBytesMin, () => {
+      let enough = ledger.entries.size + (script.sendsMax ?? HIT_SENDS_MAX);
+      await this.#clients.of(running).load(ledger, recordBytesMin, () => {
         if (isHit()) enough = Math.min(enough, ledger.entries.size + records);
         const isRefusing = hasFailed() && Date.now() - ledger.lastAcknowledgedMs > REFUSAL_MS;
         return ledger.entries.size >= enough || isRefusing;
@@ -117,11 +117,11 @@ export class BrokerSubject implements Subject {
     await this.#killTraced();
     const disks: TracedDisk[] = [];
     for (const [i, tracer] of tracers.entries())
-      disks.push((await tracer.finish(script.disks?.[i] ?? scene.images[i] ?? new Map())).disk);
+      disks.push(await tracer.finish(script.disks?.[i] ?? scene.images[i] ?? new Map()));
     const whyIncomplete = this.#whyNoImage ?? disks.map((disk) => disk.whyIncomplete).find(Boolean);
     this.#needsData ??= whyIncomplete === undefined;
     const hits = tracers.reduce((sum, { hits }) => sum + hits, 0);
-    return { disks, ledger, readyMs, endMs, error, whyIncomplete, hits };
+    return { script, disks, ledger, readyMs, endMs, error, whyIncomplete, hits };
   }
 
   async check(scene: Scene): Promise<Symptom | undefined> {
@@ -130,11 +130,17 @@ export class BrokerSubject implements Subject {
     this.#clients.continueAfter(ledger);
     this.#start(scene);
     try {
-      if (majority) await this.#joinAfter(majority, ledger);
-      const all = await this.#readAll(scene, ledger);
+      if (majority) await this.#joinAfter(majority, scene.damaged, ledger);
+      // What the majority has just acknowledged must survive the return of the others.
+      const owed = [
+        ...debt.owed,
+        ...ledger.acknowledged.map(([identity, { offset }]) => ({ identity, offset, was: 'acknowledged' })),
+      ];
+      const all = await this.#readAll({ ...scene, debt: { ...debt, owed } }, ledger);
       const sent = [...ledger.entries.keys()];
       return (
-        all.map((served) => symptomOf(served, { ...debt, sent }, this.plan.promises)).find(Boolean) ?? divergenceOf(all)
+        all.map((served) => symptomOf(served, { ...debt, sent, owed }, this.plan.promises)).find(Boolean) ??
+        divergenceOf(all)
       );
     } catch (error) {
       if (!(error instanceof RunError)) throw error;
@@ -145,12 +151,16 @@ export class BrokerSubject implements Subject {
   }
 
   /** Starts the other nodes once the majority has accepted records, and so has settled on a log. */
-  async #joinAfter(majority: readonly number[], ledger: Ledger): Promise<void> {
+  async #joinAfter(majority: readonly number[], damaged: number | undefined, ledger: Ledger): Promise<void> {
     try {
-      await this.#clients.of(majority).ready(ledger, () => false);
+      await this.#clients
+        .of(majority, damaged === undefined ? this.plan.patienceMs : CALL_MS)
+        .ready(ledger, () => false);
     } catch (error) {
-      if (!(error instanceof RunError) || error.kind !== 'liveness') throw error;
-      this.whyNoMajority = error.message;
+      if (!(error instanceof RunError)) throw error;
+      // A majority that depends on a damaged node does well to refuse.
+      if (damaged === undefined && error.kind !== 'liveness') throw error;
+      if (damaged === undefined) this.whyNoMajority = error.message;
     }
     this.cluster.start(this.cluster.nodeIds.filter((id) => !majority.includes(id)));
   }

@@ -1,10 +1,9 @@
-/** Reduces a failing crash state to the losses that it needs, and describes them. */
+/** Reduces a failing crash state to the losses that it needs, and names them. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Change } from '../trace/traced-disk.js';
-import { type CrashState, isPossibleOnExt4, type Loss, undoneBy } from './crash-state.js';
-import type { Recording } from './subject.js';
+import { type CrashState, isMetadata, type Loss, lossesOf, undoneBy } from './crash-state.js';
+import { isPossibleOnExt4 } from './ext4.js';
+import { labelOf } from './sites.js';
 
-const LINES_MAX = 5;
 /** The most smaller states that are considered, including those that ext4 cannot leave. */
 const CANDIDATES_MAX = 500;
 
@@ -31,9 +30,16 @@ export async function shrink(
     losses = fewer;
     return true;
   };
-  for (let size = losses.length; size > 0; size >>= 1) {
-    for (let at = 0; at < losses.length && mayGoOn(); ) if (!(await adopt(losses.toSpliced(at, size)))) at += size;
-  }
+  const dropLosses = async (): Promise<void> => {
+    for (let size = losses.length; size > 0; size >>= 1) {
+      for (let at = 0; at < losses.length && mayGoOn(); ) if (!(await adopt(losses.toSpliced(at, size)))) at += size;
+    }
+  };
+  // A tear is only the cause if the loss of the whole write does no harm.
+  const isTorn = losses.some(({ range }) => range) && losses.every(({ from }) => from.failedMs > cutMs);
+  if (isTorn && mayGoOn()) await adopt(lossesOf(losses.map(({ from }) => from)));
+  await dropLosses();
+  const needed = losses;
   for (const [i, loss] of losses.entries()) {
     const undone = loss.range ? [] : undoneBy(loss, cutMs);
     for (let [failing, passing] = [0, undone.length]; failing + 1 < passing && mayGoOn(); ) {
@@ -42,44 +48,19 @@ export async function shrink(
       else passing = middle;
     }
   }
+  // ext4 can keep more writes once its journal has lost less.
+  if (isOnExt4 && losses !== needed && losses.length > 1) await dropLosses();
   return { cutMs, losses, isSmallest };
 }
 
 /** Names a loss by its operation and file, without the sizes, positions and numbers that differ between runs. */
-export function causeOf({ from, range }: Loss): string {
-  const path = from.text
-    .replace(/ to \d+ bytes$/, '')
-    .split(/ (?:of|to|for) /)
-    .at(-1)!;
-  const file = path.replace(/[\da-f]*\d[\da-f]*/gi, 'N').replace(/[^\w./-]+/g, '_');
-  return `${range ? 'torn-' : ''}${from.text.split(' ')[0]}-${file}`;
-}
+export const causeOf = ({ from, range }: Loss): string => `${range ? 'torn-' : ''}${labelOf(from)}`;
 
-/** The lines of a report that say where the power was cut, and what that undid. */
-export function describeState({ disks }: Recording, { cutMs, losses }: CrashState): string[] {
-  const nameOf = ({ text, disk }: Change): string => `the ${text}${disks.length > 1 ? ` on node ${disk.node}` : ''}`;
-  const [last] = disks
-    .flatMap(({ changes }) => changes.findLast(({ atMs }) => atMs <= cutMs) ?? [])
-    .sort((a, b) => b.atMs - a.atMs);
-  const lines = losses.slice(0, LINES_MAX).map((loss) => {
-    const { from, range } = loss;
-    const part = range
-      ? `bytes ${range[0]} ${range[1] === Infinity ? 'and later' : `to ${range[1] - 1}`} of the file, torn from `
-      : '';
-    const later = undoneBy(loss, cutMs).length - 1;
-    return `lost     ${part}${nameOf(from)}${later > 0 ? ` (and ${later} after it)` : ''}: ${whyExposed(from, cutMs)}`;
-  });
-  if (losses.length > LINES_MAX) lines.push(`         and ${losses.length - LINES_MAX} more`);
-  if (disks.some(({ mapped }) => mapped.size > 0) && losses.length === 0) {
-    lines.push('lost     at most the latest stores through mmap: no sync of their file had returned since');
-  } else if (losses.length === 0) lines.push('lost     no write: a kill at this moment has the same effect');
-  return [`cut      ${last ? `after ${nameOf(last)}` : 'before any write'}`, ...lines];
-}
-
-function whyExposed({ disk, data, failedMs, durableMs }: Change, cutMs: number): string {
-  if (failedMs <= cutMs) return 'its fsync had failed';
-  const sync = `fsync of the ${data ? 'file' : 'directory'}`;
-  const hasBegun =
-    durableMs < Infinity && disk.syncs.some(({ call }) => call.endMs === durableMs && call.beginMs <= cutMs);
-  return hasBegun ? `the ${sync} had not returned` : `no ${sync} had begun since`;
+/** The losses of a state, without the writes that ext4 only takes along because its journal has lost something earlier. */
+export function rootLosses(state: CrashState): Loss[] {
+  const { cutMs, losses } = state;
+  const isOnExt4 = isPossibleOnExt4(state);
+  const isImplied = (loss: Loss, i: number): boolean =>
+    isOnExt4 && !isMetadata(loss.from) && !isPossibleOnExt4({ cutMs, losses: losses.toSpliced(i, 1) });
+  return losses.filter((loss, i) => !isImplied(loss, i));
 }

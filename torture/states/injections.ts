@@ -1,15 +1,18 @@
 /** The stages that have strace hold a system call, or make it fail. */
 import { PAGE_BYTES } from '../images/disk-model.js';
 import type { TargetStage } from '../outcome/outcome.js';
-import type { Injection } from '../trace/strace.js';
+import { isShortWrite, limitFor } from '../trace/short-write.js';
+import { type Injection, SYNC_CALLS } from '../trace/strace.js';
 import type { SystemCall } from '../trace/system-calls.js';
-import type { Sync } from '../trace/traced-disk.js';
+import type { Change, Sync, TracedDisk } from '../trace/traced-disk.js';
 import { droppedPages, seenFrom, worstOnExt4 } from './choice.js';
 import { graceOf } from './ledger.js';
+import { type SiteError, sitesFor, strikeEachSite, type Traced } from './site-errors.js';
+import { siteOf } from './sites.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import type { Recording, Scene } from './subject.js';
 import { type Busiest, busiestCall, busiestSync, earlyAcknowledgements, syncsOf } from './syncs.js';
-import { sceneOf } from './trials.js';
+import { sceneOf, type Trial } from './trials.js';
 
 const LONG_HOLD_MS = 2500;
 /** After the first, every so many calls of a thread fail. A prime reaches each step of a commit that takes several. */
@@ -21,6 +24,8 @@ const FAILING_WRITES = {
   some: { which: `every ${FAILURE_STEP}th`, step: `+${FAILURE_STEP}` },
   all: { which: 'every', step: '+1' },
 };
+/** A broker's load ends soon after an error at one site, or once it has clearly missed the site. */
+const SITE_LOAD = { records: 10, sendsMax: 200 };
 const PATHS_MAX = 1000;
 
 export async function holdSyncs(run: StagesRun, first: Recording): Promise<void> {
@@ -28,11 +33,80 @@ export async function holdSyncs(run: StagesRun, first: Recording): Promise<void>
   await injectSyncs(run, 'hold-fsync', first, `is held for ${LONG_HOLD_MS / 1000} s`, { holdMs: LONG_HOLD_MS });
 }
 
-export function failSyncs(run: StagesRun, first: Recording): Promise<void> {
-  return injectSyncs(run, 'fail-fsync', first, 'fails with EIO', {});
+export async function failSyncs(run: StagesRun, first: Recording): Promise<void> {
+  await injectSyncs(run, 'fail-fsync', first, 'fails with EIO', {});
+  await strikeEachSite(run, first, {
+    effect: 'failed',
+    candidates: ({ syncs }) => syncs.filter(({ call, inode }) => inode && SYNC_CALLS.includes(call.name)),
+    counted: ({ calls }, { call }) => calls.filter(({ name }) => name === call.name),
+    async strike({ call }, nth) {
+      const fault = `fail-fsync: one ${call.name} fails with EIO`;
+      const recording = await run.record(fault, { ...SITE_LOAD, injection: { calls: [call.name], when: `${nth}` } });
+      // An error while the store is being created breaks no promise.
+      if (syncsOf(recording).some(({ call }) => /INJECTED/.test(call.resultText) && !hasStarted(recording, call)))
+        return;
+      if (!(await checkSyncHits(run, 'fail-fsync', recording, fault)) || recording.whyIncomplete !== undefined) return;
+      // The handling of the error may itself have deleted something. An image of a mapped file can lack what a kill keeps.
+      if (recording.disks.every(({ mapped }) => mapped.size === 0))
+        await run.trials.run(restartAfter(recording, fault));
+    },
+  });
 }
 
-/** Fails some writes to the data files, and then all from one on. The program is killed, and restarted on what it left. */
+const hasStarted = ({ readyMs, ledger }: Recording, { endMs }: SystemCall): boolean =>
+  endMs > readyMs && ledger.acknowledged.length > 1;
+
+function restartAfter(recording: Recording, fault: string): Trial {
+  return { fault: `${fault}, then a restart`, recording, state: { cutMs: recording.endMs, losses: [] }, isKill: true };
+}
+
+/** An error of one write: it fails, or stores only the bytes that fit. */
+function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
+  const isShort = effect === 'shortened';
+  const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
+  // The limit that shortens a write holds for all files, and must not reach the one that takes a store's promises.
+  const promisesBytes = first.isStore ? Buffer.byteLength([...first.ledger.entries.keys()].join()) : 0;
+  const canBeShort = ({ data, isAppend }: Change): boolean =>
+    data?.do === 'write' &&
+    isAppend! &&
+    promisesBytes < limitFor(data.position) &&
+    limitFor(data.position) < data.position + data.length;
+  const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
+    writes.filter((one) => one.path === path && one.call.name === call.name).map(({ call }) => call);
+  return {
+    effect,
+    counted,
+    candidates({ changes, writes }) {
+      const calls = new Set(writes.map(({ call }) => call));
+      return changes.filter((one): one is Change & Traced => calls.has(one.call!) && (!isShort || canBeShort(one)));
+    },
+    async strike(operation, nth) {
+      const { name } = operation.call;
+      const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', isShort, when: `${nth}` } as const;
+      const recording = await run.record(fault, { ...SITE_LOAD, injection, idleMs });
+      if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
+      // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
+      const hits = first.disks.flatMap((disk, i) => {
+        const calls = recording.disks[i]!.calls.filter((call) => call.name === name);
+        const index = calls.findIndex((call) => (isShort ? isShortWrite(call) : /INJECTED/.test(call.resultText)));
+        if (index >= 0 && first.isStore && (counted(disk, operation)[index]?.beginMs ?? Infinity) < first.readyMs)
+          return [];
+        const same = counted(disk, operation)[index];
+        return index < 0 ? [] : [same && disk.changes.find(({ call }) => call === same)];
+      });
+      if (hits.length === 0) return;
+      const writes = hits.filter((write) => write !== undefined);
+      for (const write of writes) run.trials.sites.strike(effect, siteOf(write.disk, write));
+      run.count(`${effect} writes`, hits.length);
+      await run.trials.run({
+        ...restartAfter(recording, fault),
+        error: writes[0] && { recording: first, write: writes[0] },
+      });
+    },
+  };
+}
+
+/** Fails the writes of each site, some of all writes, and then all from one on. The program is killed, and restarted on what it left. */
 export async function failWrites(run: StagesRun, first: Recording): Promise<void> {
   const { disks, readyMs, isStore } = first;
   const writes = disks.flatMap((disk) => disk.writes);
@@ -49,6 +123,14 @@ export async function failWrites(run: StagesRun, first: Recording): Promise<void
   // A setting that acknowledges before the write can keep its promise only with space and time for another attempt.
   const isBuffered = graceOf(run.subject.plan).kill > 0;
   const idleMs = (isBuffered ? 2 : 1) * run.idleMs();
+  const errors = isBuffered
+    ? [writeError(run, first, 'failed', idleMs)]
+    : [writeError(run, first, 'failed', 0), writeError(run, first, 'shortened', 0)];
+  for (const error of errors) {
+    // A broker with a weak setting must not start anew (`writeAttempts`), and on other data its calls have other numbers.
+    if (isStore || idleMs === 0) await strikeEachSite(run, first, error);
+    else sitesFor(run, first, error);
+  }
   const { one, some, all } = FAILING_WRITES;
   for (const { which, step } of isBuffered ? [one] : idleMs > 0 ? [some] : [some, all]) {
     const fault = `fail-write: ${which} write fails with ENOSPC`;
@@ -67,12 +149,7 @@ export async function failWrites(run: StagesRun, first: Recording): Promise<void
       return injectSyncs(run, 'fail-write', first, 'fails with ENOSPC', { error: 'ENOSPC' });
     }
     run.count('failed writes', recording.hits);
-    await run.trials.run({
-      fault: `${fault}, then a restart`,
-      recording,
-      state: { cutMs: recording.endMs, losses: [] },
-      isKill: true,
-    });
+    await run.trials.run(restartAfter(recording, fault));
   }
 }
 
@@ -112,16 +189,34 @@ async function injectSyncs(
     const injection = { calls: [busiest.name], ...effect, when: isHold ? `${nth}` : `${nth}+${FAILURE_STEP}` };
     const recording = await run.record(fault, { ...(isHold ? { records: 1 } : FAILING_LOAD), injection });
     if (recording.error) cause = `: ${recording.error.message}`;
-    const hits = syncsOf(recording).filter(({ call }) => /DELAYED|INJECTED/.test(call.resultText));
-    if (!hits.some(({ call }) => first.isStore || call.endMs > recording.readyMs)) continue;
-    run.count(isHold ? 'held fsyncs' : 'failed fsyncs', hits.length);
-    // A process that exits has done all that it can about a failed sync. A workload that carries on has not.
-    const cutMs = Math.min(recording.endMs, ...(first.isStore ? [] : hits.map(({ process }) => process.endMs)));
-    await checkEarly(run, stage, recording, fault, cutMs);
-    if (!isHold) await cutAfterErrors(run, stage, recording, fault, hits, cutMs);
-    return;
+    if (await checkSyncHits(run, stage, recording, fault)) return;
   }
   run.report.inconclusive.push({ fault: stage, reason: `no ${busiest.name} was hit under load${cause}` });
+}
+
+/** Checks what the program did about the syncs that were held or failed. @returns whether there were any under load */
+async function checkSyncHits(
+  run: StagesRun,
+  stage: TargetStage,
+  recording: Recording,
+  fault: string,
+): Promise<boolean> {
+  const { disks, isStore, readyMs, endMs } = recording;
+  const hits = syncsOf(recording).filter(({ call }) => /DELAYED|INJECTED/.test(call.resultText));
+  if (!hits.some(({ call }) => isStore || call.endMs > readyMs)) return false;
+  const isHold = stage === 'hold-fsync';
+  run.count(isHold ? 'held fsyncs' : 'failed fsyncs', hits.length);
+  // A process that exits has done all that it can about a failed sync. A workload that carries on has not.
+  const cutMs = Math.min(endMs, ...(isStore ? [] : hits.map(({ process }) => process.endMs)));
+  await checkEarly(run, stage, recording, fault, cutMs);
+  if (isHold) return true;
+  await cutAfterErrors(run, stage, recording, fault, hits, cutMs);
+  for (const disk of disks) {
+    // Only a node's first error counts: the program may have given up by the second.
+    const hit = disk.syncs.find((sync) => hits.includes(sync));
+    if (hit) run.trials.sites.strike('failed', siteOf(disk, hit));
+  }
+  return true;
 }
 
 /** Cuts the power as soon as the program has carried on after a failed sync. Later, a checkpoint might hide the dropped pages. */

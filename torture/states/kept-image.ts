@@ -4,13 +4,15 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { Cleanup } from '../../harness/cleanup.js';
 import { VarveError } from '../../src/errors.js';
-import { shellWord } from '../../src/input/terminal-text.js';
+import { printableLines, shellWord } from '../../src/input/terminal-text.js';
 import { readTextFile } from '../../src/input/text-file.js';
 import type { Failure } from '../outcome/blame.js';
 import { readImage, writeImage } from '../trace/data-directory.js';
 import { whyNoReboot } from '../trace/reboot.js';
 import { BrokerSubject } from './broker-subject.js';
+import { stepsPage } from './steps-page.js';
 import { StoreSubject } from './store-subject.js';
+import { listSteps, type Step } from './story.js';
 import type { Scene, Subject, SubjectPlan } from './subject.js';
 
 /** image.json. Brokers store their addresses and paths, so a replay uses the same ports and the same temporary folder. */
@@ -20,13 +22,22 @@ interface Manifest extends Omit<Scene, 'images'> {
   readonly ports: number[][];
 }
 
-/** @returns the command that replays the image, or why it could not be saved, which does not change the verdict */
-export function keepImage(
-  path: string,
-  subject: Subject,
-  { images, ...rest }: Scene,
-  story: readonly string[],
-): string {
+/** What is known about a failing image. */
+export interface Evidence {
+  readonly scene: Scene;
+  readonly symptom: Failure;
+  readonly story: readonly string[];
+  /** The operations that led to the image, if they were traced. */
+  readonly steps?: readonly Step[];
+}
+
+/** @returns the lines of a report that say how to use the image, or why it could not be saved, which does not change the verdict */
+export function keepImage(path: string, subject: Subject, { scene, symptom, story, steps }: Evidence): string[] {
+  const { images, ...rest } = scene;
+  const { file, setting } = subject.plan;
+  const lines = [
+    `image    npx varve torture --target ${shellWord(file)} --setting ${setting} --image ${shellWord(path)}`,
+  ];
   const manifest: Manifest = { story, folder: basename(subject.folder), ports: subject.ports, ...rest };
   try {
     for (const [i, image] of images.entries()) {
@@ -34,11 +45,19 @@ export function keepImage(
       writeImage(join(path, `node-${i + 1}`), image);
     }
     writeFileSync(join(path, 'image.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
+    if (subject.keepCheck) lines.push(`debug    ${subject.keepCheck(path, scene)}`);
+    if (steps === undefined) return lines;
+    const page = {
+      title: `varve torture --target ${file}`,
+      isFailed: true,
+      text: [symptom.message, ...story].join('\n'),
+    };
+    writeFileSync(join(path, 'timeline.html'), stepsPage(page, steps));
+    writeFileSync(join(path, 'trace.txt'), `${printableLines(listSteps(steps, Infinity).join('\n'))}\n`);
+    return [...lines, `timeline ${join(path, 'timeline.html')}`];
   } catch (error) {
-    return `cannot be saved in ${path}: ${(error as Error).message}`;
+    return [`image    cannot be saved in ${path}: ${(error as Error).message}`];
   }
-  const { file, setting } = subject.plan;
-  return `npx varve torture --target ${shellWord(file)} --setting ${setting} --image ${shellWord(path)}`;
 }
 
 function load(path: string, nodes: number): Manifest & Scene {

@@ -43,6 +43,9 @@ export const NO_DEBT: Debt = { sent: [], owed: [], settled: [] };
 /** The time of a reply, rounded up: no reply may seem to precede the sync that it waited for. */
 export const replyMs = (): number => Date.now() + 1;
 
+/** The identity of a store's promise is its number and its line. */
+export const lineOf = (identity: string): string => identity.slice(identity.indexOf(' ') + 1);
+
 /** The records that are legible in these bytes. */
 export const identitiesIn = (bytes: Buffer): string[] => bytes.toString('latin1').match(/p\d+-\d+/g) ?? [];
 
@@ -102,7 +105,8 @@ export class Ledger {
 
   /** The time at which a store's next promise took effect. That promise is likely to rest on a write at `atMs`. */
   promisedAfter(atMs: number): number {
-    for (const entry of this.entries.values()) if (entry.acknowledgedMs > atMs) return this.#promisedMs(entry);
+    for (const entry of this.entries.values())
+      if (entry.sentMs > 0 && entry.acknowledgedMs > atMs) return this.#promisedMs(entry);
     return Infinity;
   }
 

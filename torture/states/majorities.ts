@@ -8,6 +8,7 @@ import type { TracedDisk } from '../trace/traced-disk.js';
 import type { BrokerSubject } from './broker-subject.js';
 import { worstOnExt4 } from './choice.js';
 import { identitiesIn } from './ledger.js';
+import { crashAfterRestart } from './restarts.js';
 import type { StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
 
@@ -16,6 +17,7 @@ const HOLD_MS = 150;
 const RECORDS = { slowMajority: 30, inTurns: 200 };
 /** All majorities of up to five nodes. */
 const MAJORITIES_MAX = 10;
+const RESTARTS_MAX = 3;
 
 function subsetsOf(ids: readonly number[], size: number): number[][] {
   if (size === 0) return [[]];
@@ -67,6 +69,7 @@ export async function majorities(run: StagesRun, first: Recording): Promise<void
       else run.count('restarted majorities', 1);
     }
   }
+  for (const majority of all.slice(0, RESTARTS_MAX)) await crashAfterRestart(run, first, majority, HOLD_MS);
 }
 
 /** The time of the acknowledgement or read that came earliest, compared with when the first of these nodes had its record on disk. */
@@ -83,7 +86,7 @@ function weakestMoment({ disks, ledger, endMs }: Recording, nodes: readonly numb
 function durabilityOf({ changes, syncs }: TracedDisk): (identity: string, sentMs: number) => number {
   const times = new Map<string, number>();
   for (const { data, durableMs } of changes) {
-    for (const identity of data?.do === 'write' ? identitiesIn(data.bytes!) : []) {
+    for (const identity of data?.do === 'write' && data.bytes ? identitiesIn(data.bytes) : []) {
       times.set(identity, Math.min(durableMs, times.get(identity) ?? Infinity));
     }
   }

@@ -2,9 +2,12 @@
 import { WINDOW_MS_MAX } from '../../harness/target/striker.js';
 import { withBreaks } from '../trace/breaks.js';
 import type { TracedDisk } from '../trace/traced-disk.js';
-import { chooseStates, lossesOf, pendingAt, unseenShare, worstOnExt4 } from './choice.js';
-import { isPossibleOnExt4 } from './crash-state.js';
+import { type Choice, chooseStates, unseenShare, worstOnExt4 } from './choice.js';
+import { lossesOf, pendingAt } from './crash-state.js';
+import { isPossibleOnExt4 } from './ext4.js';
 import { type Grace, graceOf, SLACK_MS } from './ledger.js';
+import { inTurns } from './lists.js';
+import { type Effect, type Site, siteOf } from './sites.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
 import { sceneOf, type Trial } from './trials.js';
@@ -30,11 +33,15 @@ export async function crashStates(run: StagesRun, recording: Recording): Promise
   const isIdleSafe = (await trials.run(idle)) === 'passed';
   const passed = await explorer.explore({ fault: 'crash-states: a power cut under load', recording }, readyMs, states);
   // Recovery has the most to do after a torn write, or in the middle of a rare operation.
-  const [torn, ...moreTorn] = (passed.get('torn') ?? []).slice(0, SAMPLES);
+  const [torn, ...moreTorn] = inTurns([passed.get('torn') ?? [], passed.get('zeros')?.slice(0, 1) ?? []]).slice(
+    0,
+    SAMPLES,
+  );
   for (const after of [torn, ...moreTorn, passed.get('nothing')?.[0], isIdleSafe ? idle : undefined]) {
     const again = after && (await recover(run, after));
     if (again && !moreTorn.includes(after)) await explorer.explore(again, 0, states * RECOVERY_SHARE);
   }
+  await exploreKills(run, explorer, recording, torn);
   if (isMapped(recording))
     run.report.notTried.push('a power cut after a restart on the unsynced data that a kill has left');
   else for (const trial of (passed.get('unsynced') ?? []).slice(0, SAMPLES)) await recoverInCache(run, trial);
@@ -114,11 +121,39 @@ async function killStore(run: StagesRun, first: Recording): Promise<void> {
   }
 }
 
-/** Traces the recovery from a crash, and cuts the power after a few new records. */
+/** Kills the program under load and during its next start, if it owes more after a kill than any power cut has tested. */
+async function exploreKills(
+  run: StagesRun,
+  explorer: Explorer,
+  recording: Recording,
+  torn: Trial | undefined,
+): Promise<void> {
+  const grace = graceOf(run.subject.plan);
+  if (grace.kill === grace['power-cut']) return;
+  if (isMapped(recording))
+    return void run.report.notTried.push('a kill during a start, since the program maps its files');
+  const count = run.subject.plan.states * RECOVERY_SHARE;
+  const underLoad = { fault: 'crash-states: a kill under load', recording, isKill: true };
+  await explorer.explore(underLoad, recording.readyMs, count);
+  // A store's workload ends with a clean close, which would leave its recovery nothing to do.
+  const cutMs = grace.kill === 0 ? recording.ledger.lastAcknowledgedMs : recording.endMs;
+  const killed = { ...underLoad, state: { cutMs, losses: [] } };
+  const again = await recover(run, killed, {
+    fault: 'crash-states: a kill, and another during or after the recovery',
+    isKill: true,
+  });
+  if (again) await explorer.explore(again, 0, count);
+  if (torn)
+    await recover(run, torn, { fault: 'crash-states: a power cut, and a kill after the recovery', isKill: true });
+}
+
+/** Traces the recovery from a crash, and crashes again after a few new records. */
 async function recover(
   run: StagesRun,
   after: Trial,
-  fault = 'crash-states: a power cut, and another during or after the recovery',
+  second: Pick<Trial, 'fault' | 'isKill'> = {
+    fault: 'crash-states: a power cut, and another during or after the recovery',
+  },
   disks?: TracedDisk[],
 ): Promise<Omit<Trial, 'state'> | undefined> {
   const injection = isMapped(after.recording) ? run.hold : undefined;
@@ -139,9 +174,14 @@ async function recover(
   }
   if (whyIncomplete !== undefined)
     return void run.report.notTried.push(`a crash during one of the recoveries: ${whyIncomplete}`);
-  const trial = { fault, recording, after };
+  const trial = { ...second, recording, after };
   run.count('traced recoveries', 1);
-  await run.trials.run({ ...trial, state: worstOnExt4(recording, recording.endMs) });
+  // The close at the end of a store's check may repair what its recovery has left.
+  const beforeClose =
+    recording.isStore && recording.ledger.acknowledged.length > 0 ? [recording.ledger.lastAcknowledgedMs] : [];
+  for (const cutMs of [...beforeClose, recording.endMs]) {
+    await run.trials.run({ ...trial, state: second.isKill ? { cutMs, losses: [] } : worstOnExt4(recording, cutMs) });
+  }
   return trial;
 }
 
@@ -151,7 +191,12 @@ async function recoverInCache(run: StagesRun, trial: Trial): Promise<void> {
   const after = { ...trial, state: { cutMs, losses: [] } };
   const disks = trial.recording.disks.map((disk) => disk.killedAt(cutMs));
   const fault = 'crash-states: a kill, and a power cut after the recovery';
-  await recover(run, after, fault, disks);
+  await recover(run, after, { fault }, disks);
+}
+
+/** What a state does to which sites. Only the first lost change of a file counts, since the later ones are hidden behind it. */
+function effectsOf({ losses }: Choice): [Effect, Site][] {
+  return losses.map(({ from, range }) => [range ? 'torn' : 'lost', siteOf(from.disk, from)]);
 }
 
 class Explorer {
@@ -165,19 +210,30 @@ class Explorer {
     this.#run = run;
   }
 
-  /** Tries `count` states. @returns for each kind of state, those that passed and are possible on ext4 */
+  /**
+   * Tries `count` states, and then up to as many again for the sites that have not been lost or torn yet.
+   * @returns for each kind of state, those that passed and are possible on ext4
+   */
   async explore(base: Omit<Trial, 'state'>, fromMs: number, count: number): Promise<Map<string, Trial[]>> {
     const { trials, random, subject } = this.#run;
-    const states = await chooseStates(base.recording, fromMs, random);
+    const { sites } = trials;
+    const all = await chooseStates(base.recording, fromMs, random);
+    const states = base.isKill ? all.filter(({ losses }) => losses.length === 0) : all;
     const untried = new Set(states.map(({ group }) => group));
     const passed = new Map<string, Trial[]>();
     const enough = trials.count + count;
     for await (const state of withBreaks(states)) {
-      if (trials.count >= enough) break;
+      const effects = base.isBeyondPromises ? [] : effectsOf(state);
+      const isNew = effects.some((effect) => !sites.has(...effect));
+      if (trials.count >= enough && !isNew) continue;
       const isOnExt4 = isPossibleOnExt4(state);
+      const isWanted = isOnExt4 || !(base.isBeyondPromises || subject.plan.fileSystem === 'ext4');
+      if (isWanted) for (const effect of effects) sites.allow(...effect);
+      if (trials.count >= enough + count) continue;
       untried.delete(state.group);
-      const isRepeat = !state.isSuspect && this.#warned.has(state.kind);
-      if (!isOnExt4 && (isRepeat || base.isBeyondPromises || subject.plan.fileSystem === 'ext4')) continue;
+      const isRepeat = !isOnExt4 && !state.isSuspect && this.#warned.has(state.kind);
+      if (!isWanted || isRepeat) continue;
+      for (const effect of effects) sites.strike(...effect);
       const trial = { ...base, state };
       const result = await trials.run(trial);
       if (result !== 'passed' && base.isBeyondPromises) break;

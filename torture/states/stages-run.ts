@@ -4,6 +4,7 @@ import type { TargetStage } from '../outcome/outcome.js';
 import { SYNC_CALLS } from '../trace/strace.js';
 import { unseenShare } from './choice.js';
 import { graceOf, SLACK_MS } from './ledger.js';
+import type { SiteCoverage } from './sites.js';
 import { type Recording, recordInOrder, type Script, type Subject } from './subject.js';
 import type { Trials } from './trials.js';
 
@@ -26,6 +27,7 @@ export class StagesReport {
   readonly inconclusive: Reasons = [];
   readonly warnings: string[] = [];
   readonly notTried: string[] = [];
+  sites: SiteCoverage['counts'] = {};
 }
 
 export class StagesRun {
@@ -55,7 +57,9 @@ export class StagesRun {
     const idleMs = this.idleMs(this.subject.plan.patienceMs + SLACK_MS);
     for (let i = 0; ; i++) {
       this.hold.holdMs = HOLDS_MS[i]!;
-      const first = await this.record('the load', { records, injection: this.hold, idleMs });
+      const script = { records, injection: this.hold, idleMs };
+      let first = await this.record('the load', script);
+      while (i === 0 && (await this.subject.adapt?.(first, this.report))) first = await this.record('the load', script);
       if (i === HOLDS_MS.length - 1 || first.error || first.whyIncomplete || unseenShare(first) < 1 / 4) return first;
     }
   }

@@ -43,7 +43,11 @@ export const STAGES: Readonly<Record<TargetStage, Stage>> = {
     run: crashStates,
   },
   'fail-fsync': { about: 'fsyncs that fail with EIO', needsSync: true, run: failSyncs },
-  'fail-write': { about: 'writes that fail with ENOSPC, as on a full disk', needsImages: true, run: failWrites },
+  'fail-write': {
+    about: 'writes that fail or store only a part, as on a full disk',
+    needsImages: true,
+    run: failWrites,
+  },
   corrupt: {
     about: 'a damaged or lost file on one node; findings are warnings',
     needsImages: true,
@@ -85,6 +89,7 @@ export async function runStages(
     });
     run.count('crash states', trials.count);
     run.report.warnings.push(...trials.warnings.values());
+    run.report.sites = trials.sites.counts;
     return run.report;
   } finally {
     await cleanup.finish();

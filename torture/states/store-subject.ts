@@ -2,20 +2,25 @@
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
 import { marked, newMark, signalFamily, signalProcess } from '../../harness/process-family.js';
 import { logTail } from '../../harness/server-process.js';
 import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
 import { VarveError } from '../../src/errors.js';
-import type { Image } from '../images/image-kinds.js';
+import { shellWord } from '../../src/input/terminal-text.js';
 import { RunError } from '../outcome/outcome.js';
-import { readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
+import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
-import { pathOf, type SystemCall } from '../trace/system-calls.js';
+import { nativeStackOf } from '../trace/native-stacks.js';
+import { stacksCommand } from '../trace/strace.js';
+import { parseCalls, pathOf, type SystemCall } from '../trace/system-calls.js';
+import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
 import { quoted } from './clients.js';
-import { type Debt, graceOf, Ledger, NO_DEBT } from './ledger.js';
+import { writesUntilCompaction } from './compaction.js';
+import { type Debt, graceOf, Ledger, lineOf, NO_DEBT } from './ledger.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
 import type { Symptom } from './verdict.js';
 
@@ -24,10 +29,14 @@ export const PROMISES_MAX = 1000;
 const POLL_MS = 5;
 /** Slows a workload down, so that a kill comes soon after the chosen promise. */
 const PROMISE_HOLD_MS = 10;
+/** The key-value workload waits for a compaction for so many writes per crash state, and goes on for a few after it. */
+const COMPACTION = { writesPerState: 10, writesMax: 900, writesAfter: 15 };
 
 interface Job extends Pick<Script, 'idleMs' | 'killAfter'> {
   readonly scene?: Scene;
   readonly tracer?: Tracer;
+  /** The words before the command line. Default: the tracer's. */
+  readonly wrapper?: readonly string[];
   readonly hasErrors?: boolean;
 }
 
@@ -40,9 +49,10 @@ export class StoreSubject implements Subject {
   readonly #mark = newMark();
   readonly #root: string;
   readonly #cwd: string;
-  /** The file that gets a workload's promises, or the complaint of a check. */
+  /** The file that gets the promises. */
   readonly #said: string;
   #prepared: Image = new Map();
+  #load: KeyValueLoad = SHORTEST_LOAD;
 
   constructor(plan: SubjectPlan, folder: string, cleanup: Cleanup, seed: number) {
     this.plan = plan;
@@ -81,15 +91,16 @@ export class StoreSubject implements Subject {
     const hasErrors = injection !== undefined && injection.holdMs === undefined;
     const symptom = await this.#run(role, { ...script, scene, tracer, idleMs, hasErrors });
     const exitMs = Date.now() + 1;
-    const { disk, calls } = await tracer.finish(script.disks?.[0] ?? scene.images[0]!);
+    const disk = await tracer.finish(script.disks?.[0] ?? scene.images[0]!);
     const ledger = new Ledger(graceOf(this.plan), scene.debt);
-    if (role === 'workload') this.#enter(ledger, calls, beganMs, exitMs);
+    this.#enter(ledger, disk.calls, beganMs, exitMs);
     // Without `prepare`, the workload creates the store before its first promise. The key-value workload's first line is only its seed.
     const first = ledger.acknowledged[this.plan.store!.workload === undefined ? 1 : 0];
     const createdMs = this.#prepared.size > 0 ? undefined : first?.[1].acknowledgedMs;
     // Nothing syncs after a clean exit, so there is no need to wait until the last promise takes effect.
     const isClean = symptom === undefined && ledger.entries.size < (killAfter ?? PROMISES_MAX);
     return {
+      script,
       disks: [disk],
       ledger,
       readyMs: role === 'check' ? exitMs : (createdMs ?? beganMs),
@@ -122,14 +133,97 @@ export class StoreSubject implements Subject {
     return 'the check passes even without anything that the workload wrote: it must compare the data directory with the promises';
   }
 
+  /** Makes the key-value workload serial if the store needs that, and long enough for a compaction. */
+  async adapt(first: Recording, { notTried, warnings }: Parameters<Required<Subject>['adapt']>[1]): Promise<boolean> {
+    if (this.plan.store!.workload !== undefined) return false;
+    const problem = first.error ?? (await this.check({ images: [], debt: first.ledger.debtAt(first.endMs, 'kill') }));
+    if (problem && this.#load.isConcurrent) {
+      warnings.push(
+        `the run makes one write at a time, since concurrent writes fail without any fault: ${problem.message}`,
+      );
+      this.#load = { ...this.#load, isConcurrent: false };
+      return true;
+    }
+    if (problem || first.whyIncomplete || writesUntilCompaction(first) !== undefined) return false;
+    const writesMax = Math.min(COMPACTION.writesMax, COMPACTION.writesPerState * this.plan.states);
+    const mayGrow = this.#load.writes === SHORTEST_LOAD.writes && writesMax > this.#load.writes;
+    const needed = mayGrow ? await this.#seekCompaction(writesMax) : undefined;
+    if (needed === undefined) {
+      const writes = mayGrow ? writesMax : this.#load.writes;
+      notTried.push(
+        `a compaction under load: the store reused no space in ${writes} writes; configure it to compact early`,
+      );
+      return false;
+    }
+    this.#load = { ...this.#load, writes: Math.max(needed, SHORTEST_LOAD.writes) + COMPACTION.writesAfter };
+    return true;
+  }
+
+  /** Tries a longer workload, and leaves everything as it was. @returns after how many writes the store compacted, if it did */
+  async #seekCompaction(writes: number): Promise<number | undefined> {
+    const [load, left] = [this.#load, readImage(this.#root)];
+    this.#load = { ...load, writes };
+    try {
+      const recording = await this.record({ records: 0 });
+      return recording.error || recording.whyIncomplete ? undefined : writesUntilCompaction(recording);
+    } catch (error) {
+      // A trace that is too large only means that the short workload stays.
+      if (error instanceof RunError) return undefined;
+      throw error;
+    } finally {
+      this.#load = load;
+      writeImage(this.#root, left);
+    }
+  }
+
+  async addStacks({ script, disks }: Recording, operations: readonly Operation[]): Promise<void> {
+    const calls = operations.flatMap(({ call }) => (call?.stack.length === 0 ? call : []));
+    if (calls.length === 0) return;
+    const file = join(this.folder, 'stacks');
+    // It stays empty if strace was built without -k.
+    writeFileSync(file, '');
+    const scene = script.scene ?? { images: [this.#prepared], debt: NO_DEBT };
+    await this.#run(script.scene ? 'check' : 'workload', {
+      scene,
+      wrapper: stacksCommand(
+        file,
+        calls.map(({ name }) => name),
+      ),
+    });
+    const again = await parseCalls(readFileSync(file));
+    for (const call of calls) call.stack = nativeStackOf(call, disks[0]!.calls, again);
+  }
+
+  keepCheck(path: string, scene: Scene): string {
+    const { words, input } = this.#commandOf('check', { scene });
+    const reboot = scene.hasRebooted ? rebootCommand(resolve(path)) : [];
+    const quote = (some: readonly string[]): string => some.map(shellWord).join(' ');
+    writeFileSync(join(path, 'input'), input);
+    writeFileSync(
+      join(path, 'check.sh'),
+      `# Runs the check on a copy of this image. Any arguments go before its command, such as: gdbserver localhost:1234
+set -e
+image=$(cd "$(dirname "$0")" && pwd)
+folder=${shellWord(this.folder)}
+mkdir -m 700 "$folder"
+trap 'rm -rf "$folder"' EXIT
+trap 'exit 130' INT TERM
+cp -a "$image/node-1" ${shellWord(this.#root)}
+cd ${shellWord(this.#cwd)}
+${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>&2
+`,
+    );
+    return `sh ${shellWord(join(path, 'check.sh'))}`;
+  }
+
   /** Dates each promise by the call that wrote the end of its line. */
   #enter(ledger: Ledger, calls: readonly SystemCall[], beganMs: number, exitMs: number): void {
     const writes = calls.filter(
       ({ name, args, result }) => /^write/.test(name) && result > 0 && pathOf(args[0]) === this.#said,
     );
     let [unwritten, atMs] = [0, beganMs];
-    for (const [i, line] of this.#lines().entries()) {
-      const entry = ledger.add(`${i} ${line}`, atMs);
+    for (const line of this.#lines()) {
+      const entry = ledger.add(`${ledger.entries.size} ${line}`, atMs);
       for (unwritten += Buffer.byteLength(line) + 1; unwritten > 0; ) {
         const { result = Infinity, beginMs = exitMs } = writes.shift() ?? {};
         [unwritten, atMs] = [unwritten - result, Math.max(atMs, beginMs)];
@@ -180,21 +274,22 @@ export class StoreSubject implements Subject {
       };
     }
     if (role !== 'check') return { kind: 'crash', message: told(`${name} fails (${exit})`) };
-    const [headline, ...more] = readFileSync(this.#said, 'utf8').trim().split('\n').slice(0, 10);
+    const [headline, ...more] = readFileSync(join(this.folder, 'complaint'), 'utf8').trim().split('\n');
     if (headline) return { kind: 'correctness', message: [headline, ...more.flatMap(quoted)].join('\n'), isLoss: true };
     if (Array.isArray(this.plan.store!.check))
       return { kind: 'correctness', message: told(`the check fails (${exit})`), isLoss: true };
     return { kind: 'crash', message: told(`the store does not work after its restart (${exit})`) };
   }
 
-  #spawn(role: StoreRole, { scene, tracer, idleMs = 0 }: Job): ReturnType<Cleanup['spawn']> {
+  /** The command line of a role, and its standard input. */
+  #commandOf(role: StoreRole, { scene, tracer, idleMs = 0 }: Job): { words: string[]; input: string } {
     const { file, setting, store } = this.plan;
-    const { sent, owed }: Debt = scene?.debt ?? NO_DEBT;
-    const lines = sent.map((identity) => identity.slice(identity.indexOf(' ') + 1));
+    const debt: Debt = scene?.debt ?? NO_DEBT;
+    const owed = debt.owed.map(({ identity }) => lineOf(identity));
     const own = store![role];
-    const command = Array.isArray(own) ? [...own, this.#root, setting] : undefined;
+    if (Array.isArray(own)) return { words: [...own, this.#root, setting], input: [...owed, ''].join('\n') };
     // A workload that is a command promises text, and one that is a function promises JSON.
-    const values = Array.isArray(store!.workload) ? lines.map((line) => JSON.stringify(line)) : lines;
+    const valueIn = (line: string): unknown => (Array.isArray(store!.workload) ? line : JSON.parse(line));
     const task: StoreTask = {
       file: resolve(file),
       role,
@@ -202,26 +297,34 @@ export class StoreSubject implements Subject {
       setting,
       seed: this.#seed,
       idleMs,
-      lines: values,
-      owed: owed.length,
+      load: this.#load,
+      isTraced: tracer !== undefined,
+      made: debt.sent.map(lineOf).map(valueIn),
+      owed: owed.map(valueIn),
     };
-    const text = command ? [...lines.slice(0, owed.length), ''].join('\n') : JSON.stringify(task);
-    writeFileSync(join(this.folder, 'input'), text);
-    const [input, log, said] = [
-      openSync(join(this.folder, 'input'), 'r'),
-      openSync(join(this.folder, 'log'), 'w'),
-      openSync(this.#said, 'w'),
-    ];
+    return { words: [process.execPath, compiled('harness/target/store-host.js')], input: JSON.stringify(task) };
+  }
+
+  #spawn(role: StoreRole, job: Job): ReturnType<Cleanup['spawn']> {
+    const { scene, tracer, wrapper = tracer?.command ?? [] } = job;
+    const command = this.#commandOf(role, job);
+    writeFileSync(join(this.folder, 'input'), command.input);
+    const input = openSync(join(this.folder, 'input'), 'r');
+    const log = openSync(join(this.folder, 'log'), 'w');
+    const said = openSync(this.#said, 'w');
+    const complaint = openSync(join(this.folder, 'complaint'), 'w');
     const words = [
       'PYTHONUNBUFFERED=1',
       ...(scene?.hasRebooted ? rebootCommand(this.folder) : []),
-      ...(tracer?.command ?? []),
-      ...(command ?? [process.execPath, compiled('harness/target/store-host.js')]),
+      ...wrapper,
+      ...command.words,
     ];
     const line: [string, string[]] = this.#mark === undefined ? ['env', words] : marked(this.#mark, 'env', words);
-    const stdio = command ? [input, role === 'workload' ? said : log, log] : [input, log, log, said];
+    const stdio = Array.isArray(this.plan.store![role])
+      ? [input, role === 'workload' ? said : log, log]
+      : [input, log, log, said, complaint];
     const child = this.#cleanup.spawn(...line, { cwd: this.#cwd, detached: true, stdio });
-    for (const fd of [input, log, said]) closeSync(fd);
+    for (const fd of [input, log, said, complaint]) closeSync(fd);
     return child;
   }
 

@@ -1,10 +1,10 @@
 /** The program under test, a broker or a store, on plain directories. It either runs under strace, or is restarted on an image and checked. */
 import type { StoreRoles } from '../../harness/target/checks.js';
 import type { TargetPromises } from '../../harness/target/target.js';
-import type { Image } from '../images/image-kinds.js';
+import type { Image } from '../trace/data-directory.js';
 import { RunError } from '../outcome/outcome.js';
 import type { Injection } from '../trace/strace.js';
-import type { TracedDisk } from '../trace/traced-disk.js';
+import type { Operation, TracedDisk } from '../trace/traced-disk.js';
 import type { Debt, Ledger } from './ledger.js';
 import type { Symptom } from './verdict.js';
 
@@ -32,7 +32,7 @@ export interface Scene {
   readonly debt: Debt;
   /** Whether the program must see a new boot id. */
   readonly hasRebooted?: boolean | undefined;
-  /** The nodes that start, and accept a record, before the others do. */
+  /** The nodes that start, and accept a record, before the others do. In a recording, the others stay down. */
   readonly majority?: readonly number[] | undefined;
   /** A node whose image is damaged, and which may refuse to work. */
   readonly damaged?: number;
@@ -48,6 +48,8 @@ export interface Script {
   readonly holds?: readonly (Injection | undefined)[];
   /** How many records a broker is sent. With an injection into only some calls, they count from its first hit. */
   readonly records: number;
+  /** The most sends with which a load waits for that hit. */
+  readonly sendsMax?: number;
   readonly recordBytesMin?: number;
   /** How long the program is left alone after the load. */
   readonly idleMs?: number;
@@ -56,6 +58,7 @@ export interface Script {
 }
 
 export interface Recording {
+  readonly script: Script;
   readonly disks: readonly TracedDisk[];
   readonly ledger: Ledger;
   /** When every node had acknowledged a record; Infinity if one never did. */
@@ -80,6 +83,12 @@ export interface Subject {
   check(scene: Scene): Promise<Symptom | undefined>;
   /** Why, judging by the first recording, `check` could not notice a loss; undefined if it could. */
   whyBlind(first: Recording): Promise<string | undefined>;
+  /** Fits the load to what a first recording shows, and notes what it cannot reach. @returns whether to record again */
+  adapt?(first: Recording, notes: { readonly notTried: string[]; readonly warnings: string[] }): Promise<boolean>;
+  /** Tries to find the stacks that these operations lack. */
+  addStacks?(recording: Recording, operations: readonly Operation[]): Promise<void>;
+  /** Saves a script beside a kept image, which runs the check on it and nothing else. @returns the command */
+  keepCheck?(path: string, scene: Scene): string;
 }
 
 /** Discards a recording during which the clock was set, since its times give no order. @throws RunError of the kind `tool` */

@@ -1,10 +1,14 @@
 /** Restarts the program on crash states, and turns one on which it misbehaves into a finding or a warning, with its cause and image. */
 import { join } from 'node:path';
 import type { Findings } from '../outcome/findings.js';
-import { causeOf, describeState, shrink } from './cause.js';
+import type { Change } from '../trace/traced-disk.js';
+import { causeOf, rootLosses, shrink } from './cause.js';
 import { seenFrom } from './choice.js';
-import { type CrashState, imageAfter, isPossibleOnExt4, type Loss } from './crash-state.js';
-import { keepImage } from './kept-image.js';
+import { type CrashState, imageAfter, type Loss } from './crash-state.js';
+import { isPossibleOnExt4 } from './ext4.js';
+import { type Evidence, keepImage } from './kept-image.js';
+import { labelOf, SiteCoverage, siteOf } from './sites.js';
+import { around, describeState, labelled, lastChangeOf, listSteps, stackLines, stepsOf, suspectsOf } from './story.js';
 import type { Recording, Scene, Subject } from './subject.js';
 import type { Symptom } from './verdict.js';
 
@@ -19,6 +23,8 @@ export interface Trial extends Pick<Scene, 'majority'> {
   readonly state: CrashState;
   /** The crash from which the recording recovers. */
   readonly after?: Trial;
+  /** The write that failed, as an earlier recording shows it. */
+  readonly error?: { readonly recording: Recording; readonly write: Change } | undefined;
   /** Only the processes die, so what the setting promises for a kill is owed. */
   readonly isKill?: boolean;
   /** The program has promised nothing about this fault, so a finding is a warning. */
@@ -37,16 +43,50 @@ export function sceneOf({ recording, state, majority, isKill = false }: Trial): 
   };
 }
 
-function nameOf({ fault, isKill }: Trial, { kind, isLoss }: Symptom, losses: readonly Loss[]): string {
+/** The call site that a finding is named after: that of its first loss, or else of the operation that failed or was interrupted. */
+function placeOf({ recording, state, error }: Trial, losses: readonly Loss[]): string[] {
+  const [first] = losses.map(({ from }) => from).sort((a, b) => a.atMs - b.atMs);
+  if (first) return [siteOf(first.disk, first).name];
+  const last = error?.write ?? lastChangeOf(recording, state.cutMs);
+  return last ? [labelOf(last), siteOf(last.disk, last).name] : [];
+}
+
+/** The site comes last, so that a name without one, as release 0.4.0 gave it, still accepts the finding. */
+function nameOf(trial: Trial, { kind, isLoss }: Symptom, losses: readonly Loss[]): string {
+  const { fault, isKill } = trial;
   const cause = [...new Set(losses.map(causeOf))].sort().slice(0, 3).join('+') || 'no-write';
   // The loss of unsynced writes has one name, whichever stage comes across it.
   const isPlain = !isKill && losses.length > 0 && losses.every(({ from }) => from.failedMs === Infinity);
-  return [isPlain ? 'crash-states' : fault.split(':')[0], isLoss ? 'loss' : kind, cause].join(':');
+  return [
+    isPlain ? 'crash-states' : fault.split(':')[0],
+    isLoss ? 'loss' : kind,
+    cause,
+    ...placeOf(trial, losses),
+  ].join(':');
+}
+
+function evidenceOf(trial: Trial, symptom: Symptom, isSmallest: boolean): Evidence {
+  const { fault, recording, state, after, error, isKill } = trial;
+  const scene = sceneOf(trial);
+  const story = [
+    `fault    ${fault}`,
+    ...(error ? [`error    in the ${error.write.text}`, ...stackLines(error.write)] : []),
+  ];
+  // The recording of a real kill has only what the program left.
+  if (isKill && lastChangeOf(recording, state.cutMs) === undefined) return { scene, symptom, story };
+  if (after) story.push(...describeState(after.recording, after.state), 'restart');
+  story.push(...describeState(recording, state));
+  if (!isSmallest) story.push('         a smaller loss may suffice');
+  story.push(
+    `state    ${isPossibleOnExt4(state) ? 'possible on ext4' : 'permitted by POSIX, but not left by ext4 with its default options'}`,
+  );
+  return { scene, symptom, story, steps: stepsOf(recording, state) };
 }
 
 export class Trials {
   /** The warnings, by the name that each would have as a finding. */
   readonly warnings = new Map<string, string>();
+  readonly sites = new SiteCoverage();
   count = 0;
   readonly #subject: Subject;
   readonly #findings: Findings;
@@ -62,7 +102,7 @@ export class Trials {
 
   /** @throws RunEnded */
   async run(trial: Trial): Promise<'passed' | 'warned' | 'failed' | 'unseen'> {
-    const { fault, recording, after } = trial;
+    const { fault, recording } = trial;
     if (seenFrom(recording, trial.state.cutMs) > trial.state.cutMs) return 'unseen';
     this.#onProgress(`image ${++this.count}, ${fault}`);
     const first = await this.#subject.check(sceneOf(trial));
@@ -70,7 +110,7 @@ export class Trials {
     // A start can fail for reasons that are not in the image, such as a port that is taken.
     if (first.kind === 'crash' && (await this.#subject.check(sceneOf(trial))) === undefined) {
       const story = [`fault    ${fault}`, '         a second start on the same image worked'];
-      if (!this.warnings.has('unrepeated')) this.warn('unrepeated', first, sceneOf(trial), story);
+      if (!this.warnings.has('unrepeated')) this.warn('unrepeated', { symptom: first, scene: sceneOf(trial), story });
       return 'passed';
     }
     const novel = await this.#withoutKnownCauses(trial, first);
@@ -80,27 +120,26 @@ export class Trials {
     const losesUnderLoad = symptom.isLoss && state.losses.some(({ from }) => from.atMs > recording.readyMs);
     const isFailure =
       !trial.isBeyondPromises && (isOnExt4 || losesUnderLoad || this.#subject.plan.fileSystem === 'posix');
-    const name = nameOf(trial, symptom, state.losses);
+    const name = nameOf(trial, symptom, rootLosses(state));
     if ((isFailure ? this.#findings : this.warnings).has(name)) return isFailure ? 'failed' : 'warned';
-    const story = [
-      `fault    ${fault}`,
-      ...(after ? [...describeState(after.recording, after.state), 'restart'] : []),
-      ...describeState(recording, state),
-      ...(isSmallest ? [] : ['         a smaller loss may suffice']),
-      `state    ${isOnExt4 ? 'possible on ext4' : 'permitted by POSIX, but not left by ext4 with its default options'}`,
-    ];
-    // A real kill loses no write, and its recording has none.
-    if (trial.isKill) story.splice(1);
-    const scene = sceneOf({ ...trial, state });
-    if (isFailure) this.#fail(name, symptom, scene, story);
-    else this.warn(name, symptom, scene, story);
+    if (isFailure && !this.#findings.accepts(name)) {
+      const { error } = trial;
+      this.#onProgress('looking for the stacks of a failure');
+      await this.#subject.addStacks?.(
+        error?.recording ?? recording,
+        error ? [error.write] : suspectsOf(recording, state),
+      );
+    }
+    const evidence = evidenceOf({ ...trial, state }, symptom, isSmallest);
+    if (isFailure) this.#fail(name, evidence);
+    else this.warn(name, evidence);
     return isFailure ? 'failed' : 'warned';
   }
 
-  warn(name: string, symptom: Symptom, scene: Scene, story: readonly string[]): void {
-    const replay = keepImage(join(this.#savedIn, `warning-${this.warnings.size + 1}`), this.#subject, scene, story);
-    const [headline, ...log] = symptom.message.split('\n');
-    this.warnings.set(name, [headline, ...log.slice(-WARNING_LOG_LINES), ...story, `image    ${replay}`].join('\n'));
+  warn(name: string, evidence: Evidence): void {
+    const [replay] = keepImage(join(this.#savedIn, `warning-${this.warnings.size + 1}`), this.#subject, evidence);
+    const [headline, ...log] = evidence.symptom.message.split('\n').filter((line) => !/^[ |]+at /.test(line));
+    this.warnings.set(name, [headline, ...log.slice(-WARNING_LOG_LINES), ...evidence.story, replay].join('\n'));
   }
 
   /** @throws RunEnded */
@@ -109,11 +148,13 @@ export class Trials {
     if (this.#findings.endsRun) throw new RunEnded();
   }
 
-  #fail(name: string, { kind, message }: Symptom, scene: Scene, story: readonly string[]): void {
+  #fail(name: string, evidence: Evidence): void {
+    const { symptom, story, steps } = evidence;
     const { length } = this.#findings.all;
     const path = join(this.#savedIn, length === 0 ? 'image' : `image-${length + 1}`);
-    const replay = keepImage(path, this.#subject, scene, story);
-    this.report(name, { kind, message: [message, ...story, `image    ${replay}`].join('\n') });
+    const nearby = steps ? labelled('around', listSteps(around(steps))) : [];
+    const lines = [symptom.message, ...story, ...nearby, ...keepImage(path, this.#subject, evidence)];
+    this.report(name, { kind: symptom.kind, message: lines.join('\n') });
   }
 
   /** Puts back the losses of earlier findings, which might hide a new one. @returns undefined if the state then passes */

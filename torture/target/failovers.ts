@@ -1,5 +1,5 @@
 /**
- * Sequences of kills and pauses that give the nodes different logs, and then offer the leadership to the wrong one. No disk loses
+ * Sequences of kills, stops and pauses that give the nodes different logs, and then offer the leadership to the wrong one. No disk loses
  * anything and no root is needed. A killed node also loses the messages that had reached its sockets, as in a partition.
  */
 import { setTimeout as delay } from 'node:timers/promises';
@@ -64,6 +64,35 @@ export async function loneLeader(arena: TargetArena, { nodes, forMs }: Strike): 
   });
 }
 
+/**
+ * All nodes stop at once, and the leader returns last. In a surge, they stop with records in flight. At the last acknowledgement before
+ * a lull, only the leader knows what is committed, since no later append has told the followers. A heartbeat may have, so that is repeated.
+ */
+export async function stopAll(arena: TargetArena, { nodes }: Strike): Promise<void> {
+  for (const moment of ['idle', 'surge', 'idle', 'idle'] as const) await stopAllAt(arena, nodes, moment);
+}
+
+async function stopAllAt(arena: TargetArena, nodes: readonly number[], moment: 'idle' | 'surge'): Promise<void> {
+  const { target, cluster, history, load, count } = arena;
+  await withLoneLeader(arena, nodes, async (id, rest) => {
+    for (const other of rest) target.node(other).resume();
+    await load.answers();
+    await load[moment]();
+    await faulted(
+      history,
+      'other',
+      nodes,
+      async () => void (await Promise.all(nodes.map((node) => cluster.stop(node)))),
+    );
+    count('clean restarts', nodes.length);
+    load.resume();
+    target.start(rest);
+    await worksAlone(arena, rest);
+    target.start([id]);
+    await load.answers();
+  });
+}
+
 /** Pauses all nodes but the leader, and continues with `then`. The leader is the node that still stores new records. */
 async function withLoneLeader(
   { target, history, load, notTried }: TargetArena,
@@ -82,7 +111,7 @@ async function withLoneLeader(
     else for (const other of rest) target.node(other).resume();
     await load.answers();
   }
-  notTried('lone-leader on a known leader: no node stored legible records alone, so each had a turn');
+  notTried('a failover of a known leader: no node stored legible records alone, so each had a turn');
 }
 
 /** Starts one node, then as many as make a majority, and then the rest. @returns whether that majority worked */

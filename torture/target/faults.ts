@@ -11,7 +11,7 @@ import { NETWORK_NEMESES, others } from '../processes/network-nemeses.js';
 import { type Strike, strikeOf } from '../processes/plan.js';
 import { POWER_NEMESES } from '../processes/power-nemeses.js';
 import { BLINK_MS, PROCESS_NEMESES } from '../processes/process-nemeses.js';
-import { kill, loneLeader, staleNode } from './failovers.js';
+import { kill, loneLeader, staleNode, stopAll } from './failovers.js';
 import type { TargetFault, TargetStage } from './options.js';
 import { STAGES } from '../states/stages.js';
 
@@ -66,6 +66,11 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
     about: 'each node in turn misses records, and is then the first to start',
     crash: 'kill',
     strike: staleNode,
+  },
+  'stop-all': {
+    ...PROCESS_NEMESES['kill-all'],
+    about: 'graceful stop of all nodes under load; the leader is the last to start again',
+    strike: stopAll,
   },
   pause: {
     ...PROCESS_NEMESES.pause,
@@ -128,7 +133,8 @@ export const aboutFault = (fault: TargetFault): string => KINDS[fault].about;
 
 export const isLive = (fault: TargetFault): fault is LiveFault => fault in TARGET_NEMESES;
 
-export const isFailover = (fault: TargetFault) => fault === 'lone-leader' || fault === 'stale-node';
+export const isFailover = (fault: TargetFault) =>
+  fault === 'lone-leader' || fault === 'stale-node' || fault === 'stop-all';
 
 function partition(name: 'split' | 'one-way' | 'bridge'): TargetNemesis {
   return {

@@ -12,6 +12,7 @@ export type TargetFault =
   | 'kill-leader'
   | 'lone-leader'
   | 'stale-node'
+  | 'stop-all'
   | 'pause'
   | 'rolling-restart'
   | 'split'
@@ -38,7 +39,7 @@ export interface TargetOptions {
   readonly outageMs?: number | undefined;
   /** The time limit of each start and recovery. Default 60 s. */
   readonly patienceMs?: number | undefined;
-  /** How many crash states of the load are tried. Recoveries get up to as many again. Default 60. */
+  /** How many crash states of the load are tried. The limits for recoveries and call sites grow with it. Default 60. */
   readonly states?: number | undefined;
   /**
    * Whose crash states the target must survive. Default: all of ext4, and of the others that POSIX permits, those that would lose a
@@ -67,6 +68,10 @@ export interface TargetReport {
   readonly lost?: number;
   /** Event counts. */
   readonly happened: Readonly<Record<string, number>>;
+  /** For each kind of fault, how many call sites of the traced program allow it, and how many of them had it. */
+  readonly sites?: Readonly<
+    Partial<Record<'lost' | 'torn' | 'shortened' | 'failed', { readonly covered: number; readonly total: number }>>
+  >;
   /** Faults that this machine or cluster does not allow. */
   readonly skipped: readonly { readonly fault: TargetFault; readonly reason: string }[];
   /** Faults that cannot be shown to have struck, or whose absence leaves a promise untested. A run that has any does not pass. */

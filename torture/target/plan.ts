@@ -18,9 +18,9 @@ import { whyNoTrace } from '../trace/strace.js';
 
 /** What no fault does (docs/guides/crash-states.md). */
 const NEVER_TRIED = {
-  anywhere: 'read errors, short writes, clock jumps, a restart between a failed fsync and a power cut',
+  anywhere: 'read errors, clock jumps, a restart between a failed fsync and a power cut',
   alone: ', damaged files',
-  inClusters: 'membership changes, a restart within an election, damage to one node while another lags',
+  inClusters: 'membership changes',
 };
 const STORE_FAULTS: readonly TargetFault[] = ['hold-fsync', 'fail-fsync', 'fail-write', 'crash-states'];
 

@@ -25,9 +25,13 @@ export function targetText(report: TargetReport): string {
       ? ''
       : `, ${whole(lost)} lost${lost > 0 && !failure && findings.length === 0 ? ' as the setting permits' : ''}`;
   const accepted = findings.filter(({ isAccepted }) => isAccepted);
+  const sites = Object.entries(report.sites ?? {}).map(
+    ([effect, { covered, total }]) => `${covered} of ${total} ${effect}`,
+  );
   const summary = [
     `setting ${setting}, seed ${seed}: ${whole(acknowledged)} records acknowledged${losses}`,
     `in ${duration(tookMs / 1000)}: ${happeningsOf(happened)}`,
+    ...(failure || sites.length === 0 ? [] : [`call sites: ${sites.join(', ')}`]),
     ...byReason(
       'skipped',
       skipped.filter((one) => !inconclusive.includes(one)),

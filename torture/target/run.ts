@@ -82,6 +82,7 @@ export async function runTarget(
     acknowledged: parts.reduce((sum, { acknowledged = 0 }) => sum + acknowledged, 0),
     ...(losses.length > 0 && { lost: losses.reduce((sum, lost) => sum + lost) }),
     happened,
+    sites: parts.find(({ sites }) => sites)?.sites ?? {},
     skipped: parts.flatMap((part) => part.skipped ?? []),
     inconclusive: parts.flatMap((part) => part.inconclusive ?? []),
     notTried: [...new Set(parts.flatMap((part) => part.notTried ?? []))],

@@ -1,23 +1,38 @@
 /** Reads a program's data directory as an image, and puts an image in its place. */
 import {
-  chownSync,
-  closeSync,
-  ftruncateSync,
-  openSync,
-  writeSync,
+  chmodSync,
+  lchownSync,
+  linkSync,
   lstatSync,
+  lutimesSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
+  readlinkSync,
   rmSync,
   type Stats,
+  symlinkSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import type { Image } from '../images/image-kinds.js';
+import { FileContent } from './file-content.js';
 
-/** Images are held in memory, several at a time. */
-export const IMAGE_BYTES_MAX = 256 * 1024 * 1024;
-const ZEROS = Buffer.alloc(256 * 1024);
+/** Images are held in memory, several at a time. Holes do not count. */
+export const IMAGE_BYTES_MAX = 256 * 2 ** 20;
+/** Node.js cannot seek past a hole, so holes take time to read. */
+const SPARSE_BYTES_MAX = 16 * 2 ** 30;
+/** Up to this size, comparing a file is faster than writing it anew. */
+const COMPARED_BYTES_MAX = 256 * 1024;
+const STAT_BLOCK_BYTES = 512;
+
+export interface Inode {
+  readonly kind: 'file' | 'directory' | 'symlink';
+  readonly mode: number;
+  readonly mtimeMs: number;
+  /** The bytes of a file, or the target of a symbolic link. */
+  readonly content: FileContent;
+}
+
+/** Inodes by their relative paths, each directory before what it contains. Hard links share one object. */
+export type Image = ReadonlyMap<string, Inode>;
 
 /**
  * Whether a file means nothing after a reboot, and is left out of images. A pid file may name a live process here, since the machine
@@ -27,61 +42,88 @@ export function isVolatile(path: string): boolean {
   return /\.pid$|-shm$/.test(path);
 }
 
-/** Lists children before their directory, whose path ends with a slash. */
-function entriesOf(root: string, prefix = ''): [path: string, stats: Stats][] {
-  return readdirSync(join(root, prefix)).flatMap((name): [string, Stats][] => {
-    const path = prefix + name;
+function entriesOf(root: string, directory = ''): [path: string, stats: Stats][] {
+  return readdirSync(join(root, directory)).flatMap((name): [string, Stats][] => {
+    const path = join(directory, name);
     const stats = lstatSync(join(root, path));
-    return stats.isDirectory() ? [...entriesOf(root, `${path}/`), [`${path}/`, stats]] : [[path, stats]];
+    return [[path, stats], ...(stats.isDirectory() ? entriesOf(root, path) : [])];
   });
 }
 
 /** Why an image cannot represent the directory; undefined if it can. */
 export function whyNoImage(root: string): string | undefined {
-  const entries = entriesOf(root);
-  const link = entries.find(([, stats]) => stats.isSymbolicLink());
-  if (link !== undefined) return `${link[0]} is a symbolic link`;
-  const bytes = entries.reduce((sum, [, { size }]) => sum + size, 0);
-  return bytes > IMAGE_BYTES_MAX ? `its data is larger than ${IMAGE_BYTES_MAX / 2 ** 20} MiB` : undefined;
+  const all = entriesOf(root).map(([, stats]) => stats);
+  const dataBytes = all.reduce((sum, { size, blocks }) => sum + Math.min(size, blocks * STAT_BLOCK_BYTES), 0);
+  if (dataBytes > IMAGE_BYTES_MAX) return `its data is larger than ${IMAGE_BYTES_MAX / 2 ** 20} MiB`;
+  const sparseBytes = all.reduce((sum, { size }) => sum + size, 0);
+  return sparseBytes > SPARSE_BYTES_MAX
+    ? `its sparse files are larger than ${SPARSE_BYTES_MAX / 2 ** 30} GiB`
+    : undefined;
+}
+
+/** @returns undefined for a socket, a pipe or a device */
+function readInode(path: string, stats: Stats): Inode | undefined {
+  const attributes = { mode: stats.mode & 0o7777, mtimeMs: stats.mtimeMs };
+  if (stats.isDirectory()) return { kind: 'directory', ...attributes, content: FileContent.EMPTY };
+  if (isVolatile(path)) return undefined;
+  if (stats.isFile()) return { kind: 'file', ...attributes, content: FileContent.load(path) };
+  if (!stats.isSymbolicLink()) return undefined;
+  return { kind: 'symlink', ...attributes, content: FileContent.of(readlinkSync(path, 'buffer')) };
 }
 
 export function readImage(root: string): Image {
-  const image = new Map<string, Buffer>();
+  const image = new Map<string, Inode>();
+  const byNumber = new Map<bigint, Inode>();
   for (const [path, stats] of entriesOf(root)) {
-    if (stats.isDirectory()) image.set(path, Buffer.alloc(0));
-    else if (stats.isFile() && !isVolatile(path)) image.set(path, readFileSync(join(root, path)));
+    const { ino } = lstatSync(join(root, path), { bigint: true });
+    const inode = byNumber.get(ino) ?? readInode(join(root, path), stats);
+    if (inode === undefined) continue;
+    byNumber.set(ino, inode);
+    image.set(path, inode);
   }
   return image;
 }
 
-/** Preallocated files are mostly zeros, which would take most of a restart's time to write and sync. */
-function writeSparse(path: string, bytes: Buffer): void {
-  const fd = openSync(path, 'w', 0o600);
-  try {
-    ftruncateSync(fd, bytes.length);
-    for (let at = 0; at < bytes.length; ) {
-      const part = bytes.subarray(at, at + ZEROS.length);
-      at += part.equals(ZEROS) ? part.length : writeSync(fd, part, 0, part.length, at);
-    }
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** Keeps the small files that are equal. New files are private, as some servers demand, and belong to the owner of `root`. */
-export function writeImage(root: string, image: Image): void {
-  const missing = new Set(image.keys());
-  for (const [path, stats] of entriesOf(root)) {
-    const [bytes, full] = [image.get(path), join(root, path)];
-    const mayEqual = stats.isFile() && stats.nlink === 1 && stats.size === bytes?.length && stats.size <= ZEROS.length;
-    if (bytes && (stats.isDirectory() || (mayEqual && bytes.equals(readFileSync(full))))) missing.delete(path);
+/** Deletes what differs from the image. @returns the directories and small files that can stay */
+function removeOthers(root: string, image: Image): Set<string> {
+  const entries = entriesOf(root);
+  for (const [path, stats] of entries) if (stats.isDirectory()) chmodSync(join(root, path), 0o700);
+  const kept = new Set<string>();
+  for (const [path, stats] of entries.reverse()) {
+    const full = join(root, path);
+    const inode = image.get(path);
+    const isComparable = stats.isFile() && stats.nlink === 1 && stats.size <= COMPARED_BYTES_MAX;
+    const isSame = stats.isDirectory()
+      ? inode?.kind === 'directory'
+      : isComparable && inode?.kind === 'file' && inode.content.equals(FileContent.load(full));
+    if (isSame) kept.add(path);
     else rmSync(full, { recursive: true });
   }
+  return kept;
+}
+
+/** Everything belongs to the owner of `root` afterwards. */
+export function writeImage(root: string, image: Image): void {
+  const kept = removeOthers(root, image);
   const { uid, gid } = lstatSync(root);
-  for (const path of [...missing].sort()) {
+  const written = new Map<Inode, string>();
+  for (const [path, inode] of image) {
     const full = join(root, path);
-    if (path.endsWith('/')) mkdirSync(full, 0o700);
-    else writeSparse(full, image.get(path)!);
-    if (uid !== process.getuid!()) chownSync(full, uid, gid);
+    if (written.has(inode)) {
+      rmSync(full, { force: true });
+      linkSync(written.get(inode)!, full);
+      continue;
+    }
+    written.set(inode, full);
+    if (kept.has(path)) continue;
+    if (inode.kind === 'directory') mkdirSync(full, 0o700);
+    else if (inode.kind === 'symlink') symlinkSync(inode.content.bytes(), full);
+    else inode.content.save(full);
+    if (uid !== process.getuid!()) lchownSync(full, uid, gid);
+  }
+  // Attributes come last, since a directory may be read-only, and each new entry changes its time.
+  for (const [{ kind, mode, mtimeMs }, full] of [...written].reverse()) {
+    lutimesSync(full, mtimeMs / 1000, mtimeMs / 1000);
+    if (kind !== 'symlink') chmodSync(full, mode);
   }
 }

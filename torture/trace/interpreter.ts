@@ -1,39 +1,28 @@
 /**
- * Turns system calls into the changes of a `TracedDisk`, by following each process's descriptors, file positions and working directory.
+ * Turns system calls into the changes of a `TracedDisk`.
  *
  * It need not know every way to change a file: `compare` holds its result against the real directory, and any difference marks the trace as
  * incomplete.
  */
-import { basename, resolve } from 'node:path';
-import { ModelDirectory, ModelFile, type ModelNode, PAGE_BYTES, walkDirectory } from '../images/disk-model.js';
-import type { Image } from '../images/image-kinds.js';
+import { statSync } from 'node:fs';
+import { basename, dirname, isAbsolute, join } from 'node:path';
+import { PAGE_BYTES } from '../images/disk-model.js';
 import { withBreaks } from './breaks.js';
-import { IMAGE_BYTES_MAX, isVolatile } from './data-directory.js';
+import { IMAGE_BYTES_MAX, type Image, type Inode, isVolatile } from './data-directory.js';
+import { FileContent } from './file-content.js';
 import { MappedFiles, type Reading } from './mapped-files.js';
+import { type OpenFile, Processes } from './processes.js';
 import { BOOT_ID } from './reboot.js';
 import { DENIED_CALLS, SYNC_CALLS } from './strace.js';
-import { bytesOf, pathOf, type SystemCall } from './system-calls.js';
-import type { TracedDisk } from './traced-disk.js';
-
-/** An open file description, which duplicated and inherited descriptors share. */
-interface OpenFile {
-  /** Undefined outside the data directory. */
-  readonly inode: ModelNode | undefined;
-  readonly isSynchronous: boolean;
-  isAppending: boolean;
-  position: number;
-}
-
-interface Thread {
-  readonly files: Map<number, OpenFile>;
-  readonly place: { cwd: string };
-  readonly process: { readonly id: number; endMs: number };
-}
+import { bytesOf, numberOf, pathOf, type SystemCall, TICK_MS } from './system-calls.js';
+import type { Operation, TracedDisk } from './traced-disk.js';
 
 /** Calls that count from their start: before they return, other threads can see their effect, or close their descriptor. */
 const EARLY = /^(clone3?|v?fork|close|exit)$|sync/;
 const WRITES = /^(p?write|copy_file_range|sendfile)/;
-const NAMES = /^(mkdir|rmdir|unlink|rename|link)/;
+const NAMES = /^(mkdir|rmdir|unlink|rename|link|symlink)/;
+/** As in Linux, a path may lead through this many symbolic links. */
+const LINKS_MAX = 40;
 
 interface Mapping {
   readonly process: number;
@@ -41,29 +30,40 @@ interface Mapping {
   readonly end: number;
   readonly path: string;
   /** Undefined unless it is a shared mapping of a data file. */
-  readonly inode: ModelNode | undefined;
+  readonly inode: Inode | undefined;
 }
 
 const timeOf = (event: SystemCall | Reading): number =>
   'name' in event && (EARLY.test(event.name) || event.endMs === Infinity) ? event.beginMs : event.endMs;
 
-const numberOf = (arg = ''): number => Number(/^\[?(-?\w+)/.exec(arg)?.[1]);
+const operationOf = (call: SystemCall, path: string, text: string): Operation => ({
+  call,
+  path,
+  text,
+  atMs: call.endMs,
+});
+
+const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(`${directory}/`);
+
+const modeOf = ({ args }: SystemCall): number =>
+  Number.parseInt(/(?:, |mode=)(0[0-7]{2,})/.exec(args.join(', '))?.[1] ?? '0', 8) & 0o7777;
 
 export class Interpreter {
   readonly #disk: TracedDisk;
   readonly #root: string;
-  readonly #cwd: string;
-  readonly #threads = new Map<number, Thread>();
+  readonly #processes: Processes;
   readonly #mappings: Mapping[] = [];
   readonly #mapped: MappedFiles;
   /** The paths of calls that a kill interrupted, which may or may not have taken effect. */
   readonly #uncertain: string[] = [];
+  /** The files outside the data directory that were opened for writing. */
+  readonly #writtenOutside = new Set<string>();
 
   /** @param root the real path of the data directory */
   constructor(disk: TracedDisk, root: string, cwd: string) {
     this.#disk = disk;
     this.#root = root;
-    this.#cwd = cwd;
+    this.#processes = new Processes(cwd);
     this.#mapped = new MappedFiles(disk);
   }
 
@@ -77,7 +77,9 @@ export class Interpreter {
         continue;
       }
       const { name, args, result } = call;
-      const { process } = this.#thread(call);
+      const { process } = this.#processes.threadOf(call);
+      this.#processes.matchMark(call);
+      if (process.id !== call.thread) this.#disk.hasThreads = true;
       if (name === 'exit' && process.id === call.thread) process.endMs = call.beginMs;
       else if (DENIED_CALLS.includes(name)) this.#disk.wasDenied = true;
       else if (SYNC_CALLS.includes(name)) this.#sync(call);
@@ -108,149 +110,197 @@ export class Interpreter {
 
   /** Marks the trace as incomplete unless it explains every byte that the program left. */
   compare(real: Image): void {
-    const unexplained = new Set(real.keys());
-    for (const { path, node } of walkDirectory(this.#disk.root, '', () => Infinity)) {
-      const key = node instanceof ModelFile ? path : `${path}/`;
-      const isSame = node instanceof ModelFile ? real.get(key)?.equals(node.content(() => true)) : real.has(key);
-      if (isSame) unexplained.delete(key);
-      else unexplained.add(key);
+    const disk = this.#disk;
+    const built = disk.image();
+    for (const path of new Set([...real.keys(), ...built.keys()])) {
+      const [left, expected] = [real.get(path), built.get(path)];
+      const isSame = left && left.kind === expected?.kind && left.content.equals(expected.content);
+      if (!isSame && !this.#uncertain.some((one) => isWithin(path, one))) {
+        disk.whyIncomplete ??= `the traced calls do not explain the content of ${path}`;
+      }
+      const target = left?.kind === 'symlink' && this.#resolve(this.#root, path, true);
+      if (target && [...this.#writtenOutside].some((one) => isWithin(one, target))) {
+        disk.whyIncomplete ??= `it writes through ${path}, a symbolic link that leaves the data directory`;
+      }
     }
-    const path = [...unexplained].find((path) => !this.#uncertain.some((one) => `${path}/`.startsWith(`${one}/`)));
-    if (path !== undefined) this.#disk.whyIncomplete ??= `the traced calls do not explain the content of ${path}`;
   }
 
   #apply(call: SystemCall): void {
-    const { name, args, result } = call;
-    const { files, place } = this.#thread(call);
-    const file = this.#file(call, args[0]);
+    const { name, args } = call;
     if (/^(open|creat)/.test(name)) this.#open(call);
     else if (WRITES.test(name)) this.#write(call);
+    else if (/^(mkdir|symlink)/.test(name)) this.#make(call);
     else if (NAMES.test(name)) this.#name(call);
     else if (/truncate|fallocate/.test(name)) this.#resize(call);
-    else if (/clone|fork/.test(name)) this.#clone(call);
+    else if (/chmod|utimensat/.test(name)) this.#setAttribute(call);
     else if (name === 'mmap' || name === 'mremap') this.#map(call);
-    else if (name === 'close') files.delete(numberOf(args[0]));
-    else if (name === 'chdir') place.cwd = resolve(place.cwd, bytesOf(args).toString());
-    else if (name === 'fchdir') place.cwd = pathOf(args[0]);
-    else if (name.startsWith('dup') || args[1]?.startsWith('F_DUPFD')) {
-      if (file === undefined) files.delete(result);
-      else files.set(result, file);
-    } else if (file === undefined) return;
-    else if (name === 'lseek') file.position = result;
-    else if (name.startsWith('read')) file.position += result;
-    else if (args[1] === 'F_SETFL') file.isAppending = args[2]!.includes('O_APPEND');
+    else if (name === 'ioctl' && args[1]!.endsWith('FICLONE')) this.#reflink(call);
+    else if (name === 'sync_file_range') this.#writeBack(call);
+    else this.#processes.apply(call);
   }
 
-  #clone(call: SystemCall): void {
-    const { files, place, process } = this.#thread(call);
-    const flags = call.args.join();
-    this.#threads.set(call.result, {
-      files: flags.includes('CLONE_FILES') ? files : new Map(files),
-      place: flags.includes('CLONE_FS') ? place : { ...place },
-      process: flags.includes('CLONE_THREAD') ? process : { id: call.result, endMs: Infinity },
-    });
+  #newInode(call: SystemCall, kind: Inode['kind'], content = FileContent.EMPTY): Inode {
+    const mode = kind === 'symlink' ? 0o777 : modeOf(call) & ~this.#processes.threadOf(call).place.umask;
+    return { kind, mode, mtimeMs: call.endMs, content };
   }
 
   #open(call: SystemCall): void {
-    const flags = call.name === 'creat' ? 'O_CREAT|O_TRUNC' : call.args.join();
-    const path = this.#inside(pathOf(call.resultText));
-    if (pathOf(call.resultText) === BOOT_ID) this.#disk.readsBootId = true;
+    const flags = call.name === 'creat' ? 'O_WRONLY|O_CREAT|O_TRUNC' : call.args.join();
+    const full = pathOf(call.resultText);
+    const path = this.#inside(full);
+    if (full === BOOT_ID) this.#disk.readsBootId = true;
     let inode = path === undefined ? undefined : this.#disk.find(path);
-    if (flags.includes('O_TMPFILE')) inode = new ModelFile(Buffer.alloc(0));
-    else if (path !== undefined && inode === undefined && flags.includes('O_CREAT')) {
-      inode = new ModelFile(Buffer.alloc(0));
-      this.#disk.changeNames(call.endMs, `creation of ${path}`, [path, inode]);
-    } else if (inode instanceof ModelFile && flags.includes('O_TRUNC')) {
-      this.#disk.changeData(call.endMs, `truncation of ${path} to 0 bytes`, inode, { do: 'truncate', size: 0 });
-    }
+    if (path === undefined) {
+      if (/O_WRONLY|O_RDWR/.test(flags) && !isVolatile(full)) this.#writtenOutside.add(full);
+    } else if (flags.includes('O_TMPFILE')) inode = this.#newInode(call, 'file');
+    else if (inode === undefined && flags.includes('O_CREAT')) {
+      inode = this.#newInode(call, 'file');
+      this.#disk.changeNames(operationOf(call, path, `creation of ${path}`), [path, inode]);
+    } else if (inode?.kind === 'file' && flags.includes('O_TRUNC')) this.#truncate(call, path, inode, 0);
     const [isSynchronous, isAppending] = [/O_D?SYNC/.test(flags), flags.includes('O_APPEND')];
-    this.#thread(call).files.set(call.result, { inode, isSynchronous, isAppending, position: 0 });
+    this.#processes
+      .threadOf(call)
+      .files.set(call.result, { opening: call, inode, isSynchronous, isAppending, position: 0 });
   }
 
   #write(call: SystemCall): void {
-    const { name, args, result: length, endMs } = call;
+    const { name, args, result: length } = call;
+    const disk = this.#disk;
     const descriptor = args[name === 'copy_file_range' ? 2 : 0];
     const flags = name === 'pwritev2' ? args.at(-1)! : '';
-    const file = this.#file(call, descriptor);
+    const file = this.#processes.fileOf(call, descriptor);
     const copied = name.includes('write') ? undefined : this.#copied(call);
     const [path, inode] = this.#inode(call, descriptor);
-    if (file !== undefined && inode instanceof ModelFile) {
-      this.#disk.writes.push({ call, path: path! });
-      const offsetAt = { pwrite64: -1, pwritev: -1, pwritev2: -2, copy_file_range: 3 }[name];
-      const offset = offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
-      // On Linux, O_APPEND overrides the offset of pwrite.
-      const isAppending = file.isAppending || flags.includes('RWF_APPEND');
-      const position = isAppending ? this.#disk.sizeOf(inode) : offset >= 0 ? offset : file.position;
-      if (!(offset >= 0)) file.position = position + length;
-      const bytes = (copied?.() ?? bytesOf(args)).subarray(0, length);
-      const text = `write of ${length} bytes at ${position} to ${path}`;
-      if (bytes.length < length) this.#disk.whyIncomplete ??= `the trace lacks the data of the ${text}`;
-      else this.#disk.changeData(endMs, text, inode, { do: 'write', position, length, bytes });
+    const isSynchronous = file?.isSynchronous || /RWF_D?SYNC/.test(flags);
+    if (isSynchronous) this.#noteSync(call, pathOf(descriptor), inode);
+    if (file === undefined || path === undefined || inode?.kind !== 'file' || length === 0) return;
+    disk.writes.push({ call, path });
+    const offsetAt = { pwrite64: -1, pwritev: -1, pwritev2: -2, copy_file_range: 3 }[name];
+    const offset = offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
+    // On Linux, O_APPEND overrides the offset of pwrite.
+    const isAppending = file.isAppending || flags.includes('RWF_APPEND');
+    const position = isAppending ? disk.sizeOf(inode) : offset >= 0 ? offset : file.position;
+    if (!(offset >= 0)) file.position = position + length;
+    const bytes = (copied?.() ?? bytesOf(args)).subarray(0, length);
+    const operation = operationOf(call, path, `write of ${length} bytes at ${position} to ${path}`);
+    const data = { do: 'write', position, length, bytes } as const;
+    if (bytes.length < length) disk.whyIncomplete ??= `the trace lacks the data of the ${operation.text}`;
+    else if (!isSynchronous) disk.changeData(operation, inode, data);
+    else {
+      // Until the call returns, it can be torn like any other write.
+      disk.changeData({ ...operation, atMs: call.endMs - TICK_MS / 2 }, inode, disk.withDirtyNeighbors(inode, data));
+      disk.sync(
+        call,
+        inode,
+        (change) => change.call === call || (change.data !== undefined && change.data.do !== 'write'),
+      );
     }
-    if (!file?.isSynchronous && !/RWF_D?SYNC/.test(flags)) return;
-    this.#noteSync(call, pathOf(descriptor));
-    if (inode !== undefined) this.#disk.sync(endMs, call, inode);
   }
 
   /** Advances the source of a copy between descriptors. @returns a function that builds the copied bytes */
   #copied(call: SystemCall): () => Buffer {
     const [descriptor, offset] = call.args.slice(call.name === 'sendfile' ? 1 : 0);
-    const source = this.#file(call, descriptor);
-    if (!(source?.inode instanceof ModelFile)) return () => Buffer.alloc(0);
-    const { inode, position } = source;
+    const source = this.#processes.fileOf(call, descriptor);
+    if (source === undefined) return () => Buffer.alloc(0);
+    const start = offset === 'NULL' ? source.position : numberOf(offset);
     if (offset === 'NULL') source.position += call.result;
-    return () => inode.content(() => true).subarray(offset === 'NULL' ? position : numberOf(offset));
+    return () => this.#sourceOf(call, source)?.bytes(start, start + call.result) ?? Buffer.alloc(0);
+  }
+
+  /** The content that a call copied from. A file outside the data directory still has it, unless it has changed since. */
+  #sourceOf(call: SystemCall, { inode, opening }: OpenFile): FileContent | undefined {
+    if (inode) return this.#disk.contentOf(inode);
+    const path = pathOf(opening.resultText);
+    const stats = statSync(path, { throwIfNoEntry: false });
+    return stats?.isFile() && stats.ctimeMs <= call.beginMs && stats.size <= IMAGE_BYTES_MAX
+      ? FileContent.load(path)
+      : undefined;
+  }
+
+  /** On XFS and Btrfs, cp shares the blocks of its source. */
+  #reflink(call: SystemCall): void {
+    const [path, inode] = this.#inode(call, call.args[0]);
+    if (path === undefined || inode === undefined) return;
+    const source = this.#processes.fileOf(call, call.args[2]);
+    const content = source && this.#sourceOf(call, source);
+    if (content === undefined || content.size > IMAGE_BYTES_MAX) {
+      this.#disk.whyIncomplete ??= `the trace lacks the data of the copy to ${path}`;
+      return;
+    }
+    const data = { do: 'write', position: 0, length: content.size, bytes: content.bytes() } as const;
+    this.#disk.changeData(operationOf(call, path, `write of ${data.length} bytes at 0 to ${path}`), inode, data);
   }
 
   #resize(call: SystemCall): void {
-    const { name, args, endMs } = call;
-    const [named] = this.#paths(call);
-    const [path, inode] = named === undefined ? this.#inode(call, args[0]) : [named, this.#disk.find(named)];
-    if (!(inode instanceof ModelFile)) return;
-    if (args[1]?.includes('PUNCH_HOLE')) this.#punch(call, path!, inode);
-    else if (name === 'fallocate') this.#disk.writes.push({ call, path: path! });
-    if (/^FALLOC_FL_KEEP_SIZE(\|FALLOC_FL_PUNCH_HOLE)?$/.test(args[1]!)) return;
-    const size = name === 'fallocate' ? Number(args[2]) + Number(args[3]) : Number(args[1]);
-    if (size > IMAGE_BYTES_MAX) this.#disk.whyIncomplete ??= `${path} is too large for an image`;
-    else if (name !== 'fallocate') {
-      this.#disk.changeData(endMs, `truncation of ${path} to ${size} bytes`, inode, { do: 'truncate', size });
-    } else if (args[1] === '0') {
-      this.#disk.changeData(endMs, `allocation of ${size} bytes for ${path}`, inode, { do: 'extend', size });
-    } else this.#disk.whyIncomplete ??= `it uses ${args[1]} on ${path}`;
+    const [path, inode] = this.#operand(call);
+    if (path === undefined || inode?.kind !== 'file') return;
+    if (call.name === 'fallocate') this.#allocate(call, path, inode);
+    else this.#truncate(call, path, inode, Number(call.args[1]));
   }
 
-  #punch({ args, endMs }: SystemCall, path: string, file: ModelFile): void {
-    const position = Number(args[2]);
-    const old = file.content(() => true).subarray(position, position + Number(args[3]));
-    const { length } = old;
-    const bytes = Buffer.alloc(length);
-    if (old.equals(bytes)) return;
-    this.#disk.changeData(endMs, `write of a hole of ${length} bytes at ${position} to ${path}`, file, {
-      do: 'write',
-      position,
-      length,
-      bytes,
+  #truncate(call: SystemCall, path: string, file: Inode, size: number): void {
+    this.#disk.changeData(operationOf(call, path, `truncation of ${path} to ${size} bytes`), file, {
+      do: 'truncate',
+      size,
     });
   }
 
-  #name(call: SystemCall): void {
-    const { name, args, endMs } = call;
+  #allocate(call: SystemCall, path: string, file: Inode): void {
     const disk = this.#disk;
-    const [path, to] = this.#paths(call);
-    const inode = path === undefined ? undefined : disk.find(path);
+    const flags = call.args[1]!;
+    const position = Number(call.args[2]);
+    const size = position + Number(call.args[3]);
+    if (!/^(0|(\|?FALLOC_FL_(KEEP_SIZE|PUNCH_HOLE|ZERO_RANGE))+)$/.test(flags))
+      disk.whyIncomplete ??= `it uses ${flags} on ${path}`;
+    if (!flags.includes('PUNCH_HOLE')) disk.writes.push({ call, path });
+    if (/PUNCH_HOLE|ZERO_RANGE/.test(flags) && position < disk.sizeOf(file)) {
+      const old = disk.contentOf(file);
+      const hole = { do: 'write', position, length: Math.min(size, old.size) - position, bytes: undefined } as const;
+      const text = `write of a hole of ${hole.length} bytes at ${position} to ${path}`;
+      if (!old.after([hole]).equals(old)) disk.changeData(operationOf(call, path, text), file, hole);
+    }
+    if (flags.includes('KEEP_SIZE')) return;
+    disk.changeData(operationOf(call, path, `allocation of ${size} bytes for ${path}`), file, { do: 'extend', size });
+  }
+
+  #setAttribute(call: SystemCall): void {
+    const [path, inode] = this.#operand(call);
+    if (path === undefined || inode === undefined) return;
+    if (call.name.includes('chmod')) {
+      this.#disk.changeAttributes(operationOf(call, path, `chmod of ${path}`), inode, { mode: modeOf(call) });
+      return;
+    }
+    const [, mtime] = call.args.join().matchAll(/UTIME_\w+|tv_sec=(-?\d+),tv_nsec=(\d+)/g);
+    if (mtime?.[0] === 'UTIME_OMIT') return;
+    const mtimeMs = mtime?.[1] ? Number(mtime[1]) * 1000 + Number(mtime[2]) / 1e6 : call.endMs;
+    this.#disk.changeAttributes(operationOf(call, path, `touch of ${path}`), inode, { mtimeMs });
+  }
+
+  #make(call: SystemCall): void {
+    const path = this.#paths(call).at(-1);
+    if (path === undefined) return;
+    const inode = call.name.startsWith('mkdir')
+      ? this.#newInode(call, 'directory')
+      : this.#newInode(call, 'symlink', FileContent.of(bytesOf(call.args.slice(0, 1))));
+    this.#disk.changeNames(operationOf(call, path, `${call.name.replace(/at$/, '')} of ${path}`), [path, inode]);
+  }
+
+  #name(call: SystemCall): void {
+    const { name, args } = call;
+    const disk = this.#disk;
+    const [path, inode] = this.#operand(call, args.at(-1)!.includes('AT_SYMLINK_FOLLOW'));
+    const [, to] = this.#paths(call);
     if (path === undefined || inode === undefined) {
       if (to !== undefined) disk.whyIncomplete ??= `${to} comes from outside node.data`;
-      else if (path && name.startsWith('mkdir'))
-        disk.changeNames(endMs, `mkdir of ${path}`, [path, new ModelDirectory()]);
     } else if (name.startsWith('link')) {
-      if (to !== undefined) disk.changeNames(endMs, `link of ${path} to ${to}`, [to, inode]);
+      if (to !== undefined) disk.changeNames(operationOf(call, to, `link of ${path} to ${to}`), [to, inode]);
     } else if (to === undefined) {
-      disk.changeNames(endMs, `deletion of ${path}`, [path]);
+      disk.changeNames(operationOf(call, path, `deletion of ${path}`), [path]);
       this.#mapped.removed(inode);
     } else if (disk.find(to) !== inode) {
       const old = disk.find(to);
-      const other = args[4]?.includes('RENAME_EXCHANGE') && old;
-      disk.changeNames(endMs, `rename of ${path} to ${to}`, other ? [path, other] : [path], [to, inode]);
+      const other = args[4]?.includes('RENAME_EXCHANGE') ? old : undefined;
+      disk.changeNames(operationOf(call, to, `rename of ${path} to ${to}`), [path, other], [to, inode]);
       if (!other) this.#mapped.removed(old);
       // ext4 writes back a file that replaces another.
       if (old) this.#mapped.synced(call, inode);
@@ -259,7 +309,7 @@ export class Interpreter {
 
   #map(call: SystemCall): void {
     const { name, args, result: start } = call;
-    const process = this.#thread(call).process.id;
+    const process = this.#processes.threadOf(call).process.id;
     if (name === 'mremap') {
       const old = this.#mappingOf(call);
       if (old) this.#mappings.push({ ...old, start, end: start + Number(args[2]) });
@@ -267,12 +317,12 @@ export class Interpreter {
     }
     const [path, inode] = args[3]!.includes('MAP_SHARED') ? this.#inode(call, args[4]) : [];
     this.#mappings.push({ process, start, end: start + Number(args[1]), path: pathOf(args[4]), inode });
-    if (inode instanceof ModelFile && args[2]!.includes('PROT_WRITE')) this.#mapped.add(inode, path!);
+    if (inode?.kind === 'file' && args[2]!.includes('PROT_WRITE')) this.#mapped.add(inode, path!);
   }
 
   /** The latest mapping that overlaps the call's range, provided that it contains all of it. */
   #mappingOf(call: SystemCall): Mapping | undefined {
-    const { id } = this.#thread(call).process;
+    const { id } = this.#processes.threadOf(call).process;
     const [from, to] = [Number(call.args[0]), Number(call.args[0]) + Math.max(1, Number(call.args[1]))];
     const found = this.#mappings.findLast(({ process, start, end }) => process === id && start < to && end > from);
     return found && found.start <= from && to < found.end + PAGE_BYTES ? found : undefined;
@@ -282,51 +332,79 @@ export class Interpreter {
     const { name, args, beginMs, endMs, result } = call;
     if (name === 'msync' && !args[2]?.includes('MS_SYNC')) return;
     const mapping = name === 'msync' ? this.#mappingOf(call) : undefined;
-    this.#noteSync(call, mapping?.path ?? pathOf(args[0]));
-    if (endMs === Infinity) return;
     // An msync counts for its whole file, and for all files if its mapping is unknown, as after a fork.
     const isOfAll = !name.startsWith('f') && mapping === undefined;
     const inode = name.startsWith('f') ? this.#inode(call, args[0])[1] : mapping?.inode;
-    if (inode === undefined && !isOfAll) return;
-    this.#disk.sync(beginMs, call, inode);
+    this.#noteSync(call, mapping?.path ?? pathOf(args[0]), inode);
+    if (endMs === Infinity || (inode === undefined && !isOfAll)) return;
+    const isOfDataOnly = name === 'fdatasync' || name === 'msync';
+    this.#disk.sync(call, inode, ({ atMs, attributes }) => atMs <= beginMs && !(attributes && isOfDataOnly));
     if (result >= 0) this.#mapped.synced(call, inode);
   }
 
-  #noteSync(call: SystemCall, full: string): void {
-    const path = full === this.#root ? 'the data directory' : (this.#inside(full) ?? full);
-    const text = path === '' ? call.name : `${call.name} of ${path}`;
-    this.#disk.syncs.push({ call, text, process: this.#thread(call).process });
+  #writeBack(call: SystemCall): void {
+    const inode = this.#processes.fileOf(call, call.args[0])?.inode;
+    if (inode) this.#disk.writeBackFrom(inode, Number(call.args[1]));
   }
 
-  #thread({ thread: id }: SystemCall): Thread {
-    if (!this.#threads.has(id)) {
-      this.#threads.set(id, { files: new Map(), place: { cwd: this.#cwd }, process: { id, endMs: Infinity } });
-    }
-    return this.#threads.get(id)!;
+  #noteSync(call: SystemCall, full: string, inode: Inode | undefined): void {
+    const path = this.#inside(full) ?? full;
+    const text = path === '' ? call.name : `${call.name} of ${path === '.' ? 'the data directory' : path}`;
+    this.#disk.syncs.push({
+      ...operationOf(call, path, text),
+      call,
+      inode,
+      process: this.#processes.threadOf(call).process,
+    });
   }
 
-  #file(call: SystemCall, descriptor: string | undefined): OpenFile | undefined {
-    return this.#thread(call).files.get(numberOf(descriptor));
+  /** What a call acts on, whether it names that by a path, by a descriptor, or by a descriptor's link in /proc. */
+  #operand(
+    call: SystemCall,
+    follows = !call.args.at(-1)!.includes('NOFOLLOW'),
+  ): [path?: string | undefined, inode?: Inode | undefined] {
+    const name = `${bytesOf(call.args.filter((arg) => arg.startsWith('"')).slice(0, 1))}`;
+    if (name === '') return this.#inode(call, call.args[0]);
+    const file = this.#processes.fileOf(call, /^\/(?:proc\/[\w-]+|dev)\/fd\/(\d+)$/.exec(name)?.[1]);
+    if (file) return [this.#inside(pathOf(file.opening.resultText)), file.inode];
+    const [path] = this.#paths(call, follows);
+    return path === undefined ? [] : [path, this.#disk.find(path)];
   }
 
   /** What a descriptor refers to, if that is in the data directory. */
-  #inode(call: SystemCall, descriptor: string | undefined): [path?: string, inode?: ModelNode | undefined] {
+  #inode(call: SystemCall, descriptor: string | undefined): [path?: string, inode?: Inode | undefined] {
     const path = this.#inside(pathOf(descriptor));
     if (path === undefined) return [];
     // A sync needs no file position, so its path suffices.
     const inode =
-      this.#file(call, descriptor)?.inode ?? (call.name.endsWith('sync') ? this.#disk.find(path) : undefined);
+      this.#processes.fileOf(call, descriptor)?.inode ??
+      (call.name.endsWith('sync') ? this.#disk.find(path) : undefined);
     if (inode === undefined) this.#disk.whyIncomplete ??= `the trace does not show how ${path} was opened`;
     return [path, inode];
   }
 
   /** The call's path arguments, each resolved against the directory descriptor before it. */
-  #paths(call: SystemCall): (string | undefined)[] {
+  #paths(call: SystemCall, followsLast = false): (string | undefined)[] {
     return call.args.flatMap((arg, i) => {
       if (!arg.startsWith('"')) return [];
-      const directory = pathOf(call.args[i - 1]) || this.#thread(call).place.cwd;
-      return [this.#inside(resolve(directory, bytesOf([arg]).toString()))];
+      const directory = pathOf(call.args[i - 1]) || this.#processes.threadOf(call).place.cwd;
+      return [this.#inside(this.#resolve(directory, `${bytesOf([arg])}`, followsLast))];
     });
+  }
+
+  /** Makes a path absolute, through the symbolic links that the data directory has at this point of the trace. */
+  #resolve(directory: string, path: string, followsLast: boolean): string {
+    const names = (isAbsolute(path) ? path : `${directory}/${path}`).split('/').filter(Boolean);
+    let full = '/';
+    for (let links = 0; names.length > 0; ) {
+      full = join(full, names.shift()!);
+      const inode = this.#disk.find(this.#inside(full) ?? '.');
+      if (inode?.kind !== 'symlink' || (names.length === 0 && !followsLast) || ++links > LINKS_MAX) continue;
+      const target = `${inode.content.bytes()}`;
+      names.unshift(...target.split('/'));
+      full = isAbsolute(target) ? '/' : dirname(full);
+    }
+    return full;
   }
 
   /** The path relative to the data directory; undefined if images do not include it. */

@@ -6,7 +6,8 @@
  * disk, and stays possible until a later sync returns. If the file was not read between the start and the end of that sync, nobody knows
  * what it wrote: until the next reading the disk is `unseen`, and gets no crash state.
  */
-import { changed, type ModelFile, type ModelNode, PAGE_BYTES } from '../images/disk-model.js';
+import { changed, PAGE_BYTES } from '../images/disk-model.js';
+import { IMAGE_BYTES_MAX, type Inode } from './data-directory.js';
 import type { SystemCall } from './system-calls.js';
 import type { Change, TracedDisk } from './traced-disk.js';
 
@@ -31,25 +32,29 @@ interface Mapped {
 
 export class MappedFiles {
   readonly #disk: TracedDisk;
-  readonly #files = new Map<ModelNode | undefined, Mapped>();
+  readonly #files = new Map<Inode | undefined, Mapped>();
 
   constructor(disk: TracedDisk) {
     this.#disk = disk;
   }
 
-  add(file: ModelFile, path: string): void {
+  add(file: Inode, path: string): void {
     if (this.#files.has(file)) return;
-    this.#files.set(file, { content: file.content(() => true), changes: file.changes.length, syncs: [] });
-    this.#disk.mapped.set(file, path);
+    const disk = this.#disk;
+    disk.mapped.set(file, path);
+    if (disk.sizeOf(file) > IMAGE_BYTES_MAX)
+      disk.whyIncomplete ??= `the mapped ${path} is too large to read at each sync`;
+    else
+      this.#files.set(file, { content: disk.contentOf(file).bytes(), changes: disk.changesOf(file).length, syncs: [] });
   }
 
   /** Notes a call that writes back one file, or all. */
-  synced(call: SystemCall, inode?: ModelNode): void {
+  synced(call: SystemCall, inode?: Inode): void {
     for (const mapped of inode ? [this.#files.get(inode)] : this.#files.values()) mapped?.syncs.push(call);
   }
 
   /** Notes that the latest change took the file's name. */
-  removed(inode: ModelNode | undefined): void {
+  removed(inode: Inode | undefined): void {
     const mapped = this.#files.get(inode);
     if (mapped) mapped.removal = this.#disk.changes.at(-1);
   }
@@ -57,7 +62,7 @@ export class MappedFiles {
   /** Takes a file's content from a reading during which no call changed it. */
   read(path: string, { beginAt, endMs, files }: Reading): void {
     const disk = this.#disk;
-    const file = disk.find(path) as ModelFile;
+    const file = disk.find(path)!;
     const mapped = this.#files.get(file);
     const content = Buffer.concat(files.get(path)!);
     if (mapped === undefined || content.length !== disk.sizeOf(file)) return;
@@ -65,7 +70,7 @@ export class MappedFiles {
     const runs = changedPages(
       changed(
         mapped.content,
-        calls.map(({ data }) => data!),
+        calls.flatMap(({ data }) => data ?? []),
       ),
       content,
     );
@@ -76,7 +81,11 @@ export class MappedFiles {
         length: end - position,
         bytes: Buffer.from(content.subarray(position, end)),
       } as const;
-      disk.changeData(endMs, `store of ${data.length} mapped bytes at ${position} to ${path}`, file, data);
+      disk.changeData(
+        { atMs: endMs, path, text: `store of ${data.length} mapped bytes at ${position} to ${path}` },
+        file,
+        data,
+      );
     }
     // The order of a write and a store in the same page is unknown, so only their joint result may be on the disk.
     const mixed = calls.find(({ data }) =>
@@ -87,7 +96,7 @@ export class MappedFiles {
     for (const change of disk.changesOf(file)) change.durableMs = Math.min(change.durableMs, Math.max(syncedMs, endMs));
     this.#files.set(file, {
       content,
-      changes: file.changes.length,
+      changes: disk.changesOf(file).length,
       syncs: mapped.syncs.filter((call) => call.beginAt >= beginAt),
     });
   }

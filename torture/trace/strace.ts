@@ -7,12 +7,18 @@ export const DENIED_CALLS: readonly string[] = ['io_uring_setup', 'io_setup'];
 
 const FILE_CALLS = [
   'open openat openat2 creat close dup dup2 dup3 fcntl lseek read readv mmap mremap',
-  'write writev pwrite64 pwritev pwritev2 copy_file_range sendfile truncate ftruncate fallocate',
-  'mkdir mkdirat rmdir unlink unlinkat rename renameat renameat2 link linkat',
+  'write writev pwrite64 pwritev pwritev2 copy_file_range sendfile truncate ftruncate fallocate sync_file_range',
+  'mkdir mkdirat rmdir unlink unlinkat rename renameat renameat2 link linkat symlink symlinkat',
+  'chmod fchmod fchmodat fchmodat2 utimensat umask ioctl access faccessat',
   'clone clone3 fork vfork chdir fchdir',
 ].flatMap((names) => names.split(' '));
 
+/** What system-calls.ts parses. */
+const FORMAT = ['-f', '--seccomp-bpf', '-q', '-ttt', '-T', '-y', '-xx'];
 const WRITE_BYTES_MAX = 32 * 1024 * 1024;
+/** The writes that are held for a short write: that one, the write of its rest, and the next. */
+export const HELD_WRITES = 3;
+const HELD_WRITE_MS = 250;
 
 export interface Injection {
   readonly calls: readonly string[];
@@ -20,6 +26,8 @@ export interface Injection {
   readonly holdMs?: number;
   /** Default: EIO. */
   readonly error?: 'ENOSPC';
+  /** The call stores only a part of its bytes (short-write.ts). It needs one path, and one number as `when`. */
+  readonly isShort?: boolean;
   /** Only the calls on these files are hit, and traced. */
   readonly paths?: readonly string[] | undefined;
   /** Gives Node.js a pool of one thread, which reaches a count soonest. */
@@ -30,6 +38,7 @@ export interface Injection {
 
 /** The question mark lets strace accept a call that this architecture lacks. */
 const setOf = (calls: readonly string[]): string => calls.map((name) => `?${name}`).join();
+const DENIAL = `inject=${setOf(DENIED_CALLS)}:error=ENOSYS`;
 
 /** The words that precede the traced program's command line. @param hasData whether to record the bytes of each write */
 export function straceCommand(file: string, injection?: Injection, hasData = true): string[] {
@@ -37,31 +46,34 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
     `trace=${setOf([...FILE_CALLS, ...SYNC_CALLS, ...DENIED_CALLS])}`,
     // A read matters only because it moves the file position.
     'raw=read,readv',
-    `inject=${setOf(DENIED_CALLS)}:error=ENOSYS`,
+    DENIAL,
   ];
-  if (injection !== undefined) {
+  if (injection?.isShort) {
+    // Without this, a trace that has no data lacks the lengths of a vector's parts too.
+    expressions.push('abbrev=none');
+    const nth = Number(injection.when);
+    expressions.push(
+      `inject=${setOf(injection.calls)}:delay_enter=${HELD_WRITE_MS * 1000}:when=${nth}..${nth + HELD_WRITES - 1}`,
+    );
+  } else if (injection !== undefined) {
     const { calls, holdMs, error = 'EIO', when = '1+' } = injection;
     const effect = holdMs === undefined ? `error=${error}` : `delay_enter=${holdMs * 1000}`;
     expressions.push(`inject=${setOf(calls)}:${effect}:when=${when}`);
   }
-  const flags = [
-    '-f',
-    '--seccomp-bpf',
-    '-q',
-    '-ttt',
-    '-T',
-    '-y',
-    '-xx',
-    '-s',
-    `${hasData ? WRITE_BYTES_MAX : 0}`,
-    '-o',
-    file,
-  ];
+  const flags = [...FORMAT, '-s', `${hasData ? WRITE_BYTES_MAX : 0}`, '-o', file];
   // The threads of a pool reach the count one after another. Several failures in a row would hide a single retry.
   const hasOneThread = injection?.hasOneThread ?? (injection?.when !== undefined && injection.holdMs === undefined);
   if (hasOneThread) flags.push('-E', 'UV_THREADPOOL_SIZE=1');
   for (const path of injection?.paths ?? []) flags.push('-P', path);
-  return ['strace', ...flags, ...expressions.flatMap((expression) => ['-e', expression]), '--'];
+  // The limit that shortens a write also sends a signal, which a full disk does not.
+  const shield = injection?.isShort ? ['sh', '-c', 'trap "" XFSZ; exec "$@"', 'sh'] : [];
+  return [...shield, 'strace', ...flags, ...expressions.flatMap((expression) => ['-e', expression]), '--'];
+}
+
+/** Like `straceCommand`, but records only these calls, each with its native stack. */
+export function stacksCommand(file: string, calls: readonly string[]): string[] {
+  const expressions = ['-e', `trace=${setOf([...calls, ...DENIED_CALLS])}`, '-e', DENIAL];
+  return ['strace', ...FORMAT, '-k', '-o', file, ...expressions, '--'];
 }
 
 /** Why this machine cannot trace a program; undefined if it can. */

@@ -25,10 +25,12 @@ export interface SystemCall {
   result: number;
   /** What follows the equals sign. */
   resultText: string;
+  /** Innermost frame first; empty if unknown. */
+  stack: readonly string[];
 }
 
-/** The least distance between two times of a trace. */
-export const TICK_MS = 0.001;
+/** The least distance between two times of a trace. A double still tells its quarters apart. */
+export const TICK_MS = 0.004;
 const UNFINISHED = ' <unfinished ...>';
 
 /** The calls in the order in which they began. The trace may end in the middle of a line. */
@@ -37,6 +39,7 @@ export async function parseCalls(trace: Buffer): Promise<SystemCall[]> {
   const latest = new Map<number, SystemCall>();
   let nowMs = 0;
   let position = 0;
+  let call: SystemCall | undefined;
   const advance = (ms: number): number => {
     nowMs = Math.max(ms, nowMs + TICK_MS);
     return nowMs;
@@ -45,7 +48,12 @@ export async function parseCalls(trace: Buffer): Promise<SystemCall[]> {
     const beginAt = position;
     position += line.length + 1;
     const head = /^(\d+) +(\d+\.\d+) (?:(\w+)\(|<\.\.\. (\w+) resumed>|\+\+\+ )/.exec(line);
-    if (head === null) continue;
+    if (head === null) {
+      // With -k, a stack follows the line of a call, or that of a signal.
+      if (!line.startsWith(' > ')) call = undefined;
+      else if (call) call.stack = [...call.stack, line.slice(3)];
+      continue;
+    }
     const [{ length }, id, seconds, name = 'exit', resumed] = head;
     const thread = Number(id);
     const lineMs = advance(Number(seconds) * 1000);
@@ -60,10 +68,11 @@ export async function parseCalls(trace: Buffer): Promise<SystemCall[]> {
         endAt: Infinity,
         result: Number.NaN,
         resultText: '',
+        stack: [],
       });
       latest.set(thread, calls.at(-1)!);
     }
-    const call = latest.get(thread);
+    call = latest.get(thread);
     if (call === undefined) continue;
     const equals = line.endsWith(UNFINISHED) ? -1 : line.lastIndexOf(' = ');
     const text = line.slice(length, equals < 0 ? undefined : line.lastIndexOf(')', equals)).replace(UNFINISHED, '');
@@ -103,3 +112,6 @@ export function bytesOf(args: readonly string[]): Buffer {
 export function pathOf(descriptor: string = ''): string {
   return decode(/^\w+<([\\x\da-f]+)/.exec(descriptor)?.[1] ?? '').toString();
 }
+
+/** The number with which an argument begins, such as a descriptor. */
+export const numberOf = (arg = ''): number => Number(/^\[?(-?\w+)/.exec(arg)?.[1]);

@@ -2,14 +2,14 @@
 import { closeSync, fstatSync, openSync, readdirSync, readFileSync, readSync, rmSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { signalProcess } from '../../harness/process-family.js';
-import type { Image } from '../images/image-kinds.js';
 import { RunError } from '../outcome/outcome.js';
-import { IMAGE_BYTES_MAX, isVolatile, readImage, whyNoImage } from './data-directory.js';
+import { IMAGE_BYTES_MAX, isVolatile, type Image, readImage, whyNoImage } from './data-directory.js';
 import { Interpreter } from './interpreter.js';
 import type { Reading } from './mapped-files.js';
 import { whyNoReboot } from './reboot.js';
+import { ShortWrite } from './short-write.js';
 import { type Injection, straceCommand } from './strace.js';
-import { bytesOf, parseCalls, pathOf, type SystemCall } from './system-calls.js';
+import { bytesOf, parseCalls, pathOf } from './system-calls.js';
 import { TracedDisk } from './traced-disk.js';
 
 const TRACE_BYTES_MAX = 1024 ** 3;
@@ -22,13 +22,15 @@ const OVERLAP_BYTES = 16 * 1024;
 const MARKS = new RegExp(
   [
     / (?<hit>\(DELAYED\)|= -1 (?:EIO|ENOSPC) )/,
+    / (?<tooLarge>= -1 EFBIG )/,
+    /^(?<thread>\d+) +[\d.]+ (?<write>p?write\w*)\(/,
     / (?<sync>\w*sync(?:fs)?)\(/,
     / mmap\([^\n<]*PROT_WRITE, MAP_SHARED[^\n<]* (?<mapped>\d+<[\\x\da-f]+)>/,
     / (?:rename|link)\w*\([^\n"]*(?<from>"[^\n"]*")[^\n"]*(?<to>"[^\n"]*")/,
   ]
     .map(({ source }) => source)
     .join('|'),
-  'g',
+  'gm',
 );
 
 export interface TracePlace {
@@ -47,6 +49,7 @@ export class Tracer {
   hits = 0;
   readonly #place: TracePlace;
   readonly #isFiltered: boolean;
+  #shortWrite: ShortWrite | undefined;
   readonly #fd: number;
   /** The names, without their directories, that mapped files have had. */
   readonly #names = new Set<string>();
@@ -59,6 +62,7 @@ export class Tracer {
   constructor(place: TracePlace, injection?: Injection, hasData = true) {
     this.#place = place;
     this.#isFiltered = injection?.paths !== undefined;
+    this.#shortWrite = injection?.isShort ? new ShortWrite(injection) : undefined;
     this.#fd = openSync(place.file, 'w+');
     this.command = straceCommand(place.file, injection, hasData && !this.#isFiltered);
   }
@@ -81,6 +85,8 @@ export class Tracer {
 
   stop(): void {
     clearInterval(this.#timer);
+    // From now on, the ids in the trace may belong to other processes.
+    this.#shortWrite = undefined;
   }
 
   /**
@@ -88,7 +94,7 @@ export class Tracer {
    * @param base the data directory before the run, or the disk that a killed process left
    * @throws RunError of the kind `tool`
    */
-  async finish(base: Image | TracedDisk): Promise<{ disk: TracedDisk; calls: SystemCall[] }> {
+  async finish(base: Image | TracedDisk): Promise<TracedDisk> {
     const { node, file, root, cwd } = this.#place;
     this.stop();
     this.#scan();
@@ -102,12 +108,13 @@ export class Tracer {
     const left = why === undefined ? readImage(root) : new Map();
     const disk = base instanceof TracedDisk ? base : new TracedDisk(node, this.#isFiltered ? left : base);
     disk.whyIncomplete = why;
-    if (this.#isFiltered) return { disk, calls };
+    disk.calls = calls;
+    if (this.#isFiltered) return disk;
     const interpreter = new Interpreter(disk, root, cwd);
     await interpreter.run(calls, this.#readings);
     if (disk.readsBootId) disk.whyIncomplete ??= whyNoReboot(dirname(file));
     if (disk.whyIncomplete === undefined) interpreter.compare(left);
-    return { disk, calls };
+    return disk;
   }
 
   /** @returns whether a sync has begun since the last scan */
@@ -120,9 +127,11 @@ export class Tracer {
       this.#position += bytes.length - known;
       for (const { index, groups, 0: text } of bytes.toString('latin1').matchAll(MARKS)) {
         if (index + text.length <= known) continue;
-        const { hit, sync, mapped, from, to } = groups!;
+        const { hit, sync, mapped, from, to, thread, write, tooLarge } = groups!;
         const path = pathOf(mapped);
         if (hit) this.hits++;
+        if (write) this.#shortWrite?.began(Number(thread), write);
+        if (tooLarge) this.#shortWrite?.lift();
         if (sync) hasSynced = true;
         if (!this.#isFiltered && path.startsWith(`${this.#place.root}/`) && !isVolatile(path))
           this.#names.add(basename(path));

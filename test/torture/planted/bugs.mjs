@@ -41,4 +41,8 @@ export const REPLICATION_BUGS = {
   'keeps-conflicting-tail': 'A follower keeps entries of an older term in place of those of the leader.',
   'elects-longest-log': 'A vote compares the lengths of the logs, but not their terms.',
   'elects-stale-node': 'A vote does not compare the logs.',
+  'stop-drops-uncommitted': 'A graceful stop drops the entries that the node does not know to be committed.',
+  'forgets-vote': 'A restarted node takes its term from its last entry, and forgets its vote.',
+  'trusts-page-cache': 'A restarted node continues in a new file, without an fsync of the old one.',
+  'truncates-at-damage': 'Recovery takes a damaged entry for a torn tail, and drops all entries after it.',
 };

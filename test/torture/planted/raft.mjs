@@ -18,14 +18,19 @@ let [term, vote, leader, votes, commit, durable, timer] = [0, 0, 0, undefined, 0
 const [proposed, forwarded] = [new Map(), new Map()];
 let requests = 0;
 
-const fd = fs.openSync(`${me.data}/log`, 'a+');
+const earlier = bug === 'trusts-page-cache' ? fs.readdirSync(me.data).sort() : [];
+const fd = fs.openSync(`${me.data}/log${'+'.repeat(earlier.length)}`, 'a+');
 const unsynced = [];
 let [isDirty, isSyncing] = [false, false];
 
-function recover() {
+/** Applies the lines of a file up to its torn tail. @returns their size */
+function replay(file) {
   let [size, known] = [0, 0];
-  for (const line of fs.readFileSync(fd, 'latin1').split('\n').slice(0, -1)) {
-    if (checksum(line.slice(8)) !== line.slice(0, 8)) break;
+  for (const line of fs.readFileSync(file, 'latin1').split('\n').slice(0, -1)) {
+    if (checksum(line.slice(8)) !== line.slice(0, 8)) {
+      if (line.includes('\0') || bug === 'truncates-at-damage') break;
+      throw new Error(`the log is damaged at ${size}`);
+    }
     const record = JSON.parse(line.slice(8));
     if (record.entry) log.splice(record.index, Infinity, record.entry);
     else ({ term, vote } = record);
@@ -33,7 +38,13 @@ function recover() {
     size += line.length + 1;
   }
   if (bug === 'truncates-to-commit') log.splice(known + 1);
-  fs.ftruncateSync(fd, size);
+  return size;
+}
+
+function recover() {
+  for (const name of earlier) replay(`${me.data}/${name}`);
+  fs.ftruncateSync(fd, replay(fd));
+  if (bug === 'forgets-vote') [term, vote] = [log.at(-1).term, 0];
   fs.fsyncSync(fd);
   fs.fsyncSync(fs.openSync(me.data));
 }
@@ -217,6 +228,11 @@ function listen(port, onMessage) {
     });
   }).listen(port, me.host);
 }
+
+process.on('SIGTERM', () => {
+  if (bug === 'stop-drops-uncommitted' && commit > 0) store(commit, log[commit]);
+  process.exit(0);
+});
 
 recover();
 listen(me.peerPort, onPeer);

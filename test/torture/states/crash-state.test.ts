@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { seeded } from '../../../torture/images/random.js';
 import { shrink } from '../../../torture/states/cause.js';
-import { chooseStates, droppedPages, exposedOnExt4, lossesOf, pendingAt } from '../../../torture/states/choice.js';
-import { type CrashState, imageAfter, isPossibleOnExt4 } from '../../../torture/states/crash-state.js';
+import { chooseStates, droppedPages } from '../../../torture/states/choice.js';
+import { type CrashState, imageAfter, lossesOf, pendingAt } from '../../../torture/states/crash-state.js';
+import { exposedOnExt4, isPossibleOnExt4 } from '../../../torture/states/ext4.js';
 import { Ledger, NO_DEBT, NO_GRACE } from '../../../torture/states/ledger.js';
 import { readImage } from '../../../torture/trace/data-directory.js';
 import { Interpreter } from '../../../torture/trace/interpreter.js';
@@ -42,7 +43,12 @@ async function trace(script: string, injection?: Injection) {
     whyIncomplete,
   };
   const filesOf = (state: CrashState) =>
-    Object.fromEntries([...imageAfter(state, disk)].map(([path, bytes]) => [path, `${bytes}`]));
+    Object.fromEntries(
+      [...imageAfter(state, disk)].map(([path, { kind, content }]) => [
+        kind === 'directory' ? `${path}/` : path,
+        `${content.bytes()}`,
+      ]),
+    );
   const posix = { cutMs, losses: lossesOf(pendingAt(recording, cutMs)) };
   const ext4 = { cutMs, losses: lossesOf(exposedOnExt4(recording, cutMs)) };
   return { recording, cutMs, filesOf, posix, ext4 };
@@ -64,6 +70,9 @@ test.for([
   ['sync old; rm old', { old: 'old' }, { old: 'old' }],
   ['mkdir d; mv old d; sync d', { 'd/': '', 'd/old': 'old' }, { 'd/': '', 'd/old': 'old' }],
   ['printf 1 | dd of=old conv=notrunc oflag=dsync', { old: '1ld' }, { old: '1ld' }],
+  ['printf 1 >>old; printf 2 | dd of=old conv=notrunc oflag=dsync', { old: '2ld1' }, { old: '2ld1' }],
+  ['mkdir d; printf 1 1<>old; sync -d old', { old: '1ld' }, { old: '1ld' }],
+  ['mkdir d; printf 1 >>old; sync -d old', { old: 'old1' }, { old: 'old1', 'd/': '' }],
 ] as const)('after "%s", the worst state is %j under POSIX and %j on ext4', async ([script, underPosix, onExt4]) => {
   const { filesOf, posix, ext4 } = await trace(script);
   expect([filesOf(posix), filesOf(ext4)]).toEqual([underPosix, onExt4]);
@@ -77,6 +86,47 @@ test('ext4 can tear an append at a page, but only POSIX permits a hole in it', a
   const [torn, hole] = ['torn', 'hole'].map((wanted) => states.find(({ kind }) => kind === wanted)!);
   expect([filesOf(torn!), isPossibleOnExt4(torn!)]).toEqual([{ old: 'old'.padEnd(4096) }, true]);
   expect([filesOf(hole!), isPossibleOnExt4(hole!)]).toEqual([{ old: 'old'.padEnd(4096, '\0').padEnd(5003) }, false]);
+});
+
+/** The contents of all chosen states that ext4 can leave. */
+async function statesOnExt4(script: string) {
+  const { recording, filesOf } = await trace(script);
+  return (await chooseStates(recording, 0, seeded(1))).filter(isPossibleOnExt4).map(filesOf);
+}
+
+test.for([
+  ['the size of an append without its bytes', 'printf 12 >>old', { old: 'old\0\0' }],
+  ['zeros in a file that has replaced another', 'printf 12 >a; mv a old', { old: '\0\0' }],
+  ['the zeros of a truncation without its size', 'truncate -s 1 old', { old: 'o\0\0' }],
+  [
+    'the start of a log beside a newer file',
+    'printf 1 >log; printf 2 >>log; printf X 1<>old',
+    { log: '1', old: 'Xld' },
+  ],
+  [
+    'half of a synchronous write',
+    'printf %5000s | dd of=old bs=5000 iflag=fullblock conv=notrunc oflag=dsync',
+    { old: ' '.repeat(4096) },
+  ],
+] as const)('ext4 can leave %s', async ([, script, files]) => {
+  expect(await statesOnExt4(script)).toContainEqual(files);
+});
+
+test('ext4 keeps no append that follows a lost name', async () => {
+  expect(await statesOnExt4('mkdir d; printf 1 >>old')).not.toContainEqual({ old: 'old1' });
+});
+
+test('a synchronous write leaves the other pages of its file unsynced', async () => {
+  const { filesOf, ext4 } = await trace(
+    'printf X 1<>old; printf Y | dd of=old bs=4096 seek=1 conv=notrunc oflag=dsync',
+  );
+  expect(filesOf(ext4)).toEqual({ old: `${'old'.padEnd(4096, '\0')}Y` });
+});
+
+test('a sparse file may be larger than an image', async () => {
+  const { recording, cutMs } = await trace('truncate -s 300M old; printf X >>old');
+  const { content } = imageAfter({ cutMs, losses: [] }, recording.disks[0]!).get('old')!;
+  expect([recording.whyIncomplete, `${content.bytes(300 * 2 ** 20 - 1)}`]).toEqual([undefined, '\0X']);
 });
 
 test('a failed sync drops its pages for good, except those that are written again', async () => {
@@ -101,7 +151,7 @@ test('a failing state is reduced to the one write that matters', async () => {
 });
 
 test('the reduction of a state with 100 lost files takes a fixed number of restarts', async () => {
-  const { posix } = await trace('for i in $(seq 100); do printf $i >$i; done');
+  const { posix } = await trace('for i in $(seq 100); do printf $i >$i; done; sync .');
   let checks = 0;
   const { isSmallest } = await shrink(posix, async () => ++checks < 0, 24);
   expect({ checks, isSmallest }).toEqual({ checks: 24, isSmallest: false });

@@ -1,5 +1,6 @@
 // What readings of a mapped file allow to say about the disk, on traces whose timing is fixed.
 import { expect, test } from 'vitest';
+import { FileContent } from '../../../torture/trace/file-content.js';
 import { Interpreter } from '../../../torture/trace/interpreter.js';
 import { parseCalls } from '../../../torture/trace/system-calls.js';
 import { TracedDisk } from '../../../torture/trace/traced-disk.js';
@@ -12,7 +13,10 @@ const WRITE = `1 3.0 pwrite64(${FILE}, "\\x77", 1, 1) = 1 <0.5>\n`;
 async function interpret(before: string, after: string, endMs: number, content: string) {
   const start = `1 1.0 open("\\x61", O_RDWR) = ${FILE} <0.1>
 1 2.0 mmap(NULL, 2, PROT_READ|PROT_WRITE, MAP_SHARED, ${FILE}, 0) = 0x1000 <0.1>\n${before}`;
-  const disk = new TracedDisk(1, new Map([['a', Buffer.from('..')]]));
+  const disk = new TracedDisk(
+    1,
+    new Map([['a', { kind: 'file', mode: 0o600, mtimeMs: 0, content: FileContent.of(Buffer.from('..')) }]]),
+  );
   const reading = {
     beginAt: start.length,
     endAt: start.length,

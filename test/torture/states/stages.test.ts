@@ -22,7 +22,7 @@ test('a failure names its fault, file and operation, and its image gives the sam
   skip(reason !== undefined, reason);
   const { code, stdout } = await torture(TARGET, 'no-fsync', '--only', 'hold-fsync');
   const finding =
-    /^p\d+-0 was acknowledged and is lost\nfault +hold-fsync.*\ncut .*\nlost +the write of \d+ bytes at 8 to 0.log: no fsync.*\nstate +possible on ext4\n/m;
+    /^p\d+-0 was acknowledged and is lost\nfault +hold-fsync.*\ncut .*\nlost +the write of \d+ bytes at 8 to 0.log: no fsync.*\nsync +missing.*\nstate +possible on ext4\n/m;
   expect({ code, stdout }).toEqual({ code: 10, stdout: expect.stringMatching(finding) });
   const image = /--image (.*)/.exec(stdout)![1]!;
   expect(await torture(TARGET, 'no-fsync', '--image', image)).toMatchObject({

@@ -5,7 +5,7 @@ export default {
   settings: {
     ...{ correct: {}, 'late-header': {}, 'splits-batches': {}, 'deletion-not-synced': {}, 'ignores-enospc': {} },
     ...{ prefix: { flush: 'none' }, buffers: { flush: 'none' } },
-    ...{ 'never-flushes': { flush: 'async', flushMs: 1 } },
+    ...{ 'never-flushes': { flush: 'async', flushMs: 1 }, 'keeps-torn-tail': {} },
   },
   open({ data, setting }) {
     // Like LMDB, this one syncs its header with the first write, and does not open without it.
@@ -14,11 +14,12 @@ export default {
     if (header) JSON.parse(fs.readFileSync(header, 'utf8'));
     const fd = fs.openSync(`${data}/log`, 'a+');
     const text = fs.readFileSync(fd, 'latin1').split('\0')[0];
-    fs.ftruncateSync(fd, text.lastIndexOf('\n') + 1);
+    if (setting !== 'keeps-torn-tail') fs.ftruncateSync(fd, text.lastIndexOf('\n') + 1);
     fs.fsyncSync(fs.openSync(data));
     const changes = text
       .split('\n')
       .slice(0, -1)
+      .filter((line) => setting !== 'keeps-torn-tail' || line.lastIndexOf('[') === 0)
       .flatMap((line) => JSON.parse(line));
     const syncs = !this.settings[setting].flush;
     let buffered = '';
@@ -37,7 +38,8 @@ export default {
       put: (key, value) => append([{ key, value }]),
       del: (key) => append([{ key }]),
       batch: (some) => (setting === 'splits-batches' ? some.map((one) => append([one])) : append(some)),
-      close: () => fs.writeFileSync(fd, buffered),
+      // A clean restart would give the torn tail away.
+      close: setting === 'keeps-torn-tail' ? undefined : () => fs.writeFileSync(fd, buffered),
     };
   },
 };

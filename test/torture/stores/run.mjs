@@ -11,8 +11,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Cleanup } from '../../../dist/harness/cleanup.js';
 import { loopDevices } from '../../../dist/harness/power/power-supply.js';
 import { cutPower, whyNoPowerCut } from '../../../dist/harness/power/powered-disk.js';
+import { SHORTEST_LOAD } from '../../../dist/harness/target/key-value.js';
 
 const LIBRARIES = ['@electric-sql/pglite@0.6.4', 'classic-level@3.0.0', 'lmdb@3.5.9', 'write-file-atomic@7.0.1'];
+const BBOLT = 'go.etcd.io/bbolt@v1.4.3';
 const RUN_MS_MAX = 180_000;
 /** The example, its setting, the exit code, and more flags. */
 const RUNS = [
@@ -25,6 +27,9 @@ const RUNS = [
   ['pglite', 'default', 10],
   ['sqlite', 'EXTRA', 0],
   ['sqlite', 'FULL', 10],
+  ['sqlite-wal', 'FULL', 0],
+  ['sqlite-wal', 'NORMAL', 0],
+  ['bbolt', 'default', 0],
   ['varve-log', 'default', 0],
   ['varve-table', 'default', 0],
   ['mutant', 'default', 10],
@@ -62,10 +67,11 @@ async function cutAfter(promises, file, setting) {
     const command = isCommand
       ? [...target[role], data, setting]
       : [process.execPath, join(root, 'dist/harness/target/store-host.js')];
-    const task = { file, role, data, setting, seed: 1, idleMs: 0, lines, owed: lines.length };
+    const made = isCommand ? [] : lines.map((line) => JSON.parse(line));
+    const task = { file, role, data, setting, seed: 1, idleMs: 0, load: SHORTEST_LOAD, made, owed: made };
     fs.writeFileSync(join(folder, 'input'), isCommand ? lines.join('\n') : JSON.stringify(task));
     const fd = fs.openSync(said, 'w');
-    const stdio = [fs.openSync(join(folder, 'input')), fd, role === 'check' ? fd : 'ignore', fd];
+    const stdio = [fs.openSync(join(folder, 'input')), fd, role === 'check' ? fd : 'ignore', fd, fd];
     return cleanup.spawn(...disk.command('env', [...wrapper, ...command]), { cwd, stdio, detached: true });
   };
   fs.mkdirSync(data);
@@ -101,6 +107,8 @@ console.log(`running as user ${user.uid ?? process.getuid()}`);
 
 for (const [name, setting, expected, ...flags] of RUNS) {
   if (process.argv.length > 2 && ![name, setting].some((word) => process.argv.includes(word))) continue;
+  if (name === 'bbolt')
+    execFileSync('sh', ['-c', `go mod init store && go get ${BBOLT} && go build bbolt.go`], { cwd });
   const file = join(cwd, `${name}.mjs`);
   const args = [program, 'torture', '--target', file, '--setting', setting, '--seed', '1', ...flags];
   const beganMs = performance.now();
@@ -110,7 +118,7 @@ for (const [name, setting, expected, ...flags] of RUNS) {
   console.log(
     status === expected
       ? stdout
-          .match(/^(in \d|finding|accepted|warning).*/gm)
+          .match(/^(in \d|call sites|finding|accepted|warning).*/gm)
           .join('\n')
           .replace(/^/gm, '  ')
       : stdout + stderr,

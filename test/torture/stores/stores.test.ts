@@ -1,41 +1,18 @@
 // `varve torture --target` on stores: a workload and a check, or a key-value store. run.mjs tries real ones.
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { findProgram } from '../../../harness/programs.js';
-import { type TargetOptions, tortureTarget } from '../../../torture/main.js';
+import type { TargetOptions } from '../../../torture/main.js';
 import { StoreSubject } from '../../../torture/states/store-subject.js';
 import { whyNoReboot } from '../../../torture/trace/reboot.js';
-import { whyNoTrace } from '../../../torture/trace/strace.js';
 import { varve } from '../../cli/varve.js';
 import { blocksOf } from '../../docs/pages.js';
+import { storeModules } from './modules.js';
 
 const PLANTED = join(import.meta.dirname, 'planted.mjs');
-const out = mkdtempSync(join(tmpdir(), 'varve-stores-'));
-const reason = whyNoTrace();
-beforeEach(({ skip }) => skip(reason !== undefined, reason));
-afterAll(() => rmSync(out, { recursive: true }));
-
-/** @returns "passed", or the report */
-const verdictOf = (file: string, options: TargetOptions = {}): Promise<string> =>
-  tortureTarget(file, { seed: 1, only: ['crash-states'], out: mkdtempSync(join(out, 'run-')), ...options }).then(
-    () => 'passed',
-    ({ message }) => message,
-  );
-
-function moduleOf(target: object): string {
-  const file = join(mkdtempSync(join(out, 'module-')), 'store.mjs');
-  writeFileSync(file, `export default ${JSON.stringify(target)};`);
-  return file;
-}
-
-/** A store of shell scripts. By default it promises files, which must have content. `sync FILE` calls fsync. */
-function scripts(workload: string, check = 'while read name; do test -s $name; done'): string {
-  const sh = (script: string) => ['sh', '-ec', `cd $0; ${script}`];
-  return moduleOf({ prepare: sh('mkdir d'), workload: sh(workload), check: sh(check) });
-}
+const { out, verdictOf, moduleOf, scripts } = storeModules();
 
 test.concurrent.for<[string, TargetOptions, RegExp]>([
   ['correct', { only: ['crash-states', 'fail-fsync', 'fail-write'], states: 3 }, /^passed/],
@@ -43,9 +20,10 @@ test.concurrent.for<[string, TargetOptions, RegExp]>([
   ['prefix', { states: 2 }, /^passed/],
   ['splits-batches', { states: 200 }, /no prefix of the writes leaves this content/],
   ['deletion-not-synced', {}, /was acknowledged and is lost.*no fsync of the file/s],
-  ['ignores-enospc', { only: ['fail-write'] }, /finding +fail-write:loss/],
-  ['buffers', {}, /is lost.*crash-states: a kill/s],
-  ['never-flushes', {}, /is lost.*a power cut more than 0.001 s after/s],
+  ['ignores-enospc', { only: ['fail-write'], states: 5 }, /finding +fail-write:loss/],
+  ['keeps-torn-tail', { states: 3 }, /a write after the first recovery was acknowledged and is lost/],
+  ['buffers', { states: 5 }, /is lost.*crash-states: a kill/s],
+  ['never-flushes', { states: 5 }, /is lost.*a power cut more than 0.001 s after/s],
 ])('the verdict on the key-value store "%s"', async ([setting, options, verdict]) => {
   expect(await verdictOf(PLANTED, { setting, ...options })).toMatch(verdict);
 });
@@ -67,6 +45,16 @@ test.for([
   );
 });
 
+test('images keep modes, times and links, and plain cp gets a verdict', async () => {
+  const workload =
+    'cp /bin/true new; chmod 750 new; touch -d @1000 new; sync new; mv new a; ln a b; ln -s d e; mkdir e/f; sync . d; echo a';
+  const check = 'read name || exit 0; ./a; test a -ef b; test -L e; test -d d/f; test $(stat -c %a,%Y a) = 750,1000';
+  expect(await verdictOf(scripts(workload, check), { states: 5 })).toBe('passed');
+  expect(await verdictOf(scripts(workload.replace('sync new', 'sync -d new'), check))).toMatch(
+    /lost +the (chmod|touch) of new/,
+  );
+});
+
 test('a missing directory fsync fails, except on the states of ext4', async () => {
   const file = scripts('echo 1 >a; sync a; echo a');
   expect(await verdictOf(file)).toContain('finding  crash-states:loss:creation-a');
@@ -84,7 +72,7 @@ test.for([
 
 test('an accepted finding hides no other, and each has an image that fails again', async () => {
   const file = scripts('touch x y; sync .; echo 1 >>x; echo x; echo 1 >>y; echo y');
-  const [x, y] = ['crash-states:loss:write-x', 'crash-states:loss:write-y'];
+  const [x, y] = ['crash-states:loss:write-x:after-fsync-directory', 'crash-states:loss:write-y:after-write-x'];
   const namesIn = (text: string) => text.match(/(?<=^finding +)\S+/gm)?.sort();
   const both = await verdictOf(file, { keepGoing: true });
   expect(namesIn(both)).toEqual([x, y]);
@@ -99,7 +87,7 @@ test.for([
   ['echo 1 >a; echo a', 'true', /the check passes even without.*INCONCLUSIVE/s],
   ['echo 1 >a', undefined, /promised nothing.*INCONCLUSIVE/s],
   ['echo 1 >a; printf "a\\na\\n"', undefined, /all promises at once.*INCONCLUSIVE/s],
-  ['echo 1 >a; ln -s a b; echo b', undefined, /b is a symbolic link.*INCONCLUSIVE/s],
+  ['ln -s ../a b; echo 1 >b; echo b', undefined, /through b, a symbolic link that leaves.*INCONCLUSIVE/s],
   ['echo oops >&2; exit 3', undefined, /without any fault, the workload fails \(code 3\).*oops/s],
   ['echo a', undefined, /without any crash, the check fails/],
   ['echo a', 'mkdir e', /when it runs a second time/],
@@ -181,7 +169,7 @@ test('the reduction of a failing state ends at the first restart that hangs', as
   const { check } = StoreSubject.prototype;
   let hangs = 0;
   const spy = vi.spyOn(StoreSubject.prototype, 'check').mockImplementation(async function (scene) {
-    const kept = ['a', 'b', 'c', 'e'].filter((name) => scene.images[0]?.get(name)?.length);
+    const kept = ['a', 'b', 'c', 'e'].filter((name) => scene.images[0]?.get(name)?.content.size);
     return kept.length % 4 === 0 ? check.call(this, scene) : { kind: 'liveness', message: `hang ${++hangs}` };
   });
   onTestFinished(() => spy.mockRestore());

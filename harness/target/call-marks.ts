@@ -1,0 +1,80 @@
+/**
+ * Puts JavaScript stacks into a trace of system calls. A native stack would show only a thread of libuv's pool. So before each file
+ * operation, the process asks whether a path exists that spells out the operation and its stack, and strace records the question.
+ */
+import { existsSync } from 'node:fs';
+import { dirname, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export interface CallMark {
+  /** A part of the name of the system call that follows. */
+  readonly kind: string;
+  /** Its descriptor or first path. */
+  readonly operand: number | string;
+  readonly stack: readonly string[];
+}
+
+/** Nothing can exist below a device. */
+const PREFIX = '/dev/null/varve-call:';
+/** A line of a V8 stack that names a file: its function, if any, the file and the line. */
+const FRAME = /^ +at (?:async )?(?:(.+?) \()?((?:file:)?\/.+):(\d+):\d+\)?$/gm;
+export const FRAMES_MAX = 6;
+/** Enough to get past the frames of Node.js itself. */
+const CAPTURED_FRAMES = 24;
+/** The functions of Node.js's binding, in which all forms of the fs API end, by the kind of their system call. */
+const BINDINGS = {
+  open: ['open', 'openFileHandle'],
+  write: ['writeBuffer', 'writeBuffers', 'writeString', 'writeFileUtf8'],
+  sync: ['fsync', 'fdatasync'],
+  truncate: ['ftruncate'],
+  rename: ['rename'],
+  link: ['link', 'symlink', 'unlink'],
+  dir: ['mkdir', 'rmdir'],
+  chmod: ['chmod', 'fchmod'],
+};
+
+/** The frames of a stack that belong to the store, innermost first, each as `function (file:line)` or `file:line`. */
+export function framesOf(stack = ''): string[] {
+  // In the package, this file is part of a chunk in another folder than the host.
+  const ownFolders = [process.argv[1]!, fileURLToPath(import.meta.url)].map(dirname);
+  const frames: string[] = [];
+  for (const [, name, place, line] of stack.matchAll(FRAME)) {
+    const file = place!.startsWith('file:') ? fileURLToPath(place!) : place!;
+    if (ownFolders.includes(dirname(file))) continue;
+    const where = `${relative('', file)}:${line}`;
+    frames.push(name ? `${name} (${where})` : where);
+  }
+  return frames.slice(0, FRAMES_MAX);
+}
+
+function mark(kind: string, operand: number | string): void {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = CAPTURED_FRAMES;
+  const stack = framesOf(`${new Error().stack}`);
+  Error.stackTraceLimit = stackTraceLimit;
+  existsSync(PREFIX + JSON.stringify({ kind, operand, stack } satisfies CallMark));
+}
+
+/** Marks this thread's file operations from now on. The binding is no public API: a call that bypasses it only lacks its stack. */
+export function markCalls(): void {
+  type Binding = Record<string, ((...args: unknown[]) => unknown) | undefined>;
+  const binding = (process as { binding?: (name: string) => Binding }).binding?.('fs') ?? {};
+  for (const [kind, names] of Object.entries(BINDINGS)) {
+    for (const name of names) {
+      const original = binding[name];
+      if (original === undefined) continue;
+      binding[name] = (...args) => {
+        const [operand, data] = args;
+        // Given a path, writeFileUtf8 begins with an open. Given no data, it makes no call.
+        if (typeof operand !== 'number') mark(kind === 'write' ? 'open' : kind, `${operand}`);
+        else if (data !== '') mark(kind, operand);
+        return original.apply(binding, args);
+      };
+    }
+  }
+}
+
+/** @returns undefined for any other path, and for a mark that strace has cut off at PATH_MAX */
+export function parseCallMark(path: string): CallMark | undefined {
+  return path.startsWith(PREFIX) && path.endsWith(']}') ? JSON.parse(path.slice(PREFIX.length)) : undefined;
+}

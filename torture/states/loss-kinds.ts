@@ -1,0 +1,132 @@
+/** The kinds of loss that are tried at a cut. Each is a sample of the model's states that breaks one assumption which programs make. */
+import assert from 'node:assert/strict';
+import { PAGE_BYTES, sizeAfter } from '../images/disk-model.js';
+import type { Random } from '../images/random.js';
+import { type Change, overlaps } from '../trace/traced-disk.js';
+import { isMetadata, type Loss, lossesOf, sequencesOf, tornTruncation } from './crash-state.js';
+import { exposedOnExt4 } from './ext4.js';
+import { shuffled } from './lists.js';
+import type { Recording } from './subject.js';
+
+const SECTOR_BYTES = 512;
+/** The most files and directories that are lost one at a time, at each cut. */
+const SINGLES_MAX = 4;
+
+export type LossKind =
+  | 'unsynced'
+  | 'names'
+  | 'contents'
+  | 'single'
+  | 'prefix'
+  | 'nothing'
+  | 'torn'
+  | 'zeros'
+  | 'hole'
+  | 'overtaken'
+  | 'page';
+type Sample = [kind: LossKind, losses: Loss[]];
+
+/** @param last the change right before the cut; undefined if that was a sync */
+export function lossesAt(
+  recording: Recording,
+  cutMs: number,
+  pending: readonly Change[],
+  last: Change | undefined,
+  random: Random,
+): Sample[] {
+  const contents = lossesOf(pending.filter(({ data }) => data));
+  // The directory entries of a start get a state of their own, which can only cause a warning.
+  const names = lossesOf(pending.filter(({ data, atMs }) => !data && atMs > recording.readyMs));
+  const singles = [...contents, ...names].sort((a, b) => b.from.atMs - a.from.atMs).slice(0, SINGLES_MAX);
+  const all: Sample[] = [
+    ['unsynced', lossesOf(exposedOnExt4(recording, cutMs))],
+    ['names', names],
+    ['contents', contents],
+    ...singles.map((loss): Sample => ['single', [loss]]),
+    ...prefixesOf(pending, last, random),
+    // The latest change alone, so that every site has a state that loses it.
+    ['single', last && last.durableMs > cutMs ? [{ from: last }] : []],
+  ];
+  const keys = all.map(([, losses]) => `${losses.map(({ from, range }) => [from.atMs, range])}`);
+  const distinct = all.filter(([, losses], i) => losses.length > 0 && keys.indexOf(keys[i]!) === i);
+  if (last === undefined) return distinct;
+  return [
+    ...distinct,
+    ['nothing', []],
+    ...(last.durableMs > cutMs
+      ? [
+          ...tearsOf(last, pending, random),
+          ...zerosOf(last),
+          ...hollowedBy(last, pending),
+          ...overtakenBy(last, pending, random),
+        ]
+      : []),
+  ];
+}
+
+/**
+ * Another file than the one being written keeps only the start of its unsynced writes, whole or torn. This tests the write-ahead rule:
+ * a log that is lost altogether does no harm to newer pages, but its start is replayed over them.
+ */
+function prefixesOf(pending: readonly Change[], last: Change | undefined, random: Random): Sample[] {
+  const files = sequencesOf(pending.filter(({ data, inodes }) => data && inodes[0] !== last?.inodes[0]));
+  return shuffled(files, random)
+    .slice(0, SINGLES_MAX)
+    .flatMap((changes) => {
+      const from = changes[1 + random.below(changes.length - 1)];
+      const [torn] = tearsOf(changes[random.below(changes.length)]!, pending, random);
+      return [from ? [{ from }] : [], torn?.[1] ?? []].map((losses): Sample => ['prefix', losses]);
+    });
+}
+
+/** A write that reaches the disk before a page of an earlier write to its file, such as a header before what it points to. */
+function overtakenBy(last: Change, pending: readonly Change[], random: Random): Sample[] {
+  const writes = pending.filter((one) => one.inodes[0] === last.inodes[0] && !isMetadata(one));
+  if (writes.length < 2 || isMetadata(last)) return [];
+  const pageOf = ({ data }: Change): Loss[] => {
+    assert(data?.do === 'write');
+    const start = Math.floor((data.position + random.below(data.length)) / PAGE_BYTES) * PAGE_BYTES;
+    const range = [start, start + PAGE_BYTES] as const;
+    return [{ from: writes.find((one) => overlaps(one, range))!, range }];
+  };
+  const states: Sample[] = [['overtaken', pageOf(writes[random.below(writes.length - 1)]!)]];
+  // The stores of one reading have no known order, so the last may be overtaken too.
+  return writes.at(-2)!.atMs === last.atMs ? [...states, ['page', pageOf(last)]] : states;
+}
+
+/** Zeros up to the end of a page: an append of which only the size has reached the disk, or a truncation of which only that has not. */
+function zerosOf(from: Change): Sample[] {
+  const truncation = tornTruncation(from);
+  if (truncation) return [['zeros', [truncation]]];
+  const { data, isAppend, sizeBefore = 0 } = from;
+  // ext4 logs the new size at once only within a page that the file already has.
+  const end = Math.ceil(sizeBefore / PAGE_BYTES) * PAGE_BYTES;
+  if (data?.do !== 'write' || !isAppend || !overlaps(from, [sizeBefore, end]) || end === sizeBefore) return [];
+  const rest: Loss[] = overlaps(from, [end, Infinity]) ? [{ from, range: [end, Infinity] }] : [];
+  return [['zeros', [...rest, { from, range: [Math.max(data.position, end - PAGE_BYTES), end] }]]];
+}
+
+/** A file that has replaced another, with its size but without its unsynced bytes. */
+function hollowedBy({ named, removed }: Change, pending: readonly Change[]): Sample[] {
+  const writes = pending.filter((one) => removed && one.inodes[0] === named && !isMetadata(one));
+  const size = writes.reduce((most, { data }) => sizeAfter(most, data!), 0);
+  return writes[0] ? [['zeros', [{ from: writes[0], range: [0, size] }]]] : [];
+}
+
+/** A write that lacks its end, and one that lacks a sector or page before its end. */
+function tearsOf(last: Change, pending: readonly Change[], random: Random): Sample[] {
+  const { data, isAppend, inodes } = last;
+  if (data?.do !== 'write') return [];
+  const unit = isAppend ? PAGE_BYTES : SECTOR_BYTES;
+  const first = Math.floor(data.position / unit) + 1;
+  const count = Math.ceil((data.position + data.length) / unit) - first;
+  if (count <= 0) return [];
+  const boundary = (first + random.below(count)) * unit;
+  const range = [boundary - unit, boundary] as const;
+  const from = pending.find((one) => one.inodes[0] === inodes[0] && overlaps(one, range));
+  assert(from !== undefined, 'the last write is pending');
+  return [
+    ['torn', [{ from: last, range: [boundary, Infinity] }]],
+    ['hole', [{ from, range }]],
+  ];
+}

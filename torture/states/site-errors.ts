@@ -1,0 +1,65 @@
+/**
+ * Aims an error at each call site, the rarest first. Many programs stop at their first error, so a checkpoint only sees one in a run of
+ * its own.
+ *
+ * strace chooses a call by its number within its thread, which a second run need not repeat. So a site gets a few attempts, and the credit
+ * goes to the site that was really hit.
+ */
+import type { SystemCall } from '../trace/system-calls.js';
+import type { Operation, TracedDisk } from '../trace/traced-disk.js';
+import { groupBy } from './lists.js';
+import { type Effect, siteOf } from './sites.js';
+import type { StagesRun } from './stages-run.js';
+import type { Recording } from './subject.js';
+
+/** The most runs for one kind of error, as a share of `--states`. A broker takes several times as long for each. */
+const RUNS_SHARE = { store: 1 / 3, broker: 1 / 15 };
+/** What an error has damaged often shows only once the program has carried on. */
+const PROMISES_AFTER = 3;
+
+export type Traced = Operation & { readonly call: SystemCall };
+
+export interface SiteError {
+  readonly effect: Effect;
+  /** The operations of the first recording that can have this error. */
+  candidates(disk: TracedDisk): readonly Traced[];
+  /** The calls that strace counts on its way to an operation. */
+  counted(disk: TracedDisk, operation: Traced): readonly SystemCall[];
+  /** Runs the program with an error at the nth of those, checks it, and notes in the coverage what was hit. */
+  strike(operation: Traced, nth: number): Promise<void>;
+}
+
+/** Notes the sites that can have the error. @returns them, the rarest first */
+export function sitesFor({ trials }: StagesRun, { disks, readyMs }: Recording, error: SiteError) {
+  const members = disks.flatMap((disk) =>
+    error
+      .candidates(disk)
+      .filter(({ call }) => call.beginMs > readyMs)
+      .map((operation) => ({ disk, operation, site: siteOf(disk, operation) })),
+  );
+  for (const { site } of members) trials.sites.allow(error.effect, site);
+  return groupBy(members, ({ site }) => site.id).sort((a, b) => a.length - b.length);
+}
+
+export async function strikeEachSite(run: StagesRun, first: Recording, error: SiteError): Promise<void> {
+  // A broker's load ends soon after the error. A workload runs to its end, where the next checkpoint would repair an early error.
+  const latestMs = (first.isStore && first.ledger.acknowledged.at(-PROMISES_AFTER)?.[1].acknowledgedMs) || 0;
+  const attempts = sitesFor(run, first, error).flatMap((members) => {
+    const chosen = [members.findLast(({ operation }) => operation.atMs < latestMs) ?? members[0]!, members[0]!];
+    const aims = chosen.flatMap(({ disk, operation, site }) => {
+      const before = error.counted(disk, operation).filter(({ beginMs }) => beginMs <= operation.call.beginMs);
+      const inThread = before.filter(({ thread }) => thread === operation.call.thread);
+      // A pool of threads shrinks to one under an injection.
+      return (disk.hasThreads ? [before, inThread] : [inThread]).map(({ length }) => ({
+        operation,
+        site,
+        nth: length,
+      }));
+    });
+    return groupBy(aims, ({ operation, nth }) => `${nth} ${operation.path}`).map(([aim], turn) => ({ ...aim!, turn }));
+  });
+  let runsLeft = run.subject.plan.states * RUNS_SHARE[first.isStore ? 'store' : 'broker'];
+  for (const { operation, site, nth } of attempts.sort((a, b) => a.turn - b.turn)) {
+    if (!run.trials.sites.has(error.effect, site) && runsLeft-- > 0) await error.strike(operation, nth);
+  }
+}
