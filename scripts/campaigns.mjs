@@ -88,6 +88,13 @@ const CAMPAIGNS = {
     about: 'the queue engine against its model: 1,000 command sequences',
     commands: [`QUEUE_SEEDS=1000 ${vitest} test/queue/shard test/queue/selector`],
   },
+  tables: {
+    about: '100 damaged tables are salvaged; 200 random programs and five packages give the results of classic-level',
+    commands: [
+      `SALVAGE_SEEDS=100 LEVEL_SEEDS=1..200 ${vitest} test/table/{transfer/salvage,differential}`,
+      'node test/table/packages/run.mjs',
+    ],
+  },
   twin: {
     about: 'the simulated disk against the native one, and stores on it',
     commands: [

@@ -7,6 +7,7 @@ import { ControllerState } from '../controller/controller-state.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { stampAt } from '../record/control-batch.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';
+import { TABLE_MACHINE } from '../topic-name.js';
 import { onFiles } from './files.js';
 import { type BackupLog, fileOf, isEssential } from './manifest.js';
 import { OfflineNode, openOffline, replay } from './offline-node.js';
@@ -14,21 +15,31 @@ import { copyInto } from './restore-backup.js';
 import type { PartitionSource, TopicSource } from './topic-source.js';
 import type { OpenBackup } from './verify-backup.js';
 
-/** The backup's topics by name, except internal ones and those of state machines, whose state refers to the rest of their cluster. */
-export async function backedUpTopics(backup: OpenBackup): Promise<Map<string, TopicSource>> {
+/** A table in a backup, for table/transfer/restore-table.ts. */
+export interface TableSource extends Required<Omit<TopicSource, 'partitions'>> {
+  readonly backup: OpenBackup;
+  readonly log: BackupLog;
+}
+
+/** The backup's topics and tables by name. Internal topics and other state machines are left out: they refer to the rest of their cluster. */
+export async function backedUpTopics(backup: OpenBackup): Promise<Map<string, TopicSource | TableSource>> {
   const { clusterId, startedAt, logs, topics: chosen } = backup.manifest;
   const saved = new Map(logs.map((log) => [fileOf(log), log]));
   const state = await controllerOf(backup);
-  const sources = new Map<string, TopicSource>();
+  const sources = new Map<string, TopicSource | TableSource>();
   for (const { name, topicId, partitions, settings, holdsMachine } of state.topics.values()) {
-    if (isEssential(name) || holdsMachine || 'machine' in settings || chosen?.includes(name) === false) continue;
+    if (isEssential(name) || chosen?.includes(name) === false) continue;
     const replicas = state.placementOf(topicId, 0)?.replicas ?? partitions[0]!;
-    sources.set(name, {
+    const source = {
       origin: `topic ${name} in the backup of cluster ${clusterId} as of ${startedAt}`,
       settings,
       replicas: new Set(replicas.map(([id]) => id)).size,
-      partitions: partitions.map((_, partition) => sourceOf(backup, saved.get(fileOf({ topicId, partition })))),
-    });
+    };
+    const own = partitions.map((_, partition) => saved.get(fileOf({ topicId, partition })));
+    if (settings['machine'] === TABLE_MACHINE && own[0] !== undefined)
+      sources.set(name, { ...source, backup, log: own[0] });
+    else if (!holdsMachine && !('machine' in settings))
+      sources.set(name, { ...source, partitions: own.map((log) => sourceOf(backup, log)) });
   }
   return sources;
 }

@@ -30,16 +30,17 @@ import { onFiles, syncDirectory } from './files.js';
 
 /** The feature level that the rewritten state needs, since it has target replication factors and lists retired data directories. */
 const REWRITE_LEVEL = 4;
+/** The store settings of a tool. The directory's owner applies its own at the next opening. */
+export const OFFLINE_SIZES = { journalFileBytes: 8 * 2 ** 20, journalMaxBytes: 128 * 2 ** 20, reserveBytes: 0 };
 
 /** Opens a store offline. It needs little space, whatever the node's own settings are, and fails on a full disk instead of waiting. */
 export async function openOffline(directory: string, format?: { clusterId: string; nodeId: number }): Promise<Store> {
-  const sizes = {
-    journalFileBytes: 8 * 2 ** 20,
-    journalMaxBytes: 128 * 2 ** 20,
-    reserveBytes: 0,
+  const store = await openStore(directory, {
+    ...OFFLINE_SIZES,
     maxMappedSegments: 4,
-  };
-  const store = await openStore(directory, { ...sizes, ...format, create: format !== undefined });
+    ...format,
+    create: format !== undefined,
+  });
   store.stopWaiting();
   return store;
 }

@@ -81,11 +81,8 @@ async function prepare(
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }
   const existing = new Map((await listTopics(cluster, [...topics.keys()])).map((each) => [each.name, each.properties]));
-  for (const [name, properties] of existing) {
-    if ((properties[RESTORING] ?? properties[RESTORED]) === topics.get(name)!.origin) continue;
-    const message = `topic "${name}" exists, and is not from this source: restore under another name, or delete it first`;
-    throw new VarveError('TOPIC_EXISTS', message);
-  }
+  for (const [name, properties] of existing)
+    requireSameOrigin(name, properties[RESTORING] ?? properties[RESTORED], topics.get(name)!);
   const created: string[] = [];
   try {
     for (const [name, { origin, settings, replicas, partitions }] of topics) {
@@ -93,8 +90,7 @@ async function prepare(
       await createTopic(cluster, name, {
         // The cluster's default settings must not delete what the source has kept.
         ...{ ...NO_RETENTION, cleanup: 'delete', ...settings, ...(clearRetention && NO_RETENTION) },
-        ...(replicas !== undefined && { replicas: Math.min(replicas, nodes.length) }),
-        ...(replicas !== undefined && replicas > nodes.length && { targetReplicas: replicas }),
+        ...(replicas !== undefined && replicationOf(replicas, nodes.length)),
         offsets: 'dense',
         partitions: partitions.length,
         properties: { [RESTORING]: origin },
@@ -115,6 +111,22 @@ async function prepare(
     throw error;
   }
   return [...topics.keys()].filter((name) => existing.get(name)?.[RESTORED] === undefined);
+}
+
+/** @param found the origin that an existing topic names @throws VarveError TOPIC_EXISTS */
+export function requireSameOrigin(
+  name: string,
+  found: string | undefined,
+  { origin }: Pick<TopicSource, 'origin'>,
+): void {
+  if (found === origin) return;
+  const message = `topic "${name}" exists, and is not from this source: restore under another name, or delete it first`;
+  throw new VarveError('TOPIC_EXISTS', message);
+}
+
+/** In a cluster with too few nodes, a topic grows to its former replication factor as they join. */
+export function replicationOf(replicas: number, nodes: number): { replicas: number; targetReplicas?: number } {
+  return replicas > nodes ? { replicas: nodes, targetReplicas: replicas } : { replicas };
 }
 
 /** The room that a partition needs on each of its nodes. What a local retention by age keeps is not known in advance. */

@@ -1,6 +1,4 @@
 /** `varve consume`: committed records, a line each. Exit code: 0 done, 1 reading failed, 2 usage error. */
-import { writeFileSync } from 'node:fs';
-import { Socket } from 'node:net';
 import { Command, Option } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
 import { ClusterClient } from '../client/cluster-client.js';
@@ -11,7 +9,6 @@ import { resolveClientOptions } from '../client/resolved-options.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
 import { argument, integerArgument } from '../input/argument.js';
-import { printableLines } from '../input/terminal-text.js';
 import { parseChoice } from '../input/values.js';
 import {
   type BrokerFlags,
@@ -25,6 +22,7 @@ import {
 } from './broker-command.js';
 import { FORMAT_HELP, type RecordFormat, recordFormat } from './records/record-format.js';
 import { toJson, toPlain } from './records/record-text.js';
+import { writeOutput } from './records/standard-output.js';
 import { tlsOf } from './tls-flags.js';
 
 interface ConsumeFlags extends BrokerFlags {
@@ -109,7 +107,7 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
     giveUp();
     if (isPolling) void consumer.close();
   };
-  // `write` handles stdout's errors. This listener only keeps them from crashing the process.
+  // `writeOutput` handles stdout's errors. This listener only keeps them from crashing the process.
   process.stdout.on('error', () => {});
   process.once('SIGINT', interrupt);
   process.once('SIGTERM', interrupt);
@@ -126,7 +124,7 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
       if (last === undefined) continue;
       left -= records.length;
       // A closed pipe (`| head`) is not a failure.
-      if (!(await write(Buffer.concat(records.map(toLine))))) return;
+      if (!(await writeOutput(Buffer.concat(records.map(toLine))))) return;
       // Commit only the records that were printed.
       if (name !== undefined) {
         await consumer.commit([
@@ -181,26 +179,4 @@ function offsetsOf(
 function isBehind(consumer: Consumer, ends: ReadonlyMap<number, number>): boolean {
   const positions = new Map(consumer.positions.map(({ partition, offset }) => [partition, offset]));
   return [...ends].every(([partition, end]) => (positions.get(partition) ?? -1) >= end);
-}
-
-/** @returns false if the reader has closed the pipe */
-function write(bytes: Buffer): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    // Write to a file directly, because process.stdout would ignore a short write and lose output.
-    if (!(process.stdout instanceof Socket)) {
-      try {
-        writeFileSync(1, bytes);
-        resolve(true);
-      } catch (error) {
-        const { message } = error as Error;
-        reject(new VarveError('DISK_FULL', `cannot write to standard output: ${message}`, { cause: error }));
-      }
-      return;
-    }
-    process.stdout.write(process.stdout.isTTY ? printableLines(bytes.toString()) : bytes, (error) => {
-      if (error === null || error === undefined) resolve(true);
-      else if ((error as NodeJS.ErrnoException).code === 'EPIPE') resolve(false);
-      else reject(error);
-    });
-  });
 }

@@ -84,6 +84,7 @@ const GROUPS: Readonly<Record<string, Record<string, () => Promise<Command>>>> =
     topic: async () => (await import('./topic-command.js')).topicCommand(),
     group: async () => (await import('./group-command.js')).groupCommand(),
     queue: async () => (await import('./queue/queue-command.js')).queueCommand(),
+    table: async () => (await import('./table-command.js')).tableCommand(),
   },
   'Benchmark:': {
     bench: async () => (await import('../../bench/cli.js')).benchCommand(),

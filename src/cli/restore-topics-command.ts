@@ -1,6 +1,6 @@
 /** The commands of `varve backup` that write topics into a running cluster: from a backup, or from a lost cluster's objects. */
 import type { Command } from 'commander';
-import { backedUpTopics } from '../backup/backed-up-topics.js';
+import { backedUpTopics, type TableSource } from '../backup/backed-up-topics.js';
 import { describeGaps } from '../backup/manifest.js';
 import { type RestoredTopic, restoreTopics } from '../backup/restore-topics.js';
 import type { TopicSource } from '../backup/topic-source.js';
@@ -9,6 +9,7 @@ import { openBackup } from '../backup/verify-backup.js';
 import { VarveError } from '../errors.js';
 import { printable } from '../input/terminal-text.js';
 import { openObjectStore } from '../objects/store-url.js';
+import { type RestoredTable, restoreTable } from '../table/transfer/restore-table.js';
 import { type BrokerFlags, explained, print, withBroker } from './broker-command.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
@@ -25,7 +26,7 @@ interface Flags extends BrokerFlags {
 
 export function addTopicRestores(backup: Command): void {
   withBroker(backup.command('restore-topics'))
-    .description("restore a backup's topics into a running cluster")
+    .description("restore a backup's topics and tables into a running cluster")
     .argument('<directory>', 'the backup, or the URL of the object store that has it')
     .option('--backup <backup-id>', 'which backup of the object store (default: the newest complete one)')
     .option('--topic <name...>', 'restore only these topics; name=new-name renames one')
@@ -48,7 +49,8 @@ async function fromBackup(directory: string, flags: Flags): Promise<void> {
   const sources = await backedUpTopics(backup);
   const gaps = describeGaps(backup.manifest);
   if (gaps !== undefined) warn(`the backup is incomplete: ${gaps}`);
-  const lack = 'the backup has no such topic. Internal topics and state machines need "varve backup restore"';
+  const lack =
+    'the backup has no such topic or table. Internal topics and other state machines need "varve backup restore"';
   await restore(choose(sources, flags.topic ?? [...sources.keys()], lack), flags);
 }
 
@@ -98,23 +100,42 @@ async function list(sources: ReadonlyMap<string, UploadedTopic>, { json }: Flags
   print(json === true ? topics : [...lines, advice].join('\n'));
 }
 
-async function restore(topics: ReadonlyMap<string, TopicSource>, flags: Flags): Promise<void> {
+async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, flags: Flags): Promise<void> {
   const line = new ProgressLine(process.stderr, 10_000);
-  const restored = await restoreTopics({
-    brokers: flags.broker,
-    ...tlsOf(flags),
-    topics,
-    clearRetention: flags.clearRetention === true,
-    onProgress: (bytes, totalBytes) => line.show(`${mib(bytes)} of ${mib(totalBytes)} MiB`),
-  })
-    .catch((error: unknown) => {
-      throw error instanceof VarveError ? explained(error, flags) : error;
-    })
-    .finally(() => line.end());
+  const client = { brokers: flags.broker, ...tlsOf(flags) };
+  const topics = new Map<string, TopicSource>();
+  const tables = new Map<string, TableSource>();
+  for (const [name, source] of sources) {
+    if ('partitions' in source) topics.set(name, source);
+    else tables.set(name, source);
+  }
+  let restored: (RestoredTopic | RestoredTable)[];
+  try {
+    restored = await restoreTopics({
+      ...client,
+      topics,
+      clearRetention: flags.clearRetention === true,
+      onProgress: (bytes, totalBytes) => line.show(`${mib(bytes)} of ${mib(totalBytes)} MiB`),
+    });
+    for (const [name, source] of tables) {
+      try {
+        restored.push(await restoreTable(name, source, client, (keys) => line.show(`${name}: ${plural(keys, 'key')}`)));
+      } catch (error) {
+        // Programs create their tables when they start, so one that was not asked for by name does not fail the command.
+        if (flags.topic !== undefined || (error as VarveError).code !== 'TOPIC_EXISTS') throw error;
+        warn(`table "${name}" was not restored: ${(error as VarveError).message}`);
+      }
+    }
+  } catch (error) {
+    throw error instanceof VarveError ? explained(error, flags) : error;
+  } finally {
+    line.end();
+  }
   print(flags.json === true ? restored : restored.flatMap(linesOf).join('\n') || 'no topics');
 }
 
-function linesOf({ topic, partitions }: RestoredTopic): string[] {
+function linesOf({ topic, partitions, keys }: RestoredTopic & Partial<Pick<RestoredTable, 'keys'>>): string[] {
+  if (keys !== undefined) return [`restored table ${topic}: ${plural(keys, 'key')}`];
   if (partitions.length === 0) return [`${topic} was restored already`];
   return partitions.map(({ start, end, abortedTransactions: count }, partition) => {
     const aborted = count === 0 ? '' : `; aborted ${plural(count, 'open transaction')}`;

@@ -11,6 +11,7 @@ import type { Node } from '../cluster/node/node.js';
 import type { CreateTopicOptions } from '../cluster/topic-commands.js';
 import { type Environment, systemEnvironment } from '../environment.js';
 import { VarveError } from '../errors.js';
+import { shellWord } from '../input/terminal-text.js';
 import { EmbeddedMachineLog } from '../machine/embedded-machine.js';
 import { RunningMachine } from '../machine/running-machine.js';
 import { pack, unpack } from '../machine/values.js';
@@ -39,13 +40,18 @@ export interface TableLink {
   close(): Promise<void>;
 }
 
-export type LinkOptions = Omit<TableOptions, 'keyEncoding' | 'valueEncoding'>;
+export interface LinkOptions extends Omit<TableOptions, 'keyEncoding' | 'valueEncoding'> {
+  /** Lets a restore open the table that it fills. */
+  readonly isRestore?: boolean;
+}
 
+/** The topic property of a table that is being restored. That of other topics would keep the table's own commands out of its log. */
+export const RESTORING_TABLE = 'varve.restoring-table';
 /** How long closing waits to end a session or release pins, which would otherwise expire. */
 export const GOODBYE_MS = 1000;
 const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 30_000;
-const LOCAL_TOPIC = 'table';
+export const LOCAL_TOPIC = 'table';
 /** The timers of a local table do not keep its process alive, since programs for level often leave their database open. */
 const BACKGROUND: Environment = {
   ...systemEnvironment,
@@ -100,9 +106,20 @@ export function openLink(
   warn: (error: VarveError) => void,
   runtime?: ClientRuntime,
 ): Promise<TableLink> {
-  if (options.directory !== undefined) return openLocal(options.directory, options, warn);
+  const { directory } = options;
+  if (directory !== undefined)
+    return openLocal(directory, options, warn).catch((error: unknown) =>
+      Promise.reject(withSalvageAdvice(error, directory)),
+    );
   if (options.node !== undefined) return openOnNode(options.node, options.name!, options);
   return openAsClient(options.name!, options, runtime);
+}
+
+/** Adds the remedy to an error that says that a local table is corrupted. */
+export function withSalvageAdvice(cause: unknown, directory: string): unknown {
+  if (!(cause instanceof VarveError) || !cause.code.startsWith('CORRUPT_')) return cause;
+  const advice = `To save what can be read, run "varve table salvage ${shellWord(directory)} ./NEW-FOLDER"`;
+  return new VarveError(cause.code, `${cause.message}. ${advice}`, { cause });
 }
 
 async function openLocal(name: string, options: LinkOptions, warn: (error: VarveError) => void): Promise<TableLink> {
@@ -156,7 +173,7 @@ async function openOnNode(node: Node, name: string, options: LinkOptions): Promi
   await cluster.sync(wait);
   checkPresence(name, cluster.view.topic(name) !== undefined, options);
   if (options.errorIfExists) await cluster.createTopic(name, topicOf(options), wait);
-  checkKind(name, (await cluster.ensureTopic(name, topicOf(options), wait)).settings.machine);
+  checkUsable(await cluster.ensureTopic(name, topicOf(options), wait), options);
   const { route } = node.machine(name, 0);
   let isOpen = true;
   const attempt = async (_: Request, encode: () => Buffer): Promise<unknown> => {
@@ -208,7 +225,7 @@ async function ensureTopic(cluster: ClusterClient, name: string, options: LinkOp
     [topic] = await listTopics(cluster, [name]);
     if (topic === undefined) throw new VarveError('UNKNOWN_TOPIC', `table "${name}" was deleted`);
   }
-  checkKind(name, topic.settings.machine);
+  checkUsable(topic, options);
   await cluster.topic(name);
   return topic;
 }
@@ -248,9 +265,15 @@ function checkPresence(name: string, exists: boolean, { createIfMissing, errorIf
     throw new VarveError('UNKNOWN_TOPIC', `table "${name}" does not exist, and createIfMissing is false`);
 }
 
-function checkKind(name: string, machine: string | undefined): void {
-  if (machine !== TABLE_MACHINE)
+function checkUsable(
+  { name, settings, properties }: Pick<TopicSummary, 'name' | 'settings' | 'properties'>,
+  { isRestore }: LinkOptions,
+): void {
+  if (settings.machine !== TABLE_MACHINE)
     throw new VarveError('INVALID_ARGUMENT', `topic "${name}" is not a table: choose another name`);
+  if (properties[RESTORING_TABLE] === undefined || isRestore) return;
+  const advice = 'Wait for "varve backup restore-topics", or repeat it if it was interrupted';
+  throw new VarveError('CHANGE_FAILED', `table "${name}" is being restored. ${advice}`);
 }
 
 function logSettingsOf({ segmentBytes = DEFAULT_SEGMENT_BYTES }: LinkOptions): {

@@ -93,7 +93,7 @@ function headersOf(value: unknown): Header[] {
   });
 }
 
-function bytesOf(name: string, value: unknown): Buffer | string | null {
+export function bytesOf(name: string, value: unknown): Buffer | string | null {
   if (value === undefined || value === null) return null;
   if (typeof value === 'string') return wellFormed(name, value);
   const base64 = typeof value === 'object' && 'base64' in value ? value.base64 : undefined;

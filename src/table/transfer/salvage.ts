@@ -1,0 +1,72 @@
+/**
+ * Copies what can be read of a damaged table into a new one, and reports the rest. The damaged one is only read.
+ *
+ * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
+ */
+import { bytesOf, keyOf } from '../machine/key-map.js';
+import type { LinkOptions } from '../table-link.js';
+import { ALL_KEYS, EntryWriter, withTable } from './entries.js';
+import { type Doubt, LossyReplay } from './lossy-replay.js';
+import type { Gap } from './segment-walk.js';
+import type { StoredLog } from './stored-log.js';
+import { pagesOf, replay } from './stored-table.js';
+
+/** A gap, with the times of the intact records around it, where there are any. */
+export interface Damage extends Gap {
+  readonly after: number | undefined;
+  before: number | undefined;
+}
+
+export interface Salvaged {
+  /** The keys in the new table. */
+  readonly keys: number;
+  readonly damage: readonly Damage[];
+  /** Whether keys may be missing whose names are lost too. */
+  readonly hasLostKeys: boolean;
+}
+
+/** @param onDoubt called once for each key that may be wrong or is known to be missing @throws VarveError TOPIC_EXISTS */
+export async function salvageTable(
+  log: StoredLog,
+  target: LinkOptions,
+  onDoubt: (key: Buffer, doubt: Doubt) => void,
+): Promise<Salvaged> {
+  const { state, gap } = await replay(log);
+  const rest = new LossyReplay(state, gap?.offset ?? Infinity);
+  const damage = await readThrough(log, Math.min(log.start, gap?.offset ?? Infinity), rest);
+  const keys = await withTable({ ...target, errorIfExists: true }, async (table) => {
+    const writer = new EntryWriter(table);
+    const unreported = new Map(rest.doubts);
+    const report = (key: Buffer, doubt: Doubt | undefined): void => {
+      unreported.delete(keyOf(key));
+      if (doubt !== undefined) onDoubt(key, doubt);
+    };
+    for await (const { entries } of pagesOf(log, state, ALL_KEYS, (key) => report(key, 'missing'))) {
+      for (const { key } of entries) report(key, rest.doubtOf(keyOf(key)));
+      await writer.add(entries);
+    }
+    await writer.flush();
+    for (const [key, doubt] of unreported) onDoubt(bytesOf(key), doubt);
+    return writer.written;
+  });
+  return { keys, damage, hasLostKeys: rest.hasLostKeys };
+}
+
+async function readThrough(log: StoredLog, from: number, rest: LossyReplay): Promise<Damage[]> {
+  const damage: Damage[] = [];
+  let dated = 0;
+  let time: number | undefined;
+  for await (const items of log.read(from)) {
+    for (const item of items) {
+      if ('reason' in item) {
+        rest.skip(item);
+        damage.push({ ...item, after: time, before: undefined });
+      } else {
+        rest.apply(item);
+        time = Math.max(time ?? 0, item.time);
+        while (dated < damage.length) damage[dated++]!.before = time;
+      }
+    }
+  }
+  return damage;
+}

@@ -1,0 +1,119 @@
+/**
+ * Reads a table's log from its segment files, without a store and without writing. Any byte may be wrong, and any file short or missing.
+ * A record is returned only if its batch has the right CRC and offset; all other offsets are returned as gaps.
+ */
+import { VarveError } from '../../errors.js';
+import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
+import type { ReadableFiles } from '../../inspect/read-only-files.js';
+import type { Place } from '../machine/table-calls.js';
+import { countWhile } from '../machine/value-space.js';
+import { type Gap, type StoredRecord, type StoredSegment, walkSegment } from './segment-walk.js';
+
+/** Values that are at most `distanceBytes` apart are read with one call, of up to `bytes`. */
+const RUN = { distanceBytes: 32 * 1024, bytes: 2 ** 20 };
+const BLOCK_BYTES = 4096;
+
+/** A part of a segment file without a gap. A read stays within one, since a gap may be a bad sector. */
+interface Stretch {
+  readonly path: string;
+  /** The file position of each command's body, by offset. */
+  readonly bodies: Map<number, number>;
+}
+
+/** One read of a file, and the places that it covers. */
+interface Run {
+  readonly stretch: Stretch;
+  readonly from: number;
+  to: number;
+  readonly places: { readonly place: Place; readonly at: number }[];
+}
+
+export class StoredLog {
+  /** Where the log is, for messages. */
+  readonly name: string;
+  readonly start: number;
+  readonly segments: readonly StoredSegment[];
+  readonly #files: ReadableFiles;
+  readonly #stretches = new Map<StoredSegment, Stretch[]>();
+
+  constructor(name: string, files: ReadableFiles, segments: readonly StoredSegment[], start: number) {
+    this.name = name;
+    this.start = start;
+    this.segments = segments;
+    this.#files = files;
+  }
+
+  /** Yields the records and gaps from an offset on, a segment at a time. */
+  async *read(from: number): AsyncGenerator<(StoredRecord | Gap)[]> {
+    if (from < this.start)
+      yield [{ offset: from, end: this.start, reason: 'they were trimmed, and no later snapshot is intact' }];
+    const first = Math.max(from, this.start);
+    for (const segment of this.segments.filter(({ end }) => end > first)) {
+      const items = await this.#walk(segment);
+      yield items.filter((item) => ('reason' in item ? item.end > first : item.offset >= first));
+    }
+  }
+
+  /** @returns the bytes of each place, except those that lie in a gap or before the log */
+  async readPlaces(places: readonly Place[]): Promise<Map<Place, Buffer>> {
+    const found = new Map<Place, Buffer>();
+    await inParallel(await this.#runsOf(places), PARALLEL_FILES, async (run) => {
+      const bytes = await this.#files.readFile(run.stretch.path, run.from, run.to - run.from);
+      if (bytes?.length !== run.to - run.from)
+        throw new VarveError(
+          'DIRECTORY_LOCKED',
+          `${this.name} changed while it was read: stop the program that uses it`,
+        );
+      for (const { place, at } of run.places) found.set(place, Buffer.from(bytes.subarray(at, at + place[2])));
+    });
+    return found;
+  }
+
+  async #runsOf(places: readonly Place[]): Promise<Run[]> {
+    const runs: Run[] = [];
+    for (const place of places.toSorted((a, b) => a[0] - b[0] || a[1] - b[1])) {
+      const [offset, position, length] = place;
+      const segment = this.segments[countWhile(this.segments, ({ base }) => base <= offset) - 1];
+      if (segment === undefined) continue;
+      if (!this.#stretches.has(segment)) await this.#walk(segment);
+      const stretch = this.#stretches.get(segment)!.find(({ bodies }) => bodies.has(offset));
+      if (stretch === undefined) continue;
+      const from = stretch.bodies.get(offset)! + position;
+      let run = runs.at(-1);
+      if (run?.stretch !== stretch || from - run.to > RUN.distanceBytes || from - run.from > RUN.bytes) {
+        run = { stretch, from, to: from, places: [] };
+        runs.push(run);
+      }
+      run.to = Math.max(run.to, from + length);
+      run.places.push({ place, at: from - run.from });
+    }
+    return runs;
+  }
+
+  async #walk(segment: StoredSegment): Promise<(StoredRecord | Gap)[]> {
+    const { path } = segment;
+    const bytes = await this.#readAroundBadSectors(path, 0, segment.length);
+    const items = walkSegment(segment, bytes);
+    const stretches: Stretch[] = [{ path, bodies: new Map() }];
+    for (const item of items) {
+      if ('reason' in item) stretches.push({ path, bodies: new Map() });
+      else if (item.body !== undefined)
+        stretches.at(-1)!.bodies.set(item.offset, item.body.byteOffset - bytes.byteOffset);
+    }
+    this.#stretches.set(segment, stretches);
+    return items;
+  }
+
+  /** Finds unreadable blocks by bisection, and puts zeros in their place, which the CRCs then reject. */
+  async #readAroundBadSectors(path: string, position: number, length: number): Promise<Buffer> {
+    try {
+      return (await this.#files.readFile(path, position, length)) ?? Buffer.alloc(0);
+    } catch (error) {
+      if (((error as Error).cause as NodeJS.ErrnoException | undefined)?.code !== 'EIO') throw error;
+    }
+    if (length <= BLOCK_BYTES) return Buffer.alloc(length);
+    const half = BLOCK_BYTES * Math.ceil(length / 2 / BLOCK_BYTES);
+    const head = await this.#readAroundBadSectors(path, position, half);
+    return Buffer.concat([head, await this.#readAroundBadSectors(path, position + half, length - half)]);
+  }
+}

@@ -1,0 +1,239 @@
+// `varve table salvage`: whatever the damage, a key that the report does not name is right. SALVAGE_SEEDS sets the number of random tables.
+import { cpSync, existsSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
+import { diskError } from '../../../src/disk/disk-errors.js';
+import { ReadOnlyFiles } from '../../../src/inspect/read-only-files.js';
+import { smallCluster } from '../../backup/small-cluster.js';
+import { varve, varveWithInput } from '../../cli/varve.js';
+import { clientTable, del, keysOf, MIB, put } from '../tables.js';
+import { contentOf, filesOf, fingerprint, folderWith, hashOf, inFolder, newPath } from './folders.js';
+
+const SEEDS = Array.from({ length: Number(process.env['SALVAGE_SEEDS'] ?? 1) }, (_, i) => i + 1);
+const ONE_SEGMENT = { segmentBytes: 32 * MIB };
+const segmentsOf = (folder) => filesOf(folder, /\.log$/).filter((path) => statSync(path).size > 0);
+const hashed = (values) => Object.fromEntries(Object.entries(values).map(([key, value]) => [key, hashOf(value)]));
+
+async function salvage(folder: string, ...flags) {
+  const [target, report] = [newPath(), newPath('report')];
+  const { code, stdout, stderr } = await varve(
+    'table',
+    'salvage',
+    folder,
+    target,
+    '--json',
+    '--report',
+    report,
+    ...flags,
+  );
+  expect(stderr).toBe('');
+  const lines = readFileSync(report, 'utf8').split('\n').slice(0, -1);
+  const doubts = Object.fromEntries(lines.map((line) => Object.values(JSON.parse(line))));
+  const content = await inFolder(target, contentOf);
+  rmSync(target, { recursive: true });
+  return { code, ...JSON.parse(stdout), doubts, content };
+}
+
+function edit(path: string, change) {
+  const bytes = readFileSync(path);
+  change(bytes);
+  writeFileSync(path, bytes);
+}
+
+/** Flips a bit wherever the segments have this text. */
+function flip(folder: string, text) {
+  for (const path of segmentsOf(folder)) {
+    edit(path, (bytes) => {
+      for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at)) bytes[at] ^= 1;
+    });
+  }
+}
+
+/** A snapshot begins with the part `['head', …]`. */
+const flipSnapshots = (folder) => flip(folder, Buffer.from('\x92\xa4head', 'latin1'));
+
+async function fill(table) {
+  for (const key of keysOf(100)) await table.put(key, `<${key}>`.padEnd(20_000));
+}
+
+test('a flipped bit before a snapshot costs one key, which the report names', async () => {
+  const folder = await folderWith(fill);
+  const { k000007, ...content } = await inFolder(folder, contentOf);
+  flip(folder, '<k000007>');
+  const before = fingerprint(folder);
+  expect(await varve('table', 'dump', folder)).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/"k000007".*varve table salvage/),
+  });
+  const found = await salvage(folder);
+  expect([found.code, found.hasLostKeys, found.doubts, found.content]).toEqual([
+    3,
+    false,
+    { k000007: 'missing' },
+    content,
+  ]);
+  expect((await varve('table', 'salvage', folder, newPath())).stdout).toMatch(
+    /^salvaged 99 keys .*\nunreadable: offsets .* written after .* and before .*\n.*CRC32C.*\nmissing: 1 key .*"k000007"\n$/,
+  );
+  for (const target of [folder, join(folder, 'new'), await folderWith(() => {})])
+    expect(await varve('table', 'salvage', folder, target)).toMatchObject({ code: 2 });
+  expect(fingerprint(folder)).toEqual(before);
+});
+
+test('without a snapshot, the writes after a lost one are applied, and the keys before it may be outdated', async () => {
+  const large = 'abcdefg'.repeat(MIB);
+  const folder = await folderWith(async (table) => {
+    await table.batch(['changed', 'deleted', 'same', 'rewritten', 'removed', 'x1'].map((key) => put(key, 'old')));
+    await table.batch([put('changed', '<lost>'), del('deleted'), put('created'), put('lock', 'free')]);
+    await table.batch([put('rewritten', 'new'), del('removed'), put('large', large), put('x2')]);
+    await table.clear({ gte: 'x' });
+    for (const owner of ['winner', 'loser']) await table.batchIf([{ key: 'lock', revision: 2 }], [put('lock', owner)]);
+  }, ONE_SEGMENT);
+  flip(folder, '<lost>');
+  flipSnapshots(folder);
+  const { content, doubts, hasLostKeys } = await salvage(folder);
+  expect(content).toEqual(
+    hashed({ changed: 'old', deleted: 'old', same: 'old', rewritten: 'new', large, lock: 'winner' }),
+  );
+  expect(doubts).toEqual({ changed: 'outdated', deleted: 'outdated', same: 'outdated', lock: 'uncertain' });
+  expect(hasLostKeys).toBe(true);
+});
+
+test('a staged batch that has lost a part is left out whole', async () => {
+  const folder = await folderWith(async (table) => {
+    await table.batch(keysOf(60).map((key) => put(key, `<${key}>`.padEnd(100_000))));
+    await table.put('later', '1');
+  }, ONE_SEGMENT);
+  flip(folder, '<k000030>');
+  flipSnapshots(folder);
+  expect(await salvage(folder)).toMatchObject({ keys: 1, hasLostKeys: true, content: hashed({ later: '1' }) });
+});
+
+test('without a snapshot, copies bring back the values of a trimmed log, but no piece passes for a whole value', async () => {
+  const directory = newPath();
+  await inFolder(directory, async (table) => {
+    await table.batch([put('large', 'abcde'.repeat(MIB)), put('small')]);
+    const last = segmentsOf(directory).at(-1);
+    while (existsSync(last)) await table.put('hot', 'x'.repeat(MIB / 2));
+  });
+  flipSnapshots(directory);
+  const { content, doubts } = await salvage(directory);
+  expect(content).toEqual(hashed({ small: 'small', hot: 'x'.repeat(MIB / 2) }));
+  expect(doubts).toEqual({ large: 'missing', small: 'outdated' });
+});
+
+test('a bad sector costs only the key on it', async () => {
+  const folder = await folderWith(fill);
+  const [segment] = segmentsOf(folder);
+  const bad = readFileSync(segment).indexOf('<k000007>') + 10_000;
+  const { readFile } = ReadOnlyFiles.prototype;
+  const spy = vi.spyOn(ReadOnlyFiles.prototype, 'readFile').mockImplementation(async function (path, at = 0, length) {
+    if (!segment.endsWith(path) || at > bad || at + length <= bad) return readFile.call(this, path, at, length);
+    throw diskError(Object.assign(new Error('i/o error'), { code: 'EIO', syscall: 'read' }), path);
+  });
+  onTestFinished(() => spy.mockRestore());
+  expect(await salvage(folder)).toMatchObject({ keys: 99, doubts: { k000007: 'missing' } });
+});
+
+test('after a power cut, what only the journal holds is read too', async () => {
+  const crashed = newPath();
+  const directory = newPath();
+  await inFolder(directory, async (table) => {
+    await table.put('a', '1');
+    cpSync(directory, crashed, { recursive: true });
+  });
+  truncateSync(segmentsOf(crashed)[0]);
+  expect((await varve('table', 'get', crashed, 'a')).stdout).toBe('1');
+  expect(await salvage(crashed)).toMatchObject({ code: 0, keys: 1 });
+});
+
+test.each([
+  ['meta.json', /meta\.json$/, 0],
+  ['any file but its segments', /(?<!\.log)$/, 100],
+])('a folder without %s keeps all keys', async (_, pattern, outdated) => {
+  const folder = await folderWith(fill);
+  const content = await inFolder(folder, contentOf);
+  for (const path of filesOf(folder, pattern)) rmSync(path);
+  expect(await salvage(folder)).toMatchObject({ content, outdated, refusal: expect.stringContaining('meta.json') });
+});
+
+test("a table is salvaged from a stopped node's directory, and a topic is not taken for one", async () => {
+  const dataDirectory = newPath();
+  const cluster = await smallCluster(1, { dataDirectory });
+  const table = clientTable(cluster);
+  await fill(table);
+  await table.close();
+  await varveWithInput('hello', 'produce', 'events', '--broker', cluster.brokers[0]);
+  await cluster.stopNode(1);
+  flip(dataDirectory, '<k000007>');
+  expect(await salvage(dataDirectory, '--name', 'kv')).toMatchObject({ keys: 99, doubts: { k000007: 'missing' } });
+  expect((await varve('table', 'salvage', dataDirectory, newPath(), '--name', 'events')).stderr).toContain(
+    'not that of a table',
+  );
+});
+
+/** Writes enough for the table to copy values and trim its log. @param written receives each key with the hash of each value */
+async function churn(table, random: Prng, written: Set<string>) {
+  const key = () => `k${random.below(random.pick([10, 10, 400]))}`;
+  function operation(bytes = random.pick([0, 100, 40_000])) {
+    const each = put(key(), `${written.size}`.padEnd(bytes, `${random.next()}`));
+    written.add(`${each.key} ${hashOf(each.value)}`);
+    return random.chance(0.15) ? del(each.key) : each;
+  }
+  async function writer(steps: number) {
+    for (let i = 0; i < steps; i++) {
+      const chosen = key();
+      if (random.chance(0.002)) await table.batch([operation(), operation(5 * MIB)]);
+      else if (random.chance(0.03))
+        await table.clear({ gte: chosen, lt: `${chosen}1`, limit: random.pick([-1, -1, 2]) });
+      else if (random.chance(0.8)) await table.batch([operation(), operation()]);
+      else
+        await table.batchIf([{ key: chosen, revision: (await table.getEntry(chosen))?.revision ?? 0 }], [operation()]);
+    }
+  }
+  await Promise.all([1, 2, 3].map(() => writer(50 + random.below(200))));
+}
+
+const DAMAGES = {
+  bit: (path, at) => edit(path, (bytes) => (bytes[at] ^= 4)),
+  header: (path, at) => edit(path, (bytes) => (bytes[at % 27] ^= 1)),
+  zeros: (path, at) => edit(path, (bytes) => bytes.subarray(at, at + 200_000).fill(0)),
+  'misdirected write': (path, at) => edit(path, (bytes) => bytes.copy(bytes, at, 0, 200_000)),
+  shortened: truncateSync,
+  deleted: (path) => rmSync(path),
+};
+
+test.each(SEEDS)('random table %i: after each kind of damage, every difference is reported', async (seed) => {
+  const random = new Prng(seed);
+  const written = new Set<string>();
+  const original = await folderWith((table) => churn(table, random, written));
+  const truth = await inFolder(original, contentOf);
+  expect(await salvage(original)).toMatchObject({
+    code: 0,
+    keys: Object.keys(truth).length,
+    content: truth,
+    damage: [],
+  });
+  for (const [kind, damage] of Object.entries(DAMAGES)) {
+    const folder = newPath();
+    cpSync(original, folder, { recursive: true });
+    if (random.chance(0.4)) flipSnapshots(folder);
+    for (const path of new Set([random.pick(segmentsOf(folder)), random.pick(segmentsOf(folder).slice(-2))]))
+      damage(path, random.below(statSync(path).size));
+    const { content, doubts, hasLostKeys } = await salvage(folder);
+    const unreported = Object.keys({ ...truth, ...content }).filter(
+      (key) => content[key] !== truth[key] && !doubts[key],
+    );
+    expect(
+      unreported.filter((key) => key in content || !hasLostKeys),
+      kind,
+    ).toEqual([]);
+    expect(
+      Object.entries(content).filter((entry) => !written.has(entry.join(' '))),
+      kind,
+    ).toEqual([]);
+    if (kind === 'bit') expect(unreported.length).toBeLessThanOrEqual(Object.keys(truth).length / 2);
+    rmSync(folder, { recursive: true });
+  }
+});
