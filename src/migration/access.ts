@@ -11,6 +11,7 @@ import type { Api, Decoded, Encodable } from '../brokers/kafka/protocol/schema.j
 import { ruleOf } from '../brokers/kafka/security/acl-bindings.js';
 import { changeAccess, describeAccess } from '../client/access.js';
 import { VarveError } from '../errors.js';
+import type { KafkaCluster } from '../kafka-client/kafka-cluster.js';
 import { errorOf } from '../kafka-client/kafka-connection.js';
 import type { AclRule } from '../main.js';
 import type { Source } from './source.js';
@@ -40,9 +41,11 @@ export interface AclComparison {
   readonly notes: readonly string[];
 }
 
-export async function compareAcls({ source, target }: Clusters): Promise<AclComparison> {
+/** @param isOptional whether the result serves only notes */
+export async function compareAcls({ source, target }: Clusters, isOptional = true): Promise<AclComparison> {
   const unknown = (obstacle: string): AclComparison => ({ rules: [], missing: [], obstacle, notes: [obstacle] });
-  const response = await askIfServed(source, DescribeAcls, 1, ALL_ACLS);
+  const list = question(DescribeAcls, 1, ALL_ACLS);
+  const response = await (isOptional ? source.optional(list) : list(source));
   if (response === undefined) return unknown('the source does not list its ACLs');
   if (response.errorCode === Errors.CLUSTER_AUTHORIZATION_FAILED)
     return unknown("the source's user lacks Describe on the cluster, so ACLs, sizes and some groups are hidden");
@@ -79,7 +82,7 @@ export async function compareAcls({ source, target }: Clusters): Promise<AclComp
 
 /** Adds rules, and removes none. @returns how many */
 export async function copyAcls(clusters: Clusters): Promise<number> {
-  const { missing, obstacle } = await compareAcls(clusters);
+  const { missing, obstacle } = await compareAcls(clusters, false);
   if (obstacle !== undefined) throw new VarveError('CHANGE_FAILED', `no ACL was copied: ${obstacle}`);
   // Denials go first, so that an interruption allows no more than the source does.
   const rules = missing.toSorted((a, b) => Number(b.isDeny === true) - Number(a.isDeny === true));
@@ -91,24 +94,24 @@ export async function copyAcls(clusters: Clusters): Promise<number> {
   return missing.length;
 }
 
-function askIfServed<A extends Api>(
-  source: Source,
+/** A request whose answer is undefined if the cluster does not serve it. */
+function question<A extends Api>(
   api: A,
   version: number,
   body: Encodable<A['request']>,
-): Promise<Decoded<A['response']> | undefined> {
-  return source.optional(async (cluster) => {
+): (cluster: KafkaCluster) => Promise<Decoded<A['response']> | undefined> {
+  return async (cluster) => {
     const broker = await cluster.anyBroker();
     return broker.apiKeys.includes(api.key) ? broker.request(api, version, body) : undefined;
-  });
+  };
 }
 
 /** Names the users and quotas that an operator has to create. */
 export async function userNotes(source: Source): Promise<string[]> {
   // An empty list asks for all users, as null does. Kafka fails while it refuses null, and then never answers.
-  const credentials = await askIfServed(source, DescribeUserScramCredentials, 0, { users: [] });
+  const credentials = await source.optional(question(DescribeUserScramCredentials, 0, { users: [] }));
   const users = credentials?.results.map(({ user }) => user) ?? [];
-  const quotas = await askIfServed(source, DescribeClientQuotas, 0, { components: [], strict: false });
+  const quotas = await source.optional(question(DescribeClientQuotas, 0, { components: [], strict: false }));
   const condition =
     quotas?.errorCode === Errors.CLUSTER_AUTHORIZATION_FAILED ? ' without DescribeConfigs on the cluster' : '';
   return [

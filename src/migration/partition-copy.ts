@@ -7,6 +7,7 @@
 import { type RunWriter, shiftProducerId } from '../backup/partition-import.js';
 import type { TopicSummary } from '../client/admin/topics.js';
 import { EARLIEST, listOffset } from '../client/list-offset.js';
+import { COPYING, MIGRATION } from '../cluster/partition-settings.js';
 import { invariant, VarveError } from '../errors.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import {
@@ -143,7 +144,8 @@ export class PartitionCopy {
       throw new VarveError('NOT_LEADER', `the source's leader does not serve offset ${offset} yet`);
     if (isSameBatch(original, last)) return;
     if (!isCompacted) throw await this.#truncated(`it has other records at offset ${offset}`);
-    if (!isEpochValid) await this.#topic.suspect();
+    // Compaction explains this as well as a truncation does. A switch tells them apart by its proof, which a suspicion would end.
+    if (!isEpochValid && this.#topic.copy.properties[MIGRATION] === COPYING) await this.#topic.suspect();
   }
 
   /** Before Kafka 2.8, a fetch cannot tell a topic that was created again. It only fails while the topic is missing or shorter. */

@@ -67,7 +67,7 @@ export async function planMigration(
     await targetTopics(target),
     await describeCluster(target),
   ];
-  const names = await chosenWithHidden(source, originals, patterns);
+  const names = await chosenWithHidden(clusters, originals, patterns);
   const allConfigs = await source.configs(names);
   const sizes = await source.sizes(names.flatMap((name) => originals.get(name)?.partitions ?? []));
   const acls = await compareAcls(clusters);

@@ -11,6 +11,7 @@ import { switchScope, verifyTopic } from './verify.js';
 export const SESSION_MS = 45_000;
 /** A switch visits each partition to copy its last records, and again to compare them. A rehearsal can time only the second visit. */
 const VISITS = 2;
+const SHORT_PASS_MS = 1000;
 
 /** How long a switch would take that began now, with the clients stopped. */
 export interface Outage {
@@ -40,6 +41,11 @@ export async function rehearseSwitch(
   const beganMs = environment.monotonic();
   const handover = await beginSwitch(clusters, names);
   const checksMs = environment.monotonic() - beganMs;
+  const timed = async (work: () => Promise<void>): Promise<number> => {
+    const startMs = environment.monotonic();
+    await work();
+    return environment.monotonic() - startMs;
+  };
   const lingering = new Set<string>();
   const compare = (withGroups: boolean): Promise<void> =>
     handover.withAll(async () => {
@@ -52,13 +58,17 @@ export async function rehearseSwitch(
       }, PARALLEL_TOPICS);
     });
 
-  // The first pass may have days to catch up on, and waits for `copy` to bring the groups' offsets. A switch does neither.
-  await compare(true);
-  const provenMs = environment.monotonic();
-  await compare(false);
+  // The first pass waits for `copy` to bring the groups' offsets, which a switch does not.
+  let passMs = await timed(() => compare(true));
+  // Each further pass reads what has arrived during the one before, so they get shorter until only a switch's own work is left.
+  for (let isShrinking = true; isShrinking; ) {
+    const previousMs = passMs;
+    passMs = await timed(() => compare(false));
+    isShrinking = passMs > SHORT_PASS_MS && passMs < previousMs / 2;
+  }
   const outage = {
     waitMs: Math.max(quietMs, lingering.size > 0 ? SESSION_MS : 0),
-    workMs: Math.ceil(checksMs + VISITS * (environment.monotonic() - provenMs)),
+    workMs: Math.ceil(checksMs + VISITS * passMs),
     lingeringGroups: [...lingering].sort(),
   };
   return {

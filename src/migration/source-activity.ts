@@ -6,6 +6,7 @@
  * transactions may belong to a client that has stopped, so a switch waits for them.
  */
 import { inParallel } from '../in-parallel.js';
+import { groupedBy } from '../kafka-client/cluster-reader.js';
 import { isControlAt, lastOffsetAt, recordCountAt } from '../record/record-batch.js';
 import { patiently } from './failures.js';
 import { type Members, membersOf, placeOf, type SourceGroup, sourceGroups } from './groups.js';
@@ -36,16 +37,25 @@ export function takeSnapshots(source: Source, names: readonly string[]): Promise
     });
     // The ends come last, which leaves a late producer the least time to go unseen.
     const bounds = await source.bounds([...topics.values()].flatMap(({ partitions }) => partitions));
+    const byTopic = groupsByTopic(all, names);
     const snapshots = new Map<string, Snapshot>();
     for (const [name, original] of topics) {
-      const groups = all
-        .map((group) => ({ ...group, offsets: group.offsets.filter(({ topic }) => topic === name) }))
-        .filter(({ offsets, unstable, isForbidden }) => offsets.length > 0 || unstable.includes(name) || isForbidden);
+      const groups = byTopic.get(name)!;
       const readers = groups.flatMap((group) => members.get(group.name) ?? []).filter((each) => each.mayRead(name));
       snapshots.set(name, { original, bounds: bounds.splice(0, original.partitions.length), groups, readers });
     }
     return snapshots;
   });
+}
+
+function groupsByTopic(groups: readonly SourceGroup[], names: readonly string[]): Map<string, SourceGroup[]> {
+  const byTopic = new Map<string, SourceGroup[]>(names.map((name) => [name, []]));
+  for (const group of groups) {
+    const offsets = groupedBy(group.offsets, ({ topic }) => topic);
+    for (const topic of group.isForbidden ? names : new Set([...offsets.keys(), ...group.unstable]))
+      byTopic.get(topic)?.push({ ...group, offsets: offsets.get(topic) ?? [] });
+  }
+  return byTopic;
 }
 
 /** What stopped clients leave behind until it times out. */

@@ -53,6 +53,8 @@ export async function compareRecords(
   const verdict: Verdict = { topic: copy.name, records: 0, compacted: 0, differences: [] };
   const original = await patiently(() => clusters.source.topic(copy.name));
   const earlier = usableProofs(copy, original, isCompacted);
+  if (usesProofs && earlier.length === 0)
+    clusters.warn(`${copy.name}: no earlier verification holds, so all its records are compared`);
   const proofs = bounds.map((_, index) => earlier[index]);
   const differs = (index: number, how: string): void => {
     proofs[index] = undefined;

@@ -6,6 +6,7 @@ import type { KafkaCluster } from '../kafka-client/kafka-cluster.js';
 import { ALL_ACLS } from './access.js';
 import { forbiddenGroup, type SourceGroup } from './groups.js';
 import { chosen, hasPrefixes, type Source, type SourceTopic } from './source.js';
+import type { Clusters } from './target.js';
 
 /** Why some groups' offsets may be unknown. Only a user with Describe on the cluster is told of every group. */
 export async function unseenGroups(source: Source, listed: readonly SourceGroup[]): Promise<string[]> {
@@ -27,11 +28,12 @@ async function mayDescribeCluster(source: Source): Promise<boolean> {
 
 /** The names that match, including those that the user may not describe. A prefix would else select a part of an application. */
 export async function chosenWithHidden(
-  source: Source,
+  { source, warn }: Clusters,
   visible: ReadonlyMap<string, SourceTopic>,
   patterns: readonly string[],
 ): Promise<string[]> {
   const found = hasPrefixes(patterns) ? await source.optional((cluster) => hiddenTopics(cluster, visible)) : [];
+  if (found === undefined) warn('the source does not tell whether it hides matching topics from this user');
   const hidden = (found ?? []).map((name) => ({ name, isInternal: name.startsWith('__') }));
   return chosen([...visible.values(), ...hidden], patterns);
 }

@@ -54,7 +54,6 @@ test('a rehearsal extends the proof', async () => {
 test('a proof outlasts the compaction of its last batch', async () => {
   const { name, partition } = await proven({ cleanup: 'compact' });
   await partition.append(batch('c=3'));
-  await copy(name);
   const read = new Set<number>();
   changeBatches((bytes, offset) => read.add(offset) && (offset === 2 ? emptied(bytes, 0) : bytes));
   await migrate(0, 'switch', name);
