@@ -247,7 +247,14 @@ describe('switch', () => {
     const stale = await targetTopic(target, name);
     const { writer } = await openWriter(target, stale, 0);
     let wake: (() => void) | undefined;
-    intercept((api) => api === 'Fetch' && wake === undefined && new Promise<void>((resolve) => (wake = resolve)));
+    // It hangs in its comparison. While it still copies, it would notice the next switch and give up.
+    intercept(
+      (api, _, { isolationLevel }) =>
+        api === 'Fetch' &&
+        isolationLevel === 1 &&
+        wake === undefined &&
+        new Promise<void>((resolve) => (wake = resolve)),
+    );
     const hanging = switchTopics(clusters, [name], { quietMs: 0 });
     await until('the switch hangs', () => wake !== undefined);
     const partition = await partitionOf(to, name);
