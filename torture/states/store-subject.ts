@@ -13,7 +13,7 @@ import { shellWord } from '../../src/input/terminal-text.js';
 import { RunError } from '../outcome/outcome.js';
 import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
-import { nativeStackOf } from '../trace/native-stacks.js';
+import { addNativeStacks } from '../trace/native-stacks.js';
 import { stacksCommand } from '../trace/strace.js';
 import { parseCalls, pathOf, type SystemCall } from '../trace/system-calls.js';
 import type { Operation } from '../trace/traced-disk.js';
@@ -190,8 +190,7 @@ export class StoreSubject implements Subject {
         calls.map(({ name }) => name),
       ),
     });
-    const again = await parseCalls(readFileSync(file));
-    for (const call of calls) call.stack = nativeStackOf(call, disks[0]!.calls, again);
+    addNativeStacks(calls, disks[0]!.calls, await parseCalls(readFileSync(file)));
   }
 
   keepCheck(path: string, scene: Scene): string {
