@@ -18,6 +18,7 @@ export type LossKind =
   | 'contents'
   | 'single'
   | 'prefix'
+  | 'ahead'
   | 'nothing'
   | 'torn'
   | 'zeros'
@@ -56,6 +57,7 @@ export function lossesAt(
     ...(last.durableMs > cutMs
       ? [
           ...tearsOf(last, pending, random),
+          ...aheadOfLog(last, pending, random),
           ...zerosOf(last),
           ...hollowedBy(last, pending),
           ...overtakenBy(last, pending, random),
@@ -77,6 +79,15 @@ function prefixesOf(pending: readonly Change[], last: Change | undefined, random
       const [torn] = tearsOf(changes[random.below(changes.length)]!, pending, random);
       return [from ? [{ from }] : [], torn?.[1] ?? []].map((losses): Sample => ['prefix', losses]);
     });
+}
+
+/** The other half of that rule: an overwrite is torn, while the log that would repair it is lost. */
+function aheadOfLog(last: Change, pending: readonly Change[], random: Random): Sample[] {
+  const { data, sizeBefore, inodes } = last;
+  const others = lossesOf(pending.filter((one) => !isMetadata(one) && one.inodes[0] !== inodes[0]));
+  if (data?.do !== 'write' || data.position >= sizeBefore! || others.length === 0) return [];
+  const [torn] = tearsOf(last, pending, random);
+  return torn ? [['ahead', [...torn[1], ...others]]] : [];
 }
 
 /** A write that reaches the disk before a page of an earlier write to its file, such as a header before what it points to. */

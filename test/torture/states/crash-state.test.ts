@@ -97,6 +97,7 @@ async function statesOnExt4(script: string) {
 test.for([
   ['the size of an append without its bytes', 'printf 12 >>old', { old: 'old\0\0' }],
   ['zeros in a file that has replaced another', 'printf 12 >a; mv a old', { old: '\0\0' }],
+  ['a torn overwrite without its log', 'printf 1 >log; printf %5000s 1<>old', { log: '', old: ' '.repeat(4096) }],
   ['the zeros of a truncation without its size', 'truncate -s 1 old', { old: 'o\0\0' }],
   [
     'the start of a log beside a newer file',
