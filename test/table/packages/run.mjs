@@ -46,7 +46,8 @@ const PLACES = {
   },
   'three nodes': class extends Table {
     constructor(name, options) {
-      super({ ...options, brokers, name, replicas: 3 });
+      // The replicas share this thread, and a call waits until all three have applied the large batch before it.
+      super({ ...options, brokers, name, replicas: 3, requestTimeoutMs: 180_000 });
     }
   },
 };

@@ -50,6 +50,8 @@ async function searchIndex(Level) {
   await index.INDEX.STORE.close();
 
   index = new SearchIndex({ name: 'search', Level });
+  // A search finds nothing until the index has read its list of fields.
+  await once(index.EVENTS, 'ready');
   assert.equal(await index.DOCUMENT_COUNT(), documents.length - 20);
   const found = await index.SEARCH(['w77'], { DOCUMENTS: true });
   assert.equal(found.RESULT_LENGTH, documents.slice(20).filter(({ body }) => /\bw77\b/.test(body)).length);

@@ -150,12 +150,14 @@ test('after a power cut, what only the journal holds is read too', async () => {
 
 test.each([
   ['meta.json', /meta\.json$/, 0],
+  ['its checkpoints', /checkpoint/, 100],
+  ['its checkpoints and journal', /checkpoint|clean$|\.wal$/, 100],
   ['any file but its segments', /(?<!\.log)$/, 100],
 ])('a folder without %s keeps all keys', async (_, pattern, outdated) => {
   const folder = await folderWith(fill);
   const content = await inFolder(folder, contentOf);
   for (const path of filesOf(folder, pattern)) rmSync(path);
-  expect(await salvage(folder)).toMatchObject({ content, outdated, refusal: expect.stringContaining('meta.json') });
+  expect(await salvage(folder)).toMatchObject({ content, outdated, refusal: expect.any(String) });
 });
 
 test("a table is salvaged from a stopped node's directory, and a topic is not taken for one", async () => {
@@ -219,6 +221,8 @@ test.each(SEEDS)('random table %i: after each kind of damage, every difference i
     const folder = newPath();
     cpSync(original, folder, { recursive: true });
     if (random.chance(0.4)) flipSnapshots(folder);
+    // Without the mark of a clean close, the store's recovery sees the damage first.
+    if (random.chance(0.3)) rmSync(join(folder, 'clean'));
     for (const path of new Set([random.pick(segmentsOf(folder)), random.pick(segmentsOf(folder).slice(-2))]))
       damage(path, random.below(statSync(path).size));
     const { content, doubts, hasLostKeys } = await salvage(folder);
