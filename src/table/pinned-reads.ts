@@ -67,13 +67,15 @@ export class PinnedReads {
   }
 
   /** @throws VarveError SESSION_EXPIRED if the pin is lost */
-  async readAt(pin: number, revision: number, read: Read): Promise<Result> {
+  async readAt(pin: number, revision: number, read: Read, mayBeText = false): Promise<Result> {
     const { link } = this.queue;
     if (++this.#reading > MAX_READS) await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       // A local read waits for no I/O, so a long scan would otherwise keep the event loop to itself.
       await turn(link.environment);
-      const reply = await link.send(['read', pin, revision, read]);
+      const reply = await link.send(
+        mayBeText && link.isLocal ? ['read', pin, revision, read, true] : ['read', pin, revision, read],
+      );
       const result = reply === 'lost' ? reply : await withLargeValues(link, reply);
       if (result !== 'lost') return result;
     } catch (error) {
@@ -158,14 +160,15 @@ export class Pin {
     this.#taken.catch(() => {});
   }
 
-  async read(read: Read): Promise<Result> {
+  /** @param mayBeText whether the caller only calls `toString` on the values, so that strings do as well as bytes */
+  async read(read: Read, mayBeText = false): Promise<Result> {
     if (this.#call === undefined && read[0] === 'scan' && !this.#isExplicit) {
       this.#call = read;
       return this.#taken;
     }
     const { queue } = this.reads;
     const [revision] = await this.#taken;
-    if (this.#isSupported) return this.reads.readAt(this.#id, revision, read);
+    if (this.#isSupported) return this.reads.readAt(this.#id, revision, read, mayBeText);
     // Iterators go on working through a rolling upgrade, as they did before it.
     if (!this.#isExplicit) return queue.add(prepareRead(read));
     throw new VarveError(

@@ -1,10 +1,14 @@
 /** Iterates over a range of a table in pages, all of the revision at which the iterator or its snapshot was created. */
 import { AbstractIterator, type AbstractIteratorOptions } from 'abstract-level';
+import { iterate } from './iteration.js';
 import { type Item, MAX_KEY_BYTES, PAGE_KEYS, type Range, type Read, type Result } from './machine/table-calls.js';
 import type { Pin, PinnedReads } from './pinned-reads.js';
+import type { TableLink } from './table-link.js';
 
 /** Pages double in size, since many iterators are left after a few keys. */
 const FIRST_PAGE_KEYS = 32;
+/** Unless the caller asks for more: larger pages live long enough for the garbage collector to move them. */
+const USUAL_PAGE_KEYS = 512;
 const EMPTY = Buffer.alloc(0);
 
 export type RangeOptions = AbstractIteratorOptions<Buffer, Buffer>;
@@ -23,9 +27,10 @@ export function rangeOf({ gt, gte, lt, lte, reverse = false, limit = -1 }: Range
   return [from, to, reverse, Math.min(limit < 0 ? Infinity : limit, Number.MAX_SAFE_INTEGER)];
 }
 
-/** Copies bytes out of a reply, so that one kept value does not keep the whole reply. */
-export function owned(bytes: Buffer | null): Buffer | undefined {
-  return bytes === null ? undefined : Buffer.from(bytes);
+/** Copies bytes out of an encoded reply, so that one kept value does not keep all of it. */
+export function owned(link: TableLink, bytes: Buffer | null): Buffer | undefined {
+  if (bytes === null) return undefined;
+  return link.isLocal ? bytes : Buffer.from(bytes);
 }
 
 /** What is left of a range after these of its first items. */
@@ -35,12 +40,20 @@ export function rangeAfter([from, to, isReverse, limit]: Range, items: readonly 
   return isReverse ? [from, boundAt(last), true, left] : [successor(last), to, false, left];
 }
 
+/** Whether level decodes the values with one of its own encodings that begin with `toString`. */
+function decodesText(options: RangeOptions): boolean {
+  const encoding: { name: string } | undefined = Reflect.get(options, Reflect.get(AbstractIterator, 'valueEncoding'));
+  return encoding?.name === 'utf8+buffer' || encoding?.name === 'json+buffer';
+}
+
 export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
+  readonly #link: TableLink;
   readonly #pin: Pin;
   readonly #ownsPin: boolean;
   readonly #range: Range;
   readonly #withKeys: boolean;
   readonly #withValues: boolean;
+  readonly #isText: boolean;
   /** The part of the range that has not been read. */
   #rest: Range | undefined;
   #pageKeys = FIRST_PAGE_KEYS;
@@ -50,11 +63,17 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
   constructor(table: object, reads: PinnedReads, options: RangeOptions) {
     const shared = reads.pinOf(options);
     super(table, options);
+    this.#link = reads.queue.link;
     this.#range = this.#rest = rangeOf(options);
     this.#withKeys = options.keys !== false;
     this.#withValues = options.values !== false;
+    this.#isText = decodesText(options);
     this.#pin = shared ?? reads.pin();
     this.#ownsPin = shared === undefined;
+  }
+
+  override [Symbol.asyncIterator](): AsyncGenerator<[Buffer, Buffer], void> {
+    return iterate(this);
   }
 
   async *pages(): AsyncGenerator<{ revision: number; items: Item[] }> {
@@ -64,14 +83,16 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
     }
   }
 
-  async _next(): Promise<Entry | undefined> {
-    if (this.#needsPage) await this.#readPage(1);
+  _next(): Entry | undefined | Promise<Entry | undefined> {
+    if (this.#needsPage) return this.#readPage(1).then(() => this._next());
     return this.#nextItem < this.#items.length ? this.#take() : undefined;
   }
 
   async _nextv(size: number): Promise<Entry[]> {
     if (this.#needsPage) await this.#readPage(size);
-    return Array.from({ length: Math.min(size, this.#items.length - this.#nextItem) }, () => this.#take());
+    const entries = [];
+    while (entries.length < size && this.#nextItem < this.#items.length) entries.push(this.#take());
+    return entries;
   }
 
   _seek(target: Buffer): void {
@@ -94,7 +115,7 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
 
   #take(): Entry {
     const item = this.#items[this.#nextItem++]!;
-    return [this.#withKeys ? owned(item[0]) : undefined, owned(item[1])];
+    return [this.#withKeys ? owned(this.#link, item[0]) : undefined, owned(this.#link, item[1])];
   }
 
   async #readPage(wantedKeys: number): Promise<Result> {
@@ -102,11 +123,11 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
     const [from, to, isReverse, left] = rest;
     const keys = Math.min(Math.max(wantedKeys, this.#pageKeys), PAGE_KEYS, left);
     const read: Read = ['scan', [from, to, isReverse, keys], this.#withValues];
-    const result = await this.#pin.read(read);
+    const result = await this.#pin.read(read, this.#isText);
     const [, isPartial, items] = result;
     const isLast = items.length === left || (!isPartial && items.length < keys);
     this.#rest = isLast ? undefined : rangeAfter(rest, items);
-    this.#pageKeys = 2 * keys;
+    this.#pageKeys = Math.min(2 * keys, USUAL_PAGE_KEYS);
     this.#items = items;
     this.#nextItem = 0;
     return result;

@@ -35,7 +35,9 @@ export interface SendOptions {
 export interface TableLink {
   readonly name: string;
   readonly environment: Environment;
-  /** Repeats a request until the leader answers or refuses it. Bytes in the reply must be copied before users get them. */
+  /** Set if replies are never encoded. */
+  readonly isLocal?: true;
+  /** Repeats a request until the leader answers or refuses it. */
   send<R extends Request>(request: R, options?: SendOptions): Promise<Replies[R[0]]>;
   close(): Promise<void>;
 }
@@ -160,7 +162,7 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       running.close();
       return store.close();
     };
-    return { name, environment, send, close };
+    return { name, environment, isLocal: true, send, close };
   } catch (error) {
     await store.close();
     throw error;

@@ -10,7 +10,7 @@ import {
   type AbstractSnapshot,
 } from 'abstract-level';
 import { abortable, checkSignal } from '../abort.js';
-import { checkInteger, checkOptionNames, invalid } from '../arguments.js';
+import { checkInteger, checkOptionNames, invalid, isObject } from '../arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
 import { VarveError } from '../errors.js';
 import { CallQueue } from './call-queue.js';
@@ -92,15 +92,6 @@ export interface Table<Key = string, Value = string> {
   put<K = Key, V = Value>(key: K, value: V, options: AbstractPutOptions<K, V> & Expiring): Promise<void>;
   /** Sets a key. */
   put(key: Key, value: Value): Promise<void>;
-  /** Applies all of the operations or none. */
-  batch(operations: TableOperation<Key, Value>[]): Promise<void>;
-  /** The same, with options for all of the operations. */
-  batch<K = Key, V = Value>(
-    operations: TableOperation<K, V>[],
-    options: AbstractBatchOptions<K, V> & Expiring,
-  ): Promise<void>;
-  /** Begins a chained batch. */
-  batch(): AbstractChainedBatch<this, Key, Value>;
 }
 
 /**
@@ -142,6 +133,22 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
         ? undefined
         : { value: this.#decodeValue(value), revision, expiresAt: expiresAt || undefined };
     });
+  }
+
+  /** Applies all of the operations or none. */
+  override batch(operations: TableOperation<Key, Value>[]): Promise<void>;
+  /** The same, with options for all of the operations. */
+  override batch<K = Key, V = Value>(
+    operations: TableOperation<K, V>[],
+    options: AbstractBatchOptions<K, V> & Expiring,
+  ): Promise<void>;
+  /** Begins a chained batch. */
+  override batch(): AbstractChainedBatch<this, Key, Value>;
+  override batch(...args: unknown[]): unknown {
+    // Level spreads the options into each operation. For an ordinary object, V8 then builds new hidden classes every time, which costs more
+    // than the rest of the write. An object without a prototype takes another path.
+    if (isObject(args[1])) args[1] = { __proto__: null, ...args[1] };
+    return Reflect.apply(super.batch, this, args);
   }
 
   /**
@@ -212,12 +219,12 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
 
   /** @internal */
   async _get(key: Buffer, options?: SnapshotOption): Promise<Buffer | undefined> {
-    return owned((await this.#read([key], true, options))[0]![1]);
+    return owned(this.#calls.link, (await this.#read([key], true, options))[0]![1]);
   }
 
   /** @internal */
   async _getMany(keys: Buffer[], options?: SnapshotOption): Promise<(Buffer | undefined)[]> {
-    return (await this.#read(keys, true, options)).map(([, value]) => owned(value));
+    return (await this.#read(keys, true, options)).map(([, value]) => owned(this.#calls.link, value));
   }
 
   /** @internal */
@@ -290,7 +297,8 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
       const [revision, , items] = await polls.changes(prefix, after, signal);
       let changes: TableUpdate<Key, Value>['changes'] = [];
       for (const [i, [bytes, value, at]] of items.entries()) {
-        const key = this.keyEncoding().decode(owned(bytes)!);
+        // Watches share their items.
+        const key = this.keyEncoding().decode(Buffer.from(bytes!));
         changes.push(value === null ? { type: 'del', key } : { type: 'put', key, value: this.#decodeValue(value) });
         if (items[i + 1]?.[2] === at) continue;
         yield { revision: at, changes };
@@ -312,7 +320,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   }
 
   #decodeValue(value: Buffer): Value {
-    return this.valueEncoding().decode(owned(value)!);
+    return this.valueEncoding().decode(Buffer.from(value));
   }
 }
 

@@ -28,6 +28,33 @@ test('calls that are not awaited take effect in order, also when they need sever
   expect(await table.keys({ reverse: true }).all()).toEqual(left.reverse());
 });
 
+test('later pages of a scan decode as the first does, and their bytes belong to the caller', async () => {
+  const table = localTable();
+  const bytes = Buffer.concat([Buffer.from('"ü€'), Buffer.of(0xff), Buffer.from('"')]);
+  await table.batch(
+    keysOf(100).map((key) => put(key, bytes)),
+    { valueEncoding: 'buffer' },
+  );
+  for await (const entry of table.iterator({ keyEncoding: 'buffer', valueEncoding: 'buffer' }))
+    for (const each of entry) each.fill(0);
+  const decoded = { utf8: `${bytes}`, json: JSON.parse(`${bytes}`), hex: bytes.toString('hex'), buffer: bytes };
+  for (const [valueEncoding, value] of Object.entries(decoded)) {
+    const entries = [];
+    for await (const entry of table.iterator({ valueEncoding })) entries.push(entry);
+    expect(entries).toEqual(keysOf(100).map((key) => [key, value]));
+  }
+});
+
+test("the steps of an iteration may overlap, as a generator's may", async () => {
+  const table = localTable();
+  await table.batch(['a', 'b', 'c'].map((key) => put(key)));
+  const iterator = table.iterator();
+  const steps = iterator[Symbol.asyncIterator]();
+  const results = await Promise.all([steps.next(), steps.next(), steps.return(), steps.next()]);
+  expect(results.map(({ done, value }) => done || value[0])).toEqual(['a', 'b', true, true]);
+  expect(await codeOf(iterator.next())).toBe('LEVEL_ITERATOR_NOT_OPEN');
+});
+
 test('a batch is applied only if all its conditions hold', async () => {
   const table = localTable();
   let writes = 0;

@@ -45,24 +45,19 @@ export class KeyView {
     return index < 0 ? undefined : this.rowAt(page, index);
   }
 
-  /** Yields views of the keys. The index must not change during the iteration. */
-  *range([lower, upper, isReverse, limit]: Range): Generator<readonly [Buffer, Row]> {
-    const from = keyOf(lower);
-    const to = upper === null ? undefined : keyOf(upper);
-    const [first] = this.pages.getPairOrNextLower(from)!;
-    let left = limit;
-    for (const [lowest, page] of isReverse
-      ? this.pages.entriesReversed(to, undefined, true)
-      : this.pages.entries(first)) {
-      if (lowest < first || (to !== undefined && lowest >= to)) return;
-      const start = page.countBelow(from);
-      const end = to === undefined ? page.count : page.countBelow(to);
-      for (let i = 0; i < end - start; i++) {
-        if (left-- === 0) return;
-        const index = isReverse ? end - 1 - i : start + i;
-        yield [page.keyAt(index), this.rowAt(page, index)];
-      }
+  /** The index must not change during the iteration. */
+  *range(range: Range): Generator<readonly [Buffer, Row]> {
+    for (const { page, first, end, step } of this.#spans(range)) {
+      for (let i = first; i !== end; i += step) yield [page.keyAt(i), this.rowAt(page, i)];
     }
+  }
+
+  /** Like `range`, without a generator's cost for each key. It stops when a visit returns false. */
+  every(range: Range, visit: (key: Buffer, row: Row) => boolean): boolean {
+    for (const { page, first, end, step } of this.#spans(range)) {
+      for (let i = first; i !== end; i += step) if (!visit(page.keyAt(i), this.rowAt(page, i))) return false;
+    }
+    return true;
   }
 
   /** The parts depend on the content alone, not on how it is paged. Each overwrites the one before. */
@@ -79,6 +74,30 @@ export class KeyView {
     }
     yield ['keys', part.subarray(0, at)];
     for (const [key, value] of this.largeValues.entries()) yield ['large', bytesOf(key), value];
+  }
+
+  /** The indexes that a range has in each page. */
+  *#spans([lower, upper, isReverse, limit]: Range): Generator<{
+    page: KeyPage;
+    first: number;
+    end: number;
+    step: number;
+  }> {
+    const from = keyOf(lower);
+    const to = upper === null ? undefined : keyOf(upper);
+    const [firstPage] = this.pages.getPairOrNextLower(from)!;
+    const pages = isReverse ? this.pages.entriesReversed(to, undefined, true) : this.pages.entries(firstPage);
+    const step = isReverse ? -1 : 1;
+    let left = limit;
+    for (const [lowest, page] of pages) {
+      if (left === 0 || lowest < firstPage || (to !== undefined && lowest >= to)) return;
+      const low = lowest === firstPage ? page.countBelow(from) : 0;
+      const high = to === undefined ? page.count : page.countBelow(to);
+      const count = Math.min(Math.max(0, high - low), left);
+      const first = isReverse ? high - 1 : low;
+      yield { page, first, end: first + step * count, step };
+      left -= count;
+    }
   }
 
   protected rowAt(page: KeyPage, index: number): Row {

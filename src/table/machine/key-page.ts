@@ -4,8 +4,8 @@
  *
  *   | u24 key length | key | u48 offset | u24 position | u24 length | u48 revision | u48 expires at |      big-endian
  *
- * Entries are appended to the buffer, and `starts` has their order. The bytes of a key are never overwritten, so views of them stay
- * valid. As an argument, a key is a Latin-1 string of its bytes, which sorts as they do.
+ * Entries are appended to the buffer, and `starts` has their order. As an argument, a key is a Latin-1 string of its bytes, which sorts
+ * as they do.
  */
 import type { Place } from './table-calls.js';
 
@@ -81,7 +81,10 @@ export class KeyPage {
   }
 
   keyAt(index: number): Buffer {
-    return this.#bytes.subarray(this.#starts[index]! + LENGTH_BYTES, this.#rowStart(index));
+    const length = this.keyLengthAt(index);
+    const key = Buffer.allocUnsafe(length);
+    copyBytes(this.#bytes, this.#starts[index]! + LENGTH_BYTES, length, key, 0);
+    return key;
   }
 
   rowAt(index: number): Row<Place> {
@@ -145,12 +148,12 @@ export class KeyPage {
     return copy;
   }
 
-  /** @returns the end of the copy. A loop is faster than a native call for so few bytes */
+  /** @returns the end of the copy */
   copyEntry(index: number, target: Buffer, at: number): number {
     const bytes = this.#bytes;
     const start = this.#starts[index]!;
     const size = sizeAt(bytes, start);
-    for (let i = 0; i < size; i++) target[at + i] = bytes[start + i]!;
+    copyBytes(bytes, start, size, target, at);
     return at + size;
   }
 
@@ -192,7 +195,11 @@ function sizeAt(bytes: Buffer, start: number): number {
   return LENGTH_BYTES + readU24(bytes, start) + ROW.bytes;
 }
 
-// Buffer's own methods check their arguments, which costs more than the access.
+// Buffer's own methods check their arguments, which costs more than the access to so few bytes.
+function copyBytes(source: Buffer, start: number, length: number, target: Buffer, at: number): void {
+  for (let i = 0; i < length; i++) target[at + i] = source[start + i]!;
+}
+
 function readU24(bytes: Buffer, at: number): number {
   return (bytes[at]! << 16) | (bytes[at + 1]! << 8) | bytes[at + 2]!;
 }

@@ -79,7 +79,7 @@ export type Delivery<Value = Sent> = readonly [
 /** The watches that are still waiting have no changes up to the revision `quietTo`. */
 export type PollReply<Value = Sent> = readonly [token: number, quietTo: number, Delivery<Value>[]] | Refusal | 'lost';
 
-/** Each request may be repeated. 0.4.0 knows only the first four. */
+/** Each request may be repeated. 0.4.0 knows only the first four. Only a local handle may ask for values `asText`. */
 export type Request =
   | readonly ['open', nonce: number]
   | readonly ['end', ...SessionKey]
@@ -87,7 +87,7 @@ export type Request =
   | readonly ['watch', prefix: Buffer, after: number]
   | PollRequest
   | readonly ['interrupt', group: number]
-  | readonly ['read', pin: number, revision: number, Read]
+  | readonly ['read', pin: number, revision: number, Read, asText?: true]
   | readonly ['unpin', pins: readonly number[]]
   | readonly ['fetch', Piece];
 
@@ -126,7 +126,7 @@ export type Result<Value = Buffer> = readonly [number: number, isPartial: boolea
 export type Refusal = { readonly code: ErrorCode; readonly message: string };
 
 export function isLarge(value: Location | Sent): value is LargeValue {
-  return 'pieces' in value;
+  return (value as Partial<LargeValue>).pieces !== undefined;
 }
 
 export function placesOf(value: Location | null): readonly Place[] {

@@ -11,7 +11,7 @@ import { VarveError } from '../../errors.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../../machine/running-machine.js';
 import type { Entry, SessionInfo } from '../../machine/state-machine.js';
-import { pack, unpack } from '../../machine/values.js';
+import { pack, unpackCopy } from '../../machine/values.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import type { DiskLevel, DiskRoom } from '../../store/headroom.js';
 import type { Change } from './change-history.js';
@@ -171,7 +171,7 @@ export class TableMachine extends TableState {
   }
 
   /**
-   * Answers a well-formed request. The keys in the reply may be views of the index.
+   * Answers a well-formed request. The bytes in the reply belong to the caller.
    * @param encode is called only if the request goes into the log
    * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not
    */
@@ -192,7 +192,7 @@ export class TableMachine extends TableState {
         this.#watches.interrupt(request[1]);
         return null;
       case 'read':
-        return this.#readPinned(request[1], request[2], request[3]);
+        return this.#readPinned(request[1], request[2], request[3], request[4]);
       case 'unpin':
         for (const pin of request[1]) this.pins.release(pin);
         return null;
@@ -250,7 +250,7 @@ export class TableMachine extends TableState {
     try {
       const answers = await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]);
       // A handle sends one request at a time, so only a stale duplicate meets a gap.
-      return Buffer.isBuffer(answers) ? (unpack(answers) as [Outcome[]])[0] : 'ended';
+      return Buffer.isBuffer(answers) ? (unpackCopy(answers, 0) as [Outcome[]])[0] : 'ended';
     } finally {
       this.#submitted.delete(id);
     }
@@ -267,9 +267,9 @@ export class TableMachine extends TableState {
   }
 
   /** A pinned revision never changes, so even a deposed leader may serve it. */
-  async #readPinned(pin: number, revision: number, read: Read): Promise<Replies['read']> {
+  async #readPinned(pin: number, revision: number, read: Read, asText = false): Promise<Replies['read']> {
     const view = this.pins.read(pin, revision);
-    return view === undefined ? 'lost' : (await this.#withValues([readPage(view, revision, read).result]))[0]!;
+    return view === undefined ? 'lost' : (await this.#withValues([readPage(view, revision, read).result], asText))[0]!;
   }
 
   async #fetch(piece: Piece): Promise<Replies['fetch']> {
@@ -310,13 +310,22 @@ export class TableMachine extends TableState {
   }
 
   /** Replaces places by values. A corrupted value fails only the results that have it. */
-  async #withValues(results: readonly (Result<Location> | Refusal)[]): Promise<(Result<Sent> | Refusal)[]> {
-    const items: Item<Location | Sent>[] = [];
+  async #withValues(
+    results: readonly (Result<Location> | Refusal)[],
+    asText = false,
+  ): Promise<(Result<Sent> | Refusal)[]> {
+    const items: Item<Location | Sent | string>[] = [];
+    const places: Place[] = [];
     for (const result of results) {
-      for (const item of 'code' in result ? [] : result[2]) if (item[1] !== null && !isLarge(item[1])) items.push(item);
+      for (const item of 'code' in result ? [] : result[2]) {
+        const value = item[1];
+        if (value === null || isLarge(value)) continue;
+        items.push(item);
+        places.push(value);
+      }
     }
     try {
-      const values = items.length === 0 ? [] : await this.#values.read(items.map((item) => item[1] as Place));
+      const values = await (asText ? this.#values.readText(places) : this.#values.read(places));
       for (let i = 0; i < items.length; i++) items[i]![1] = values[i]!;
       return results as (Result<Sent> | Refusal)[];
     } catch (error) {

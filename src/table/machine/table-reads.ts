@@ -18,16 +18,15 @@ export function readPage(view: KeyView, revision: number, read: Read): { result:
   const withValues = read[2];
   const items: Item<Location>[] = [];
   let work = 0;
-  for (const [key, row] of read[0] === 'scan' ? view.range(read[1]) : lookUp(view, read[1])) {
-    if (work >= WORK) return { result: [revision, true, items], work };
+  const add = (key: Buffer | null, row: Row | undefined): boolean => {
+    if (work >= WORK) return false;
     const value = withValues && row !== undefined ? row.value : null;
     items.push([key, value, row?.revision ?? 0, row?.expiresAt ?? 0]);
     work += workOf(key?.length ?? 0, value);
-  }
-  return { result: [revision, false, items], work };
-}
-
-/** The caller knows the keys, so they are not returned. */
-function* lookUp(view: KeyView, keys: readonly Buffer[]): Generator<readonly [null, Row | undefined]> {
-  for (const key of keys) yield [null, view.get(keyOf(key))];
+    return true;
+  };
+  // The caller of a `get` knows the keys, so they are not returned.
+  const isComplete =
+    read[0] === 'scan' ? view.every(read[1], add) : read[1].every((key) => add(null, view.get(keyOf(key))));
+  return { result: [revision, !isComplete, items], work };
 }

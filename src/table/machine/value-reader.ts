@@ -20,6 +20,8 @@ const MAPPED = { minBytes: 4096, share: 1 / 64 };
 /** A body that has another wanted one at most this many offsets after it is read together with what follows. */
 const READ_AHEAD = { offsets: 8, bytes: 32 * 1024 };
 const CHECKED_BYTES_PER_TURN = 4 * 1024 * 1024;
+/** Keeps the compiler from dropping reads whose result nobody needs. */
+const PREFETCHED = new Uint8Array(1);
 
 export class ValueReader {
   readonly #log: CommittedLog;
@@ -33,37 +35,14 @@ export class ValueReader {
     this.#environment = environment;
   }
 
-  /**
-   * @returns copies of the values, which share one buffer
-   * @throws VarveError OFFSET_OUT_OF_RANGE if the log has no such place; CORRUPT_LOG and other read errors
-   */
-  async read(places: readonly Place[]): Promise<Buffer[]> {
-    const copies = Buffer.allocUnsafe(places.reduce((bytes, place) => bytes + place[2], 0));
-    const missing: { place: Place; value: Buffer }[] = [];
-    let end = 0;
-    const values = places.map((place) => {
-      const value = copies.subarray(end, end + place[2]);
-      end += value.length;
-      if (!this.#copy(place, value)) missing.push({ place, value });
-      return value;
-    });
-    missing.sort((a, b) => a.place[0] - b.place[0]);
-    let checkedBytes = 0;
-    for (const [i, { place, value }] of missing.entries()) {
-      if (this.#copy(place, value)) continue;
-      if (checkedBytes > CHECKED_BYTES_PER_TURN) {
-        await turn(this.#environment);
-        checkedBytes = 0;
-      }
-      const [offset] = place;
-      const nextOffset = missing[i + 1]?.place[0] ?? Infinity;
-      const maxBytes = nextOffset - offset <= READ_AHEAD.offsets ? READ_AHEAD.bytes : 1;
-      await warmStep(this.#log, offset, maxBytes, false);
-      checkedBytes += this.#load(offset, maxBytes);
-      if (!this.#copy(place, value))
-        throw new VarveError('OFFSET_OUT_OF_RANGE', `offset ${offset} holds no such value`);
-    }
-    return values;
+  /** @returns copies of the values @throws VarveError OFFSET_OUT_OF_RANGE if the log has no such place; CORRUPT_LOG and other read errors */
+  read(places: readonly Place[]): Promise<Buffer[]> {
+    return this.#read(places, bytesAt);
+  }
+
+  /** Like `read`, but decodes UTF-8 straight from the log. */
+  readText(places: readonly Place[]): Promise<string[]> {
+    return this.#read(places, textAt);
   }
 
   clear(): void {
@@ -73,12 +52,39 @@ export class ValueReader {
     this.#cachedBytes = 0;
   }
 
-  /** @returns false unless a cached body has the place */
-  #copy([offset, position, length]: Place, target: Buffer): boolean {
-    const body = this.#bodies.get(offset);
-    if (body === undefined || position + length > body.length) return false;
-    body.copy(target, 0, position, position + length);
-    return true;
+  async #read<T>(places: readonly Place[], valueAt: (body: Buffer, place: Place) => T): Promise<T[]> {
+    const bodies = places.map((place) => this.#bodyWith(place));
+    prefetch(places, bodies);
+    const values = new Array<T>(places.length);
+    const missing: { place: Place; index: number }[] = [];
+    places.forEach((place, index) => {
+      const body = bodies[index];
+      if (body === undefined) missing.push({ place, index });
+      else values[index] = valueAt(body, place);
+    });
+    missing.sort((a, b) => a.place[0] - b.place[0]);
+    let checkedBytes = 0;
+    for (const [i, { place, index }] of missing.entries()) {
+      const [offset] = place;
+      if (!this.#bodies.has(offset)) {
+        const nextOffset = missing[i + 1]?.place[0] ?? Infinity;
+        const maxBytes = nextOffset - offset <= READ_AHEAD.offsets ? READ_AHEAD.bytes : 1;
+        await warmStep(this.#log, offset, maxBytes, false);
+        checkedBytes += this.#load(offset, maxBytes);
+      }
+      const body = this.#bodyWith(place);
+      if (body === undefined) throw new VarveError('OFFSET_OUT_OF_RANGE', `offset ${offset} holds no such value`);
+      values[index] = valueAt(body, place);
+      if (checkedBytes < CHECKED_BYTES_PER_TURN) continue;
+      await turn(this.#environment);
+      checkedBytes = 0;
+    }
+    return values;
+  }
+
+  #bodyWith(place: Place): Buffer | undefined {
+    const body = this.#bodies.get(place[0]);
+    return body !== undefined && place[1] + place[2] <= body.length ? body : undefined;
   }
 
   /** @returns the bytes of the bodies that were checked and cached */
@@ -96,4 +102,25 @@ export class ValueReader {
     });
     return loaded;
   }
+}
+
+/** Each value of a scan misses the processor's caches. In so short a loop the misses overlap, which they would not between copies. */
+function prefetch(places: readonly Place[], bodies: readonly (Buffer | undefined)[]): void {
+  let bits = 0;
+  for (let i = 0; i < places.length; i++) {
+    const place = places[i]!;
+    const body = bodies[i];
+    if (body !== undefined) bits |= body[place[1]]! | body[place[1] + place[2] - 1]!;
+  }
+  PREFETCHED[0] = bits;
+}
+
+function bytesAt(body: Buffer, place: Place): Buffer {
+  const value = Buffer.allocUnsafe(place[2]);
+  body.copy(value, 0, place[1], place[1] + place[2]);
+  return value;
+}
+
+function textAt(body: Buffer, place: Place): string {
+  return body.toString(undefined, place[1], place[1] + place[2]);
 }
