@@ -1,6 +1,6 @@
 /**
- * `npm run measure -- table`: the durable puts of a table against etcd's and classic-level's, and the memory and disk of a large table.
- * It exits with 1 if a target is missed.
+ * `npm run measure -- table`: the durable puts of a table against etcd's and classic-level's, a million local keys beside classic-level,
+ * the cost of idle watches, and the memory and disk of a large table. It exits with 1 if a target is missed.
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument } from 'commander';
 import protobuf from 'protobufjs/light.js';
@@ -24,21 +24,38 @@ import { inParallel } from '../../src/in-parallel.js';
 import { integerArgument } from '../../src/input/argument.js';
 import { Table, type TableOptions } from '../../src/table/main.js';
 import { startServer } from '../peers/server.js';
+import type { Figures } from './table-million.js';
 
 const MIB = 2 ** 20;
 const WRITERS = 64;
+const IDLE_WATCHES = 10_000;
 const CLASSIC_LEVEL = 'classic-level@3.0.0';
 /** The heap that Node.js gives itself in a container of 512 MiB. The node derives its memory limit from it. */
 const SMALL_HEAP = '--max-old-space-size=256';
 
 const command = script('measure table', 'puts against etcd and classic-level; memory and disk of a large table')
-  .addArgument(new Argument('[parts...]', 'what to measure (default: all)').choices(['local', 'cluster', 'size']))
+  .addArgument(
+    new Argument('[parts...]', 'what to measure (default: all)').choices([
+      'local',
+      'million',
+      'watches',
+      'cluster',
+      'size',
+    ]),
+  )
   .option('--etcd <program>', 'the etcd server, 3.4 or later', 'etcd')
   .option('--rounds <n>', 'measured rounds of each system, after one to warm up', integerArgument(1, 100), 5)
   .option('--round-ms <n>', 'length of a round', integerArgument(100, 600_000), 1500)
   .option('--keys <n>', 'keys of the large table', integerArgument(1000, 100_000_000), 1_000_000)
+  .option('--against <checkout>', 'a built checkout of another version, whose table the part "million" also measures')
   .parse();
-const { etcd, rounds, roundMs, keys } = command.opts<{ etcd: string; rounds: number; roundMs: number; keys: number }>();
+const { etcd, rounds, roundMs, keys, against } = command.opts<{
+  etcd: string;
+  rounds: number;
+  roundMs: number;
+  keys: number;
+  against?: string;
+}>();
 
 type Put = (key: string, value: Buffer, writer: number) => Promise<unknown>;
 
@@ -60,30 +77,30 @@ function shown(values: readonly number[], digits: number): string {
 }
 
 /** Each writer awaits its put before it makes the next. */
-async function putsPerSecond(put: Put, valueBytes: number): Promise<number> {
+async function putsPerSecond(put: Put, valueBytes: number, writers: number): Promise<number> {
   const start = performance.now();
   let puts = 0;
   const write = async (_: unknown, writer: number): Promise<void> => {
     while (performance.now() - start < roundMs)
       await put(keyOf(random.below(100_000)), bytesOf(puts++, valueBytes), writer);
   };
-  await Promise.all(Array.from({ length: WRITERS }, write));
+  await Promise.all(Array.from({ length: writers }, write));
   return (1000 * puts) / (performance.now() - start);
 }
 
 /** Measures the systems in turns. The first is the reference, and the target applies to the second. */
-async function compare(systems: Record<string, Put>, target: number): Promise<void> {
+async function compare(systems: Record<string, Put>, target: number, writers = WRITERS): Promise<void> {
   for (const valueBytes of [256, 4096]) {
     const runs = Object.entries(systems).map(([name, put]) => ({ name, put, rates: [] as number[] }));
-    for (const { put } of runs) await putsPerSecond(put, valueBytes);
+    for (const { put } of runs) await putsPerSecond(put, valueBytes, writers);
     for (let round = 0; round < rounds; round++) {
       for (const { put, rates } of round % 2 === 0 ? runs : runs.toReversed())
-        rates.push(await putsPerSecond(put, valueBytes));
+        rates.push(await putsPerSecond(put, valueBytes, writers));
     }
-    console.log(`${WRITERS} writers, values of ${valueBytes} bytes: median (range) of ${rounds} rounds`);
+    console.log(`${writers} writers, values of ${valueBytes} bytes: median (range) of ${rounds} rounds`);
     for (const [i, { name, rates }] of runs.entries()) {
       const ratios = rates.map((rate, round) => rate / runs[0]!.rates[round]!);
-      const judged = i === 1 ? `; ${verdict(spread(ratios)!.median >= target, `${target}`)}` : '';
+      const judged = i === 1 ? `; ${verdict(spread(ratios)!.median >= target, target.toFixed(2))}` : '';
       console.log(
         `  ${name.padEnd(32)} ${shown(rates, 0)} puts/s${i === 0 ? '' : `, ratio ${shown(ratios, 2)}`}${judged}`,
       );
@@ -154,10 +171,15 @@ function etcdClient(url: string): { put: Put; close: () => void } {
   return { put, close: () => session.destroy() };
 }
 
-async function local(cleanup: Cleanup): Promise<void> {
+/** @returns the path of its module */
+function installClassicLevel(cleanup: Cleanup): string {
   const folder = cleanup.folder();
   execFileSync('npm', ['install', '--prefix', folder, '--no-audit', '--no-fund', '--silent', CLASSIC_LEVEL]);
-  const { ClassicLevel } = createRequire(join(folder, 'package.json'))('classic-level');
+  return createRequire(join(folder, 'package.json')).resolve('classic-level');
+}
+
+async function local(cleanup: Cleanup): Promise<void> {
+  const { ClassicLevel } = await import(installClassicLevel(cleanup));
   const level = new ClassicLevel(cleanup.folder(), { valueEncoding: 'buffer' });
   const table = tableOf({ directory: cleanup.folder() });
   const systems: Record<string, Put> = {
@@ -166,6 +188,59 @@ async function local(cleanup: Cleanup): Promise<void> {
   };
   await compare(systems, 1);
   await Promise.all([level.close(), table.close()]);
+}
+
+/** Each figure's label, and the highest ratio to classic-level's that is a target. */
+const MILLION_ROWS: readonly (readonly [keyof Figures, string, number?])[] = [
+  ['loadMs', 'load with batch(array), ms', 1],
+  ['chainedLoadMs', 'load with chained batches, ms'],
+  ['longestCallMs', 'longest call, ms', 2],
+  ['closeMs', 'close, ms'],
+  ['reopenMs', 'reopen and first get, ms'],
+  ['getUs', 'get, µs', 1],
+  ['rowUs', 'scan with for await, µs a key', 1],
+  ['pagedRowUs', 'scan with nextv(1000), µs a key'],
+  ['memoryMib', 'anonymous memory after the load, MiB'],
+];
+
+async function million(cleanup: Cleanup): Promise<void> {
+  const modules = { table: compiled('src/table/main.js'), [CLASSIC_LEVEL]: installClassicLevel(cleanup) };
+  const systems = Object.entries({
+    ...modules,
+    ...(against && { other: resolvePath(against, 'dist/src/table/main.js') }),
+  }).map(([name, module]) => ({ name, module, runs: [] as Figures[] }));
+  for (let round = 0; round < rounds; round++) {
+    for (const { module, runs } of round % 2 === 0 ? systems : systems.toReversed()) {
+      const args = [compiled('bench/measure/table-million.js'), module, cleanup.folder(), `${keys}`];
+      runs.push(JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' })));
+    }
+  }
+  console.log(`${keys} local keys with values of 100 bytes: median (range) of ${rounds} rounds`);
+  for (const [figure, label, classicTarget] of MILLION_ROWS) {
+    console.log(`  ${label}`);
+    for (const { name, runs } of systems) {
+      const values = runs.map((run) => run[figure]);
+      const ratios = values.map((value, round) => systems[0]!.runs[round]![figure] / value);
+      const parts = [`    ${name.padEnd(20)} ${shown(values, figure.endsWith('Us') ? 2 : 0)}`];
+      if (name !== 'table') parts.push(`the table's is ${shown(ratios, 2)} of it`);
+      if (name === CLASSIC_LEVEL && classicTarget !== undefined)
+        parts.push(verdict(spread(ratios)!.median <= classicTarget, `${classicTarget}`));
+      console.log(parts.join('; '));
+    }
+  }
+}
+
+async function watches(cleanup: Cleanup): Promise<void> {
+  const plain = tableOf({ directory: cleanup.folder() });
+  const watched = tableOf({ directory: cleanup.folder() });
+  // The prefixes lie among the keys that are written, and match none.
+  for (let i = 0; i < IDLE_WATCHES; i++) void watched.watch({ prefix: `${keyOf(10 * i)}/` }).next();
+  const systems: Record<string, Put> = {
+    'no watches': (key, value) => plain.put(key, value),
+    [`${IDLE_WATCHES} idle watches`]: (key, value) => watched.put(key, value),
+  };
+  for (const writers of [1, WRITERS]) await compare(systems, 1 / 1.2, writers);
+  await Promise.all([plain.close(), watched.close()]);
 }
 
 async function cluster(cleanup: Cleanup): Promise<void> {
@@ -225,7 +300,7 @@ async function size(cleanup: Cleanup): Promise<void> {
   );
 }
 
-for (const [name, part] of Object.entries({ local, cluster, size })) {
+for (const [name, part] of Object.entries({ local, million, watches, cluster, size })) {
   if (command.args.length > 0 && !command.args.includes(name)) continue;
   const cleanup = new Cleanup();
   await part(cleanup).finally(() => cleanup.finish());
