@@ -32,6 +32,7 @@ const RUNS = [
   ['bbolt', 'default', 0],
   ['varve-log', 'default', 0],
   ['varve-table', 'default', 0],
+  ['varve-table-batches', 'default', 0, '--states', '30'],
   ['mutant', 'default', 10],
 ];
 

@@ -1,0 +1,81 @@
+// Table handles and nodes of the release and of the build in dist/, in every pairing. Opt-in, as rolling-upgrade.test.ts.
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { freePorts } from '../../harness/free-ports.js';
+import { SMALL_STORE } from '../store/small-store.js';
+import { codeOf, keysOf, MIB, put } from '../table/tables.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { buildRelease, loadPackage, ROOT } from './release.mjs';
+
+test.runIf(process.env.UPGRADE)('a table works throughout a rolling upgrade', { timeout: 600_000 }, async () => {
+  const release = buildRelease();
+  const folder = temporaryDirectory();
+  const peers = (await freePorts(3)).map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
+  const brokers = peers.map(({ host, port }) => `${host}:${port}`);
+  const nodes = [];
+  const problems = [];
+  const restart = async (nodeId: number, root: string) => {
+    await nodes[nodeId]?.close();
+    const { host, port } = peers[nodeId - 1];
+    nodes[nodeId] = await loadPackage(root).Node.start({
+      clusterId: 'upgrade',
+      nodeId,
+      peers,
+      listen: { host, port },
+      dataDirectory: join(folder, `${nodeId}`),
+      formatIfMissing: true,
+      balanceAfterMs: 0,
+      store: SMALL_STORE,
+      onEvent: ({ level, event }) => level === 'error' && problems.push(event),
+    });
+  };
+  onTestFinished(() => Promise.all(nodes.map((node) => node.close())));
+  await Promise.all([1, 2, 3].map((id) => restart(id, release)));
+  const admin = new (loadPackage(ROOT).Admin)({ brokers });
+  const [old, current] = [release, ROOT].map(
+    (root) => new (loadPackage(root, 'varve/table').Table)({ brokers, name: 'kv', replicas: 3, segmentBytes: MIB }),
+  );
+  onTestFinished(() => Promise.all([admin, old, current].map((client) => client.close())));
+  await Promise.all([old.open(), current.open()]);
+  const watches = [old, current].map((table) => table.watch({ prefix: 'last', after: 0 }));
+  const keys = keysOf(5000);
+  const LARGE = 'x'.repeat(5 * MIB);
+
+  /** @returns what becomes of a snapshot and of a large value */
+  const exercise = async (leader: number) => {
+    await vi.waitFor(() => admin.transferLeadership('kv', 0, leader), 60_000);
+    for (const table of [old, current]) {
+      const next = watches.map((watch) => watch.next());
+      await table.clear({ lt: 'l' });
+      const [, values, scanned] = await Promise.all([
+        table.batch([...keys, 'last'].map((key) => put(key))),
+        table.getMany(keys),
+        table.values({ lt: 'l' }).all(),
+      ]);
+      expect([values, scanned]).toEqual([keys, keys]);
+      await Promise.all([table.put('mixed', ''), table.keys({ limit: 1 }).all()]);
+      const { revision } = await table.getEntry('last');
+      for (const update of next) expect((await update).value).toEqual({ revision, changes: [put('last')] });
+    }
+    // This compares the replicas' answers first.
+    await nodes[leader].machine('kv', 0).local.snapshot();
+    return [
+      await codeOf(current.get('last', { snapshot: current.snapshot() })),
+      await codeOf(current.put('large', LARGE)),
+    ];
+  };
+
+  expect(await exercise(1)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
+  await restart(2, ROOT);
+  expect(await exercise(2)).toEqual(['ok', 'BATCH_TOO_LARGE']);
+  // The release restores a snapshot of the new code.
+  await restart(3, release);
+  expect(await exercise(3)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
+  for (const id of [1, 3]) await restart(id, ROOT);
+  expect(await exercise(1)).toEqual(['ok', 'ok']);
+  expect([(await current.get('large')) === LARGE, await codeOf(old.get('large'))]).toEqual([
+    true,
+    'UNSUPPORTED_VERSION',
+  ]);
+  expect(problems).toEqual([]);
+});
