@@ -109,7 +109,10 @@ export const ERROR_CODES = [
   'UNKNOWN_GROUP',
   /** A broker's consumer group cannot be changed while it has members. Stop its consumers first. */
   'GROUP_IN_USE',
-  /** A session of a state machine has ended without being closed. The command was not applied; open a new session. */
+  /**
+   * A session of a state machine has ended without being closed. The command was not applied; open a new session. From a table: a pinned
+   * revision or an unfinished large batch was lost; start over.
+   */
   'SESSION_EXPIRED',
   /** No such queue. */
   'UNKNOWN_QUEUE',

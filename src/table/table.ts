@@ -14,6 +14,7 @@ import { checkInteger, checkOptionNames, invalid, isObject } from '../arguments.
 import type { ClientRuntime } from '../client/cluster-client.js';
 import { VarveError } from '../errors.js';
 import { CallQueue } from './call-queue.js';
+import { ChainedBatch, type EncodedOperation } from './chained-batch.js';
 import { type Condition, type Item, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from './machine/table-calls.js';
 import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.js';
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
@@ -71,8 +72,6 @@ interface Attempt {
   readonly conditions: readonly Condition[];
   revision?: number;
 }
-
-type Encoded = Expiring & { readonly type: string; readonly key: Buffer; readonly value?: Buffer };
 
 const MANIFEST = {
   encodings: { buffer: true },
@@ -248,12 +247,17 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   }
 
   /** @internal */
-  async _batch(operations: readonly Encoded[], options: { readonly [ATTEMPT]?: Attempt }): Promise<void> {
+  async _batch(operations: readonly EncodedOperation[], options: { readonly [ATTEMPT]?: Attempt }): Promise<void> {
     const attempt = options[ATTEMPT];
     const [revision] = await writeBatch(this.#calls, operations.map(operationOf), attempt?.conditions ?? []);
     if (attempt !== undefined) attempt.revision = revision;
     // Throwing keeps level from emitting a `write` event.
     if (revision === 0) throw attempt;
+  }
+
+  /** @internal */
+  _chainedBatch(): object {
+    return new ChainedBatch(this);
   }
 
   /** @internal */
@@ -330,7 +334,7 @@ function checkKey(key: Buffer): Buffer {
   throw new VarveError('INVALID_ARGUMENT', `a key of ${key.length} bytes exceeds the limit of ${MAX_KEY_BYTES}`);
 }
 
-function operationOf({ type, key, value, ttlMs }: Encoded): Operation {
+function operationOf({ type, key, value, ttlMs }: EncodedOperation): Operation {
   checkKey(key);
   if (type === 'del') return [key];
   if (!isUint8Array(value)) throw invalid('encoded value', value, 'bytes: check the value encoding');

@@ -12,6 +12,13 @@ const segmentsIn = (directory: string) =>
     .filter((name) => name.endsWith('.log'))
     .map((name) => join(directory, name));
 
+function flipBitOf(text: string, directory: string) {
+  const file = segmentsIn(directory).find((each) => readFileSync(each).includes(text));
+  const bytes = readFileSync(file);
+  bytes[bytes.indexOf(text)] ^= 1;
+  writeFileSync(file, bytes);
+}
+
 function spyOn(method: 'apply' | 'snapshotParts') {
   const spy = vi.spyOn(TableState.prototype, method);
   onTestFinished(() => spy.mockRestore());
@@ -65,16 +72,24 @@ test('a clean close leaves no command to replay, and its snapshots do not pile u
   expect(segmentsIn(directory).reduce((sum, file) => sum + statSync(file).size, 0)).toBeLessThan(6 * MIB);
 });
 
+test('a corrupted value that was deleted does not fail the reads of its neighbours', async () => {
+  const directory = temporaryDirectory();
+  const table = localTable({ directory });
+  for (const key of keysOf(100)) await table.put(key, `<${key}>`.padEnd(15_000));
+  await table.close();
+  flipBitOf('<k000010>', directory);
+  await table.open();
+  await table.del('k000010');
+  expect(await table.values({ gte: 'k000009' }).all()).toHaveLength(90);
+});
+
 test('a local table warns of a value that keeps it from reclaiming', async () => {
   const directory = temporaryDirectory();
   const table = localTable({ directory });
   await table.put('old', 'a unique value');
   for (const key of keysOf(100)) await table.put(key, 'x'.repeat(30_000));
   await table.close();
-  const file = segmentsIn(directory).find((each) => readFileSync(each).includes('a unique value'));
-  const bytes = readFileSync(file);
-  bytes[bytes.indexOf('a unique value')] ^= 1;
-  writeFileSync(file, bytes);
+  flipBitOf('a unique value', directory);
   await table.open();
   const [[warning]] = await Promise.all([once(table, 'warning'), table.clear({ lt: 'l' })]);
   expect([warning.code, warning.message]).toEqual(['CORRUPT_LOG', expect.stringMatching(/cannot reclaim.*'old'/)]);

@@ -92,6 +92,14 @@ test('a large batch that fails its condition or the memory limit leaves nothing'
   expect([machineOf(cluster).space.liveBytes, await table.revision()]).toEqual([0, 0]);
 });
 
+test('a large clear makes room at once in a table that is at its memory limit', async () => {
+  const table = localTable({ memoryLimitBytes: 3 * MIB });
+  const fill = (prefix: string) => codeOf(table.batch(keysOf(1000, prefix).map((key) => put(key))));
+  for (let i = 0; (await fill(`${i}/`)) === 'ok'; ) i++;
+  await table.clear({ limit: 5000 });
+  expect(await fill('new')).toBe('ok');
+});
+
 test('below feature level 9, large batches are refused, and clear works in pages', async () => {
   const { cluster, table } = await simulateTable(1, { featureLevel: 8 });
   const [large, small] = await Promise.allSettled([table.batch(BATCH), table.batch(BATCH.slice(5000))]);

@@ -55,6 +55,16 @@ test("the steps of an iteration may overlap, as a generator's may", async () => 
   expect(await codeOf(iterator.next())).toBe('LEVEL_ITERATOR_NOT_OPEN');
 });
 
+test('a chained batch copies its buffers, and keeps expiries', async () => {
+  const table = localTable({ keyEncoding: 'buffer', valueEncoding: 'buffer' });
+  await table.open();
+  const batch = table.batch();
+  const reused = Buffer.alloc(1);
+  for (const letter of 'ab') batch.put(reused.fill(letter), reused, { ttlMs: 3_600_000 });
+  await batch.write();
+  expect([`${await table.iterator().all()}`, (await table.getEntry('a')).expiresAt > 0]).toEqual(['a,a,b,b', true]);
+});
+
 test('a batch is applied only if all its conditions hold', async () => {
   const table = localTable();
   let writes = 0;

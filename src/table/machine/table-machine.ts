@@ -346,14 +346,19 @@ export class TableMachine extends TableState {
     throw new VarveError('OUTCOME_UNKNOWN', message, { cause });
   }
 
-  #refusal(reason: 'memory' | 'abandoned'): Refusal {
+  #refusal(reason: Outcome & string): Refusal {
     const { name, memory } = this.#host;
     if (reason === 'abandoned') {
       const message = `table "${name}": a large batch was interrupted for too long. Nothing was written; write it again`;
       return { code: 'SESSION_EXPIRED', message };
     }
+    if (reason === 'staging memory') {
+      const problem = `large batches would take more than half of the memory limit of ${memory.limitBytes} bytes`;
+      const advice = 'Nothing was written; split the batch, or raise memoryLimitBytes';
+      return { code: 'OVERLOADED', message: `table "${name}": ${problem}. ${advice}` };
+    }
     const why = memory.alarm ?? `they would pass the memory limit of ${memory.limitBytes} bytes`;
-    const advice = 'Nothing was written; delete keys, split a large batch, or raise memoryLimitBytes';
+    const advice = 'Nothing was written; delete keys, or raise memoryLimitBytes';
     return { code: 'OVERLOADED', message: `table "${name}" takes no new keys: ${why}. ${advice}` };
   }
 

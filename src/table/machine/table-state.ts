@@ -46,8 +46,8 @@ export type Limits = readonly [memoryBytes: number, segmentBytes: number, mayAdd
 export type TableCommand = readonly ['calls', Limits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
 /** A value, or one piece of a large value. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
-/** 'memory' refuses a write for want of it, and 'abandoned' a call whose staged batch is gone. */
-export type Outcome = Result<Location> | 'memory' | 'abandoned';
+/** A string refuses a write: for want of memory, or because its staged batch is gone. */
+export type Outcome = Result<Location> | 'memory' | 'staging memory' | 'abandoned';
 
 /** What a session's last answer needs while it may be asked for again: the log from this offset, and its own memory. */
 type Hold = readonly [offset: number, bytes: number];
@@ -85,7 +85,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   #input = 0;
   /** The next round of expiry is no earlier than this, so that many keys expire over many entries. */
   #expireFrom = 0;
-  /** `BULK_HISTORY` applies until this time. */
+  /** `BULK_HISTORY` applies until this time; 0 if it does not. */
   #bulkUntil = 0;
   #holds = new Map<number, Hold>();
   #heldBytes = 0;
@@ -133,7 +133,12 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   }
 
   wakeAt(): number | undefined {
-    const at = Math.min(this.index.nextExpiry?.[0] ?? Infinity, this.history.sweepAt, this.staged.nextExpiry);
+    const at = Math.min(
+      this.index.nextExpiry?.[0] ?? Infinity,
+      this.history.sweepAt,
+      this.staged.nextExpiry,
+      this.#bulkUntil || Infinity,
+    );
     return at === Infinity ? undefined : Math.max(at, this.#expireFrom);
   }
 
@@ -268,7 +273,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     } else if (!staged.addPiece(batch, pieceOf(call[2], entry))) {
       return 'abandoned';
     }
-    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits[0] ? 'memory' : [this.revision, false, []];
+    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits[0] ? 'staging memory' : [this.revision, false, []];
   }
 
   *#commit(session: number, { slices, firstOffset }: StagedBatch, time: number): Generator<void> {
@@ -309,7 +314,9 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   /** A batch that does not enlarge the index always fits, so that a full table can be worked off. */
   #hasMemoryFor(writes: readonly Write[]): boolean {
     const [limitBytes, , mayAddKeys] = this.#limits;
-    const room = mayAddKeys ? Math.max(0, limitBytes - this.stateBytes) : 0;
+    // Otherwise a large `clear` would take more room for its history than it has made.
+    const passingBytes = this.#bulkUntil > 0 ? Math.max(0, this.history.memoryBytes - this.#usualHistoryBytes) : 0;
+    const room = mayAddKeys ? Math.max(0, limitBytes + passingBytes - this.stateBytes) : 0;
     if (writes.reduce((most, [key]) => most + memoryOf(key.length, true), 0) <= room) return true;
     let growth = 0;
     for (const [key, value, ttlMs] of new Map(writes.map((write) => [write[0], write])).values()) {
@@ -355,10 +362,14 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.space.remove(key, from);
   }
 
+  get #usualHistoryBytes(): number {
+    return Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * this.#limits[0]);
+  }
+
   #trimHistory(time: number): void {
     const [memoryBytes, segmentBytes] = this.#limits;
-    const usualBytes = Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * memoryBytes);
-    const maxBytes = time < this.#bulkUntil ? BULK_HISTORY.memoryShare * memoryBytes : usualBytes;
+    if (time >= this.#bulkUntil) this.#bulkUntil = 0;
+    const maxBytes = this.#bulkUntil > 0 ? BULK_HISTORY.memoryShare * memoryBytes : this.#usualHistoryBytes;
     this.history.trim(time, this.#input - HISTORY.segments * segmentBytes, maxBytes);
   }
 

@@ -70,7 +70,13 @@ export class ValueReader {
         const nextOffset = missing[i + 1]?.place[0] ?? Infinity;
         const maxBytes = nextOffset - offset <= READ_AHEAD.offsets ? READ_AHEAD.bytes : 1;
         await warmStep(this.#log, offset, maxBytes, false);
-        checkedBytes += this.#load(offset, maxBytes);
+        try {
+          checkedBytes += this.#load(offset, maxBytes);
+        } catch (error) {
+          // The corruption may be in a batch that nobody wants.
+          if (maxBytes === 1 || (error as VarveError).code !== 'CORRUPT_LOG') throw error;
+          checkedBytes += this.#load(offset, 1);
+        }
       }
       const body = this.#bodyWith(place);
       if (body === undefined) throw new VarveError('OFFSET_OUT_OF_RANGE', `offset ${offset} holds no such value`);
