@@ -15,7 +15,7 @@ export const MAX_KEY_BYTES = 64 * 1024;
 /** The size limit of one encoded call. */
 export const MAX_CALL_BYTES = 4 * 1024 * 1024;
 /** The limits of a staged batch. Its bytes are those of its keys and values. */
-export const MAX_BATCH = { bytes: 256 * 1024 * 1024, operations: 4 * 1024 * 1024 };
+export const MAX_BATCH = { bytes: 256 * 1024 * 1024, operations: 2 * 1024 * 1024 };
 export const MAX_PIECE_BYTES = 1024 * 1024;
 /** The most keys that one read returns. */
 export const PAGE_KEYS = 4096;
