@@ -4,7 +4,7 @@ import type { TargetStage } from '../outcome/outcome.js';
 import { isShortWrite, limitFor } from '../trace/short-write.js';
 import { type Injection, SYNC_CALLS } from '../trace/strace.js';
 import type { SystemCall } from '../trace/system-calls.js';
-import type { Change, Sync, TracedDisk } from '../trace/traced-disk.js';
+import { type Change, overlaps, type Sync, type TracedDisk } from '../trace/traced-disk.js';
 import { droppedPages, seenFrom, worstOnExt4 } from './choice.js';
 import { graceOf } from './ledger.js';
 import { type SiteError, sitesFor, strikeEachSite, type Traced } from './site-errors.js';
@@ -66,11 +66,11 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
   const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
   // The limit that shortens a write holds for all files, and must not reach the one that takes a store's promises.
   const promisesBytes = first.isStore ? Buffer.byteLength([...first.ledger.entries.keys()].join()) : 0;
-  const canBeShort = ({ data, isAppend }: Change): boolean =>
-    data?.do === 'write' &&
-    isAppend! &&
-    promisesBytes < limitFor(data.position) &&
-    limitFor(data.position) < data.position + data.length;
+  const sparesPromises = ({ sizeBefore }: Change): boolean => promisesBytes < limitFor(sizeBefore!);
+  const canBeShort = (write: Change): boolean =>
+    sparesPromises(write) &&
+    overlaps(write, [limitFor(write.sizeBefore!), Infinity]) &&
+    overlaps(write, [0, limitFor(write.sizeBefore!)]);
   const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
     writes.filter((one) => one.path === path && one.call.name === call.name).map(({ call }) => call);
   return {
@@ -88,11 +88,13 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
       const hits = first.disks.flatMap((disk, i) => {
         const calls = recording.disks[i]!.calls.filter((call) => call.name === name);
-        const index = calls.findIndex((call) => (isShort ? isShortWrite(call) : /INJECTED/.test(call.resultText)));
-        if (index >= 0 && first.isStore && (counted(disk, operation)[index]?.beginMs ?? Infinity) < first.readyMs)
-          return [];
+        const index = calls.findIndex(({ resultText }) => /DELAYED|INJECTED/.test(resultText));
+        if (index < 0 || (isShort && !isShortWrite(calls[index]!))) return [];
         const same = counted(disk, operation)[index];
-        return index < 0 ? [] : [same && disk.changes.find(({ call }) => call === same)];
+        const write = same && disk.changes.find(({ call }) => call === same);
+        // Another thread may have reached the count first, with a write that must not have this error.
+        const isStray = first.isStore && write && (write.atMs < first.readyMs || (isShort && !sparesPromises(write)));
+        return isStray ? [] : [write];
       });
       if (hits.length === 0) return;
       const writes = hits.filter((write) => write !== undefined);

@@ -9,7 +9,7 @@
 import { spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { PAGE_BYTES } from '../images/disk-model.js';
-import { HELD_WRITES, type Injection } from './strace.js';
+import type { Injection } from './strace.js';
 import type { SystemCall } from './system-calls.js';
 
 /** The size at which a file of this size needs another page. An empty page at its end is granted, so that something fits. */
@@ -26,7 +26,6 @@ export class ShortWrite {
   readonly #counts = new Map<number, number>();
   #thread: number | undefined;
   #state: 'waiting' | 'limited' | 'lifted' = 'waiting';
-  #writesSinceLimit = 0;
 
   /** @param injection of one call, on one path */
   constructor(injection: Injection) {
@@ -36,7 +35,6 @@ export class ShortWrite {
   began(thread: number, name: string): void {
     if (!this.#injection.calls.includes(name)) return;
     this.#counts.set(thread, (this.#counts.get(thread) ?? 0) + 1);
-    if (this.#state === 'limited' && ++this.#writesSinceLimit === HELD_WRITES - 1) this.lift();
     if (this.#state !== 'waiting' || this.#counts.get(thread) !== Number(this.#injection.when)) return;
     this.#thread = thread;
     this.#state = 'limited';

@@ -17,7 +17,7 @@ const FILE_CALLS = [
 const FORMAT = ['-f', '--seccomp-bpf', '-q', '-ttt', '-T', '-y', '-xx'];
 const WRITE_BYTES_MAX = 32 * 1024 * 1024;
 /** The writes that are held for a short write: that one, the write of its rest, and the next. */
-export const HELD_WRITES = 3;
+const HELD_WRITES = 3;
 const HELD_WRITE_MS = 250;
 
 export interface Injection {
