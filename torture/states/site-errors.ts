@@ -11,11 +11,14 @@ import { groupBy } from './lists.js';
 import { type Effect, siteOf } from './sites.js';
 import type { StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
+import type { Trial } from './trials.js';
 
 /** The most runs for one kind of error, as a share of `--states`. A broker takes several times as long for each. */
 const RUNS_SHARE = { store: 1 / 3, broker: 1 / 15 };
 /** What an error has damaged often shows only once the program has carried on. */
 const PROMISES_AFTER = 3;
+/** A broker's load ends soon after an error at one site, or once it has clearly missed the site. */
+export const SITE_LOAD = { records: 10, sendsMax: 200 };
 
 export type Traced = Operation & { readonly call: SystemCall };
 
@@ -27,6 +30,15 @@ export interface SiteError {
   counted(disk: TracedDisk, operation: Traced): readonly SystemCall[];
   /** Runs the program with an error at the nth of those, checks it, and notes in the coverage what was hit. */
   strike(operation: Traced, nth: number): Promise<void>;
+}
+
+export const callsLike: SiteError['counted'] = ({ calls }, { call }) => calls.filter(({ name }) => name === call.name);
+
+export const hasStarted = ({ readyMs, ledger }: Recording, { endMs }: SystemCall): boolean =>
+  endMs > readyMs && ledger.acknowledged.length > 1;
+
+export function restartAfter(recording: Recording, fault: string): Trial {
+  return { fault: `${fault}, then a restart`, recording, state: { cutMs: recording.endMs, losses: [] }, isKill: true };
 }
 
 /** Notes the sites that can have the error. @returns them, the rarest first */

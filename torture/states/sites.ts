@@ -19,7 +19,7 @@ export interface Site {
 }
 
 /** A path without the numbers that differ between runs. */
-const shapeOf = (path: string): string => path.replace(/[\da-f]*\d[\da-f]*/gi, 'N').replace(/[^\w./-]+/g, '_');
+export const shapeOf = (path: string): string => path.replace(/[\da-f]*\d[\da-f]*/gi, 'N').replace(/[^\w./-]+/g, '_');
 
 /** The kind of an operation and its file, such as `rename-keyN`. */
 export const labelOf = ({ text, path }: Operation): string =>

@@ -69,6 +69,11 @@ test('an error reaches a checkpoint, though the store stops at any earlier one',
   expect(await verdictOf(file, { only: ['fail-write'] })).toMatch(/error +in the write of 6 bytes at 0 to snapshot/);
 });
 
+test('an error reaches a file whose name differs in each run', async () => {
+  const file = scripts('for n in 1 2 3 4 5; do echo 1 >$$.tmp || true; mv $$.tmp $n; echo $n; done');
+  expect(await verdictOf(file, { only: ['fail-write'], states: 9 })).toMatch(/FAILED.*one write fails with ENOSPC/s);
+});
+
 test('a pass counts the sites that it covered', async () => {
   const report = await torture(checkpointing('echo 12345 >>snapshot; sync snapshot'), { only: ['fail-write'] });
   expect(report.sites).toEqual({ failed: { covered: 2, total: 2 } });

@@ -1,0 +1,166 @@
+/** The stage `fail-write`: writes that fail, or store only a part of their bytes, as on a full disk. */
+import { isShortWrite, limitFor } from '../trace/short-write.js';
+import { pathOf, type SystemCall } from '../trace/system-calls.js';
+import { type Change, overlaps, type TracedDisk } from '../trace/traced-disk.js';
+import { seenFrom } from './choice.js';
+import { FAILING_LOAD, FAILURE_STEP, firstHits, injectSyncs } from './injections.js';
+import { graceOf } from './ledger.js';
+import {
+  callsLike,
+  hasStarted,
+  restartAfter,
+  SITE_LOAD,
+  type SiteError,
+  sitesFor,
+  strikeEachSite,
+  type Traced,
+} from './site-errors.js';
+import { shapeOf, siteOf } from './sites.js';
+import type { StagesRun } from './stages-run.js';
+import type { Recording, Scene } from './subject.js';
+import { type Busiest, busiestCall } from './syncs.js';
+import { sceneOf } from './trials.js';
+
+const FAILING_WRITES = {
+  one: { which: 'one', step: '' },
+  some: { which: `every ${FAILURE_STEP}th`, step: `+${FAILURE_STEP}` },
+  all: { which: 'every', step: '+1' },
+};
+const PATHS_MAX = 1000;
+
+/** An error of one write: it fails, or stores only the bytes that fit. */
+function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
+  const isShort = effect === 'shortened';
+  const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
+  // The limit that shortens a write holds for all files, and must not reach the one that takes a store's promises.
+  const promisesBytes = first.isStore ? Buffer.byteLength([...first.ledger.entries.keys()].join()) : 0;
+  const sparesPromises = ({ sizeBefore }: Change): boolean => promisesBytes < limitFor(sizeBefore!);
+  const canBeShort = (write: Change): boolean =>
+    sparesPromises(write) &&
+    overlaps(write, [limitFor(write.sizeBefore!), Infinity]) &&
+    overlaps(write, [0, limitFor(write.sizeBefore!)]);
+  const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
+    writes.filter((one) => one.path === path && one.call.name === call.name).map(({ call }) => call);
+  return {
+    effect,
+    counted,
+    candidates({ changes, writes }) {
+      const calls = new Set(writes.map(({ call }) => call));
+      return changes.filter((one): one is Change & Traced => calls.has(one.call!) && (!isShort || canBeShort(one)));
+    },
+    async strike(operation, nth) {
+      const { name } = operation.call;
+      const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', isShort, when: `${nth}` } as const;
+      const recording = await run.record(fault, { ...SITE_LOAD, injection, idleMs });
+      if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
+      // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
+      const hits = first.disks.flatMap((disk, i) => {
+        const calls = recording.disks[i]!.calls.filter((call) => call.name === name);
+        const index = calls.findIndex(({ resultText }) => /DELAYED|INJECTED/.test(resultText));
+        if (index < 0 || (isShort && !isShortWrite(calls[index]!))) return [];
+        const same = counted(disk, operation)[index];
+        const write = same && disk.changes.find(({ call }) => call === same);
+        // Another thread may have reached the count first, with a write that must not have this error.
+        const isStray = first.isStore && write && (write.atMs < first.readyMs || (isShort && !sparesPromises(write)));
+        return isStray ? [] : [write];
+      });
+      if (hits.length === 0) return;
+      const writes = hits.filter((write) => write !== undefined);
+      for (const write of writes) run.trials.sites.strike(effect, siteOf(write.disk, write));
+      run.count(`${effect} writes`, hits.length);
+      await run.trials.run({
+        ...restartAfter(recording, fault),
+        error: writes[0] && { recording: first, write: writes[0] },
+      });
+    },
+  };
+}
+
+/**
+ * Fails the writes of a store whose files get new names in each run. strace then counts the writes to pipes and logs as well, so a run
+ * is discarded unless it failed only the intended one. @returns whether any did
+ */
+async function failUnnamedWrites(run: StagesRun, first: Recording, error: SiteError, idleMs: number): Promise<boolean> {
+  const [disk] = first.disks;
+  if (!first.isStore || disk!.mapped.size > 0) return false;
+  const fault = 'fail-write: one write fails with ENOSPC';
+  let hasHit = false;
+  await strikeEachSite(run, first, {
+    ...error,
+    counted: callsLike,
+    async strike(operation, nth) {
+      const injection = { calls: [operation.call.name], error: 'ENOSPC', when: `${nth}` } as const;
+      const recording = await run.record(fault, { ...SITE_LOAD, injection, idleMs });
+      const hits = callsLike(recording.disks[0]!, operation).filter(({ resultText }) => /INJECTED/.test(resultText));
+      const isIntended = (call: SystemCall): boolean =>
+        shapeOf(pathOf(call.args[0])) === shapeOf(pathOf(operation.call.args[0]));
+      if (hits.length !== 1 || !isIntended(hits[0]!) || !hasStarted(recording, hits[0]!) || recording.whyIncomplete)
+        return;
+      hasHit = true;
+      run.trials.sites.strike('failed', siteOf(disk!, operation));
+      run.count('failed writes', 1);
+      await run.trials.run(restartAfter(recording, fault));
+    },
+  });
+  return hasHit;
+}
+
+/** Fails the writes of each site, some of all writes, and then all from one on. The program is killed, and restarted on what it left. */
+export async function failWrites(run: StagesRun, first: Recording): Promise<void> {
+  const { disks, readyMs, isStore } = first;
+  const writes = disks.flatMap((disk) => disk.writes);
+  const underLoad = writes.filter(({ call }) => call.beginMs > readyMs);
+  const chosen = isStore && underLoad.length === 0 ? writes : underLoad;
+  const paths = [...new Set(chosen.map(({ path }) => path))].slice(0, PATHS_MAX);
+  const calls = [...new Set(chosen.map(({ call }) => call.name))];
+  const callsOf = (disk: (typeof disks)[number]): SystemCall[] =>
+    disk.writes.filter(({ path }) => paths.includes(path)).map(({ call }) => call);
+  const busiest = busiestCall(first, disks.map(callsOf));
+  if (busiest === undefined) {
+    return void run.report.skipped.push({ fault: 'fail-write', reason: 'the target writes only through mmap' });
+  }
+  // A setting that acknowledges before the write can keep its promise only with space and time for another attempt.
+  const isBuffered = graceOf(run.subject.plan).kill > 0;
+  const idleMs = (isBuffered ? 2 : 1) * run.idleMs();
+  const errors = isBuffered
+    ? [writeError(run, first, 'failed', idleMs)]
+    : [writeError(run, first, 'failed', 0), writeError(run, first, 'shortened', 0)];
+  for (const error of errors) {
+    // A broker with a weak setting must not start anew (`writeAttempts`), and on other data its calls have other numbers.
+    if (isStore || idleMs === 0) await strikeEachSite(run, first, error);
+    else sitesFor(run, first, error);
+  }
+  const { one, some, all } = FAILING_WRITES;
+  for (const { which, step } of isBuffered ? [one] : idleMs > 0 ? [some] : [some, all]) {
+    const fault = `fail-write: ${which} write fails with ENOSPC`;
+    let recording: Recording | undefined;
+    for (const { nth, ...start } of writeAttempts(run, first, busiest)) {
+      const injection = { calls, paths, error: 'ENOSPC', when: `${nth}${step}` } as const;
+      recording = await run.record(fault, { ...FAILING_LOAD, ...start, injection, idleMs });
+      if (recording.hits > 0 && recording.readyMs < Infinity && recording.whyIncomplete === undefined) break;
+      recording = undefined;
+    }
+    if (recording === undefined) {
+      if (await failUnnamedWrites(run, first, errors[0]!, idleMs)) return;
+      // Some file systems report a full disk only at the sync.
+      const reason = "no write was hit, since the files' names or threads differ in each run";
+      if (idleMs > 0) return void run.report.untraceable.push({ fault: 'fail-write', reason });
+      run.report.notTried.push(`a write that fails: ${reason}`);
+      return injectSyncs(run, 'fail-write', first, 'fails with ENOSPC', { error: 'ENOSPC' });
+    }
+    run.count('failed writes', recording.hits);
+    await run.trials.run(restartAfter(recording, fault));
+  }
+}
+
+/**
+ * With a weak setting, no other stage loads a broker on empty data a second time, so its module may create a subscription only once.
+ * Such a broker continues on what the first recording left. It starts anew only if it then writes to other files.
+ */
+function writeAttempts(run: StagesRun, first: Recording, busiest: Busiest): { nth: number; scene?: Scene }[] {
+  const { endMs, isStore } = first;
+  const anew = firstHits(run, busiest).map((nth) => ({ nth }));
+  if (isStore || run.idleMs() === 0 || seenFrom(first, endMs) > endMs) return anew;
+  const scene = sceneOf({ fault: 'fail-write', recording: first, state: { cutMs: endMs, losses: [] } });
+  return [{ ...anew[0]!, scene }, ...anew];
+}
