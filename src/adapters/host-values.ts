@@ -4,7 +4,9 @@ import { VarveError } from '../main.js';
 
 const packr = new Packr({ useRecords: false, useToJSON: false, copyBuffers: true });
 
-function plain(given: unknown): unknown {
+export function plain(given: unknown): unknown {
+  if (typeof given === 'string' || typeof given === 'number' || typeof given === 'boolean') return given;
+  if (given === undefined || given === null || Buffer.isBuffer(given)) return given;
   if (ArrayBuffer.isView(given)) return Buffer.from(given.buffer, given.byteOffset, given.byteLength);
   if (given instanceof ArrayBuffer || given instanceof Date) return given;
   const value: unknown = typeof Object(given).toJSON === 'function' ? Object(given).toJSON() : given;
@@ -12,8 +14,13 @@ function plain(given: unknown): unknown {
   if (typeof value === 'function' || typeof value === 'symbol') return undefined;
   if (typeof value !== 'object' || value === null) return value;
   if (Array.isArray(value)) return value.map(plain);
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, plain(each)]));
+  if (value instanceof String || value instanceof Number || value instanceof Boolean) return value.valueOf();
+  const copy: Record<string, unknown> = { ...value };
+  for (const key of Object.keys(copy)) copy[key] = plain(copy[key]);
+  return copy;
 }
 
-export const encode = (value: unknown): Buffer => packr.pack(plain(value));
+/** For a value whose parts from the application have been through `plain`. */
+export const encodePlain = (value: unknown): Buffer => packr.pack(value);
+export const encode = (value: unknown): Buffer => encodePlain(plain(value));
 export const decode = <T>(bytes: Buffer): T => packr.unpack(bytes);

@@ -4,4 +4,4 @@
  */
 
 export type { BusOptions } from '../adapters/bus.js';
-export { createAdapter } from '../adapters/socket-io.js';
+export { createAdapter } from '../adapters/socket-io/adapter.js';

@@ -49,7 +49,7 @@ test('a client with brokers gets messages in order despite a listener that throw
   await promisify(receiver.on)('a/+', ({ payload }, _done) => assert(seen.push(payload) > 1, 'a bug'));
   const payloads = Array.from({ length: 500 }, (_, i) => Buffer.from(`${i}`));
   await Promise.all(payloads.map((payload) => emit(payload)));
-  await expect(emit(Buffer.alloc(30 << 20))).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
+  await expect(emit(Buffer.alloc(129 << 20))).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
   await until('all have arrived', () => seen.length === payloads.length);
   expect([seen, errors]).toEqual([payloads, ['a bug']]);
 

@@ -9,7 +9,7 @@ import { sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { Hosts, IDS } from './hosts.mjs';
 
-test('every client gets every stored broadcast once and in order, through kills and freezes', async () => {
+test('every client gets every stored broadcast once and in the order of its server, through kills and freezes', async () => {
   const script = new URL('./socket-io-host.mjs', import.meta.url);
   const hosts = new Hosts({ script, directory: temporaryDirectory(), ports: await freePorts(6) });
   onTestFinished(() => hosts.close());
@@ -32,8 +32,12 @@ test('every client gets every stored broadcast once and in order, through kills 
   await eventually(async () => expect(await sessions.keys().all()).toHaveLength(received.length));
 
   let sent = 0;
+  const senders = new Map<number, object>();
   const timer = setInterval(() => {
-    for (const host of hosts.processes.values()) host.send(++sent);
+    for (const host of hosts.processes.values()) {
+      senders.set(++sent, host);
+      host.send(sent);
+    }
   }, 20);
   onTestFinished(() => clearInterval(timer));
   const flowing = (from = sent) =>
@@ -57,9 +61,13 @@ test('every client gets every stored broadcast once and in order, through kills 
     if (number !== undefined) stored.push(number);
     if (number === sent) break;
   }
-  await until('all clients have the last broadcast', () => received.every((all) => all.includes(sent)));
+  await until('all clients have all broadcasts', () => received.every((all) => stored.every((n) => all.includes(n))));
   expect(new Set(stored).size).toBe(stored.length);
-  for (const numbers of received) expect(numbers.slice(0, stored.length)).toEqual(stored);
+  for (const host of new Set(senders.values())) {
+    const ofHost = (numbers: number[]) => numbers.filter((n) => senders.get(n) === host);
+    // A killed server's own clients may have got further broadcasts, which it did not get to store.
+    for (const got of received.map(ofHost)) expect(got).toEqual(ofHost([...senders.keys()]).slice(0, got.length));
+  }
   expect(connects.fresh).toBe(received.length);
   expect(connects.recovered).toBeGreaterThanOrEqual(3);
 }, 300_000);

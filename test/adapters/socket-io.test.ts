@@ -6,8 +6,9 @@ import { io } from 'socket.io-client';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Bus } from '../../src/adapters/bus.js';
 import { createAdapter } from '../../src/exports/socket-io.js';
+import { Admin } from '../../src/main.js';
 import { Table } from '../../src/table/main.js';
-import { eventually, startCluster, until } from '../cluster/harness.js';
+import { eventually, sleep, startCluster, until } from '../cluster/harness.js';
 
 async function start(connectionStateRecovery: object | null = {}) {
   const node = (await startCluster(1, { topics: [] })).node(1);
@@ -68,21 +69,16 @@ test('rooms, acknowledgements and server-side calls span the servers, in call or
   expect([first.got, errors]).toEqual([['welcome', { bytes: Buffer.of(1), user: 'ada' }], []]);
 });
 
-test('a server that does not read the topic yet lets no client in, which would miss broadcasts', async () => {
+test('a server lets clients in once it reads the topic, so that they miss no broadcast', async () => {
   const { node, a, serve } = await start();
-  const offsetOf = vi.spyOn(Bus.prototype, 'offsetOf').mockRejectedValue(new Error('no leader'));
-  onTestFinished(() => offsetOf.mockRestore());
-  const late = await serve({ node });
-  const socket = io(`http://127.0.0.1:${late.httpServer.address().port}`, { forceNew: true, reconnectionDelay: 10 });
-  onTestFinished(() => void socket.close());
-  const got: unknown[] = [];
-  socket.on('m', (value) => got.push(value));
-  await Promise.race([once(socket, 'connect'), new Promise((closed) => socket.io.once('close', closed))]);
-  expect(socket.connected).toBe(false);
-  offsetOf.mockRestore();
-  await once(socket, 'connect');
+  const { offsetOf } = Bus.prototype;
+  const slow = vi.spyOn(Bus.prototype, 'offsetOf').mockImplementation(function (place) {
+    return sleep(300).then(() => offsetOf.call(this, place));
+  });
+  onTestFinished(() => slow.mockRestore());
+  const { got } = await connect(await serve({ node }));
   a.emit('m', 'first');
-  await until('the client has the broadcast', () => got.includes('first'));
+  await eventually(() => expect(got).toEqual(['welcome', 'first']));
 });
 
 test('a client with 50 MB waiting gets it all on another server, and nothing that was not meant for it', async () => {
@@ -119,7 +115,10 @@ test('a client starts anew if its ticket is wrong or its packets were deleted', 
     expect(await recovers(wrong)).toBe(false);
   expect(await recovers({}, a.of('/other').name)).toBe(false);
   expect(await recovers({})).toBe(true);
-  await node.partition('socket.io', 0).deleteBefore(Number(ticket.offset) + 2);
+  a.emit('m', 'deleted');
+  await a.fetchSockets();
+  await using admin = new Admin({ node });
+  await node.partition('socket.io', 0).deleteBefore((await admin.listOffsets('socket.io', 0, 'latest')).offset);
   expect(await recovers({})).toBe(false);
 });
 

@@ -5,15 +5,20 @@
  *   s CLIENT FILTER               a subscription; the key `s` is written with each change of these
  *   p CLIENT BROKER/COUNTER       an outgoing packet, never rewritten
  *   q CLIENT BROKER/COUNTER       its place in the client's queue, and how far its delivery has come
+ *   m BROKER/COUNTER              an outgoing packet that several clients share
+ *   n BROKER/COUNTER              how many of them still hold it
+ *   o CLIENT BROKER/COUNTER       as `q`, for a shared packet
  *   i CLIENT MESSAGE-ID           an incoming packet of QoS 2
  *   w CLIENT                      a will
+ *
+ * Version 0.4.0 does not see `m`, `n` and `o`, so they are not written while one of its brokers is running.
  */
 import { createHash } from 'node:crypto';
 
 /** MQTT allows ids that would not fit into a key. A longer one is hashed, behind an escape that JSON does not have. */
 const MAX_ID_LENGTH = 256;
 
-export function keyOf(kind: 's' | 'p' | 'q' | 'i' | 'w', clientId: string, rest: string | number = ''): string {
+export function keyOf(kind: 's' | 'p' | 'q' | 'o' | 'i' | 'w', clientId: string, rest: string | number = ''): string {
   if (clientId.length <= MAX_ID_LENGTH) return kind + JSON.stringify(clientId) + rest;
   return `${kind}"\\#${createHash('sha256').update(clientId).digest('hex')}"${rest}`;
 }

@@ -1,9 +1,9 @@
 /** Aedes' stored subscriptions, and this broker's index of them, which follows the table through a watch. */
 // @ts-expect-error qlobber has no types
 import QlobberSub from 'qlobber/aedes/qlobber-sub.js';
-import type { VarveError } from '../main.js';
-import type { Table, TableOperation, TableUpdate } from '../table/main.js';
-import { within } from './aedes-keys.js';
+import type { VarveError } from '../../main.js';
+import type { Table, TableOperation, TableUpdate } from '../../table/main.js';
+import { within } from './keys.js';
 
 export interface Subscription {
   readonly clientId: string;
@@ -37,7 +37,7 @@ export class Subscriptions {
   matcher = new Matcher();
   readonly #table: Table<string, unknown>;
   #updates: AsyncGenerator<TableUpdate<string, unknown>, void> | undefined;
-  #revision = 0;
+  #revision = -1;
   #step: Promise<void> | undefined;
   #writing: { readonly text: string; readonly done: Promise<void> } | undefined;
 
@@ -54,10 +54,19 @@ export class Subscriptions {
     await this.#writing.done.finally(() => (this.#writing = undefined));
   }
 
-  /** Resolves once the index has every change that any broker has stored before this call. */
-  async sync(): Promise<void> {
-    const needed = (await this.#table.getEntry(LAST_CHANGE))?.revision ?? 0;
-    while (this.#revision < needed) await this.#advance();
+  /** Resolves once the index has every change that any broker has stored before this call. @returns the table's revision */
+  async sync(): Promise<number> {
+    const [revision, lastChange] = await Promise.all([this.#table.revision(), this.#table.getEntry(LAST_CHANGE)]);
+    // The index is loaded even if it is empty, so that it follows the first subscription without a further call.
+    while (this.#revision < (lastChange?.revision ?? 0)) await this.#advance();
+    return revision;
+  }
+
+  /** The ids of the clients that store this topic's messages. As in Aedes, a leading wildcard does not match `$SYS`. */
+  sessionsOf(topic: string): string[] {
+    const isSystem = topic.startsWith('$SYS/');
+    const matches = this.matcher.match(topic).filter((each) => !isSystem || !/^[+#]/.test(each.topic));
+    return [...new Set(matches.map(({ clientId }) => clientId))];
   }
 
   /** Takes one step, and goes on in the background. After a failure, the next `sync` that needs it loads the index anew. */

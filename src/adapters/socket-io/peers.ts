@@ -1,0 +1,108 @@
+/** The other servers, and the requests that wait for their answers. It does no IO, and learns the time through `tick`. */
+import { type Answer, type Envelope, type Message, type Response, Type } from './messages.js';
+
+export interface Peer {
+  readonly uid: string;
+  /** A server of 0.4.0 appears as one peer for each of its namespaces. Later ones answer for all namespaces. */
+  readonly onlyNamespace: string | undefined;
+  /** How long the topic has worked without a message from this peer. */
+  silentMs: number;
+  /** Whether its last message is older than an outage. */
+  isMissingSinceOutage: boolean;
+}
+
+export interface Request {
+  readonly answers: Map<string, Answer>;
+  /** The peers that must answer. Undefined while a new server still discovers them. */
+  expected: readonly Peer[] | undefined;
+  /** A peer that has been silent for this long is not waited for. */
+  readonly patienceMs: number;
+  readonly onComplete: () => void;
+  readonly onClientAck: ((argument: unknown) => void) | undefined;
+}
+
+/** A peer that has been silent for this long is forgotten. Servers of 0.4.0 send a heartbeat every five seconds. */
+export const EXPIRY_MS = 10_000;
+
+export class Peers {
+  readonly #peers = new Map<string, Peer>();
+  readonly #requests = new Map<string, Request>();
+  readonly #incomplete = new Set<Request>();
+
+  /** The peers that answer for a namespace; without one, those that answer for all. */
+  of(nsp?: string): Peer[] {
+    return [...this.#peers.values()].filter(({ onlyNamespace }) => (onlyNamespace ?? nsp) === nsp);
+  }
+
+  /** The namespaces in which servers of 0.4.0 expect heartbeats. */
+  get legacyNamespaces(): Set<string> {
+    return new Set([...this.#peers.values()].flatMap(({ onlyNamespace }) => onlyNamespace ?? []));
+  }
+
+  /** @returns the sender, if it was not known */
+  hear({ uid, nsp, seq, type }: Message): Peer | undefined {
+    if (uid === undefined || uid === 'emitter') return undefined;
+    const known = this.#peers.get(uid);
+    if (type === Type.Goodbye) {
+      this.#peers.delete(uid);
+      for (const request of this.#incomplete) this.check(request);
+    } else if (known === undefined) {
+      this.#peers.set(uid, {
+        uid,
+        onlyNamespace: seq === undefined ? nsp : undefined,
+        silentMs: 0,
+        isMissingSinceOutage: false,
+      });
+      return this.#peers.get(uid);
+    } else {
+      known.silentMs = 0;
+      known.isMissingSinceOutage = false;
+    }
+    return undefined;
+  }
+
+  /** @returns the peers that have expired */
+  tick(ms: number): Peer[] {
+    for (const peer of this.#peers.values()) peer.silentMs += ms;
+    const expired = [...this.#peers.values()].filter(({ silentMs }) => silentMs >= EXPIRY_MS);
+    for (const { uid } of expired) this.#peers.delete(uid);
+    for (const request of this.#incomplete) this.check(request);
+    return expired;
+  }
+
+  noteOutage(): void {
+    for (const peer of this.#peers.values()) {
+      peer.silentMs = 0;
+      peer.isMissingSinceOutage = true;
+    }
+  }
+
+  addRequest(id: string, request: Request): void {
+    this.#requests.set(id, request);
+    this.#incomplete.add(request);
+  }
+
+  removeRequest(id: string): void {
+    this.#incomplete.delete(this.#requests.get(id)!);
+    this.#requests.delete(id);
+  }
+
+  answer({ uid, type, data }: Envelope & Response): void {
+    const request = this.#requests.get(data.requestId!);
+    if (request === undefined) return;
+    if (type === Type.ClientAck) {
+      // Socket.IO compares the number of acknowledgements with that of the clients, so only those of counted clients are passed on.
+      if (request.answers.has(uid)) request.onClientAck?.(data.packet);
+    } else if (this.#incomplete.has(request)) {
+      request.answers.set(uid, data);
+      this.check(request);
+    }
+  }
+
+  /** Completes the request if it waits for nobody. */
+  check(request: Request): void {
+    const isSettled = ({ uid, silentMs }: Peer): boolean =>
+      request.answers.has(uid) || !this.#peers.has(uid) || silentMs >= request.patienceMs;
+    if (request.expected?.every(isSettled) && this.#incomplete.delete(request)) request.onComplete();
+  }
+}
