@@ -17,6 +17,7 @@ const PROGRAMS = {
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',
   reconnect: '12,000 MQTT devices that log in at once over TLS, against a bare TLS server',
   table: 'puts of a table against etcd and classic-level; memory and disk of a million keys',
+  adapters: 'Socket.IO and Aedes on Varve and on Redis; recovery of 10,000 sockets',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
 };
 
