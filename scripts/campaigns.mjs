@@ -165,6 +165,17 @@ const CAMPAIGNS = {
       'node test/clients/amqp/failover.mjs',
     ],
   },
+  adapters: {
+    about:
+      'generated programs on Socket.IO and Aedes, against their own adapters and Redis; both ends of the peer ranges',
+    commands: [
+      `UPGRADE=1 ${vitest} test/adapters/deploy`,
+      ...['oldest', 'newest'].map(
+        (end) => `node test/adapters/programs/run.mjs --peers ${end} --seeds 1..50 --layouts single spread`,
+      ),
+      'node test/adapters/programs/run.mjs',
+    ],
+  },
   peers: { about: 'the benchmark drivers of other systems', commands: [`PEERS=1 ${vitest} test/bench/peers/drivers`] },
 };
 

@@ -1,0 +1,77 @@
+/**
+ * Generates the options of Aedes and the steps of its clients. It leaves out what the references get wrong:
+ *
+ *   - In memory, a stored session is disconnected if a message matches two of its filters, if it gets a retained message with QoS 2,
+ *     or if `authorizeForward` refuses one of several messages that arrive together.
+ *   - In memory, a retained message is dropped if a plain one follows it in the same read from the socket.
+ *   - With Redis, a message is dropped if any later one overtakes it, as one of `$SYS` overtakes a will that is stored.
+ *   - With Redis, sessions share the message id, the QoS and the retain flag of a packet.
+ *   - With Redis, a stored session's SUBSCRIBE with several filters is not answered, and one that changes the QoS ends the subscription.
+ */
+
+const TOPICS = ['a', 'a/x', 'a/y', 'b/x', 'b/ü', 'c'];
+const DISJOINT_FILTERS = [['#'], ['a/#', 'b/+', 'c'], ['+/x', '+', 'a/y'], ['a/+', 'b/ü', 'a']];
+
+export function generate(random, layout) {
+  const isRedis = layout === 'redis';
+  const servers = layout === 'single' ? 1 : random.between(2, 3);
+  const options = {
+    hasEmitter: servers > 1 || random.chance(0.6),
+    hasFixedId: random.chance(0.2),
+    watchesAcks: !isRedis && random.chance(0.3),
+    hidesSecrets: !isRedis && random.chance(0.3),
+    concurrency: random.pick([10, 100]),
+  };
+  const clients = random.several(3, 5, () => {
+    const isStored = random.chance(0.6);
+    return { isStored, filters: isStored || isRedis ? random.pick(DISJOINT_FILTERS) : DISJOINT_FILTERS.flat() };
+  });
+
+  let number = 0;
+  const client = () => random.below(clients.length);
+  const retainedQos = () => (isRedis ? 0 : random.below(clients.some(({ isStored }) => isStored) ? 2 : 3));
+  const message = () => ({
+    number: ++number,
+    topic: random.pick([...TOPICS, 'a/secret']),
+    ...(random.chance(0.2) ? { retain: true, qos: retainedQos() } : { retain: false, qos: random.below(3) }),
+    bytes: random.chance(0.003) ? 2_500_000 : random.pick([0, 10, 10, 10, 10, 10, 10, 3000]),
+  });
+  const pipelined = () => {
+    const alike = random.chance(0.2) ? { retain: true, qos: retainedQos() } : { retain: false };
+    return random.several(2, 12, () => ({ ...message(), topic: random.pick(TOPICS), bytes: 10, ...alike }));
+  };
+  const connect = (index) => ({
+    step: 'connect',
+    client: index,
+    server: random.below(servers),
+    clean: !clients[index].isStored || random.chance(0.1),
+    ...(random.chance(0.3) && { will: { ...message(), bytes: 10, ...(isRedis && { qos: 0, retain: false }) } }),
+  });
+  const fixedQos = (index) => (clients[index].isStored ? [2, 2, 0] : [1, 2, 0])[index % 3];
+  const subscribe = (index) => ({
+    step: 'subscribe',
+    client: index,
+    subscriptions: random.several(1, isRedis ? 1 : 3, () => ({
+      topic: random.pick(clients[index].filters),
+      qos: isRedis ? fixedQos(index) : random.pick([0, 1, 1, 2, 2]),
+    })),
+  });
+  const unsubscribe = (index) => ({ step: 'unsubscribe', client: index, filter: random.pick(clients[index].filters) });
+  const step = () =>
+    random.weighted(
+      [8, () => ({ step: 'publish', client: client(), messages: random.several(1, isRedis ? 1 : 5, message) })],
+      [!isRedis && 4, () => ({ step: 'pipeline', client: client(), messages: pipelined() })],
+      [2, () => ({ step: 'brokerPublish', server: random.below(servers), messages: [message()] })],
+      [1, () => ({ step: 'clientPublish', client: client(), messages: [{ ...message(), retain: false }] })],
+      [4, () => subscribe(client())],
+      [1, () => unsubscribe(client())],
+      [
+        !isRedis,
+        () => ({ step: 'withhold', client: client(), answers: random.pick([['puback', 'pubrec'], ['pubcomp']]) }),
+      ],
+      [3, () => ({ step: random.pick(['drop', 'quit']), client: client() })],
+      [4, () => connect(client())],
+    );
+  const start = clients.flatMap((_, i) => [connect(i), subscribe(i)]);
+  return { servers, options, steps: [...start, ...random.several(15, 25, step), ...clients.map((_, i) => connect(i))] };
+}

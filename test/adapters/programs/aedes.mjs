@@ -1,0 +1,208 @@
+/** Runs a generated program on real Aedes brokers, and records what their clients get. */
+import { createHash } from 'node:crypto';
+import { finished } from 'node:stream/promises';
+import { setImmediate } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { Aedes } from 'aedes';
+import memory from 'aedes-persistence';
+import { Table } from '../../../dist/src/table/main.js';
+import { until } from './comparison.mjs';
+import { MqttClient } from './mqtt-client.mjs';
+
+export { generate } from './aedes-program.mjs';
+
+/** More turns of the event loop than a packet takes between Aedes and a client. */
+const TURNS = 5;
+/** The calls after which Aedes may send something. */
+const AWAITED = ['outgoingUpdate', 'outgoingClearMessageId', 'outgoingStream', 'createRetainedStreamCombi', 'delWill'];
+
+/** Repairs the reference in one place: it takes any two PUBRELs for the same packet, since neither has a `brokerId`. */
+export function inMemory() {
+  const persistence = memory();
+  const update = persistence.outgoingUpdate.bind(persistence);
+  persistence.outgoingUpdate = (client, packet) =>
+    update(client, packet.cmd === 'pubrel' ? { ...packet, brokerId: Symbol() } : packet);
+  return { persistence };
+}
+
+export const onVarve =
+  ({ createEmitter, createPersistence }, client, topic) =>
+  async (onError, { hasEmitter }) => {
+    const location = { ...client, name: `${topic}-state` };
+    const table = new Table(location);
+    await table.clear().finally(() => table.close());
+    return {
+      persistence: createPersistence(location),
+      ...(hasEmitter && { mq: createEmitter({ ...client, topic, onError }) }),
+    };
+  };
+
+export const onRedis = (require, port) => async () => {
+  const address = { port, host: '127.0.0.1' };
+  const mq = require('mqemitter-redis')(address);
+  await mq.pubConn.flushall();
+  return { mq, persistence: require('aedes-persistence-redis')(address) };
+};
+
+export class Run {
+  #program;
+  #backend;
+  #servers = [];
+  /** By index: the client, and the broker's end of its connection. */
+  #clients = [];
+  #remotes = [];
+  #step;
+  #seen = {};
+  /** The brokers' calls that have not ended, and a count of all that has happened. */
+  #pending = 0;
+  #events = 0;
+  /** The brokers that have published since their last marker. */
+  #senders = new Set();
+
+  constructor(program, backend) {
+    this.#program = program;
+    this.#backend = backend;
+  }
+
+  async start() {
+    const { servers, options } = this.#program;
+    const onError = (error) => this.#see('errors', error.message);
+    for (let i = 0; i < servers; i++) {
+      const broker = await Aedes.createBroker({
+        ...(await this.#backend(onError, options)),
+        ...(options.hasFixedId && { id: `broker-${i}` }),
+        concurrency: options.concurrency,
+        authorizeForward: (_, packet) => (options.hidesSecrets && packet.topic === 'a/secret' ? null : packet),
+      });
+      broker.on('error', onError).on('client', (client) => (this.#remotes[client.id] = client));
+      if (options.watchesAcks)
+        broker.on('ack', (packet, { id }) => this.#see(`acks of ${id} (any order)`, `${packet?.cmd} ${packet?.topic}`));
+      await promisify(broker.subscribe).call(broker, '$marker', (_, done) => done(void this.#pending--));
+
+      this.#servers.push({ broker, publish: broker.publish.bind(broker) });
+      this.#countCalls(broker);
+    }
+  }
+
+  async take(step) {
+    this.#step = step;
+    const client = this.#clients[step.client];
+    const remote = this.#remotes[step.client];
+    const server = this.#servers[step.server % this.#servers.length];
+    const packets = step.messages?.map(packetOf);
+    const leave = async (how) => {
+      how();
+      await until('the broker has noticed', () => !remote.connected);
+    };
+    const steps = {
+      connect: async () => {
+        // When a connection is taken over, whether its will reaches its successor is a race.
+        if (remote?.will) await steps.drop().then(() => this.#settle());
+        await this.#connect(server, step);
+        await until('the former connection has ended', () => client?.socket.destroyed !== false);
+      },
+      subscribe: () => client.send({ cmd: 'subscribe', subscriptions: step.subscriptions }),
+      unsubscribe: () => client.send({ cmd: 'unsubscribe', unsubscriptions: [step.filter] }),
+      publish: async () => {
+        for (const packet of packets) await client.send(packet, { cmd: 'pingreq' });
+      },
+      pipeline: () => client.send(...packets),
+      brokerPublish: () => server.broker.publish(packets[0], () => {}),
+      clientPublish: () => remote.connected && promisify(remote.publish).call(remote, packets[0]),
+      withhold: () => (client.withheld = step.answers),
+      drop: () => leave(() => client.socket.destroy()),
+      quit: () => leave(() => client.send({ cmd: 'disconnect' })),
+    };
+    await steps[step.step]();
+    await this.#settle();
+    const seen = this.#seen;
+    this.#seen = {};
+    for (const who in seen) if (who.endsWith('(any order)')) seen[who].sort();
+    return seen;
+  }
+
+  async close() {
+    for (const client of this.#clients) client.socket.destroy();
+    await until('the brokers have noticed', () => this.#remotes.every(({ connected }) => !connected));
+    await this.#settle();
+    for (const { broker } of this.#servers) {
+      await promisify(broker.close).call(broker);
+      await broker.persistence.destroy();
+    }
+  }
+
+  async #connect({ broker }, { client: index, clean, will }) {
+    const client = new MqttClient(broker, (packet) => this.#receive(index, packet));
+    this.#clients[index] = client;
+    await client.send({ cmd: 'connect', clientId: `${index}`, clean, ...(will && { will: packetOf(will) }) });
+  }
+
+  #receive(index, { cmd, topic, payload, qos, retain, sessionPresent, granted }) {
+    if (cmd !== 'pingresp') this.#events++;
+    if (cmd === 'connack' || cmd === 'suback' || cmd === 'pubrel')
+      this.#see(`answers to ${index}`, `${cmd} ${sessionPresent ?? granted}`);
+    if (cmd !== 'publish') return;
+    const text = `${topic} ${payload.subarray(0, 10)} ${createHash('sha1').update(payload).digest('hex').slice(0, 6)} qos ${qos}`;
+    if (retain) this.#see(`retained for ${index} (any order)`, text);
+    else this.#see(`client ${index}${this.#laneOf(qos, payload)}`, text);
+  }
+
+  /** Order is compared within a lane. A client has several only where QoS 2 waits for its message id to be stored: see the guide. */
+  #laneOf(qos, payload) {
+    const { step, messages = [] } = this.#step;
+    const mayOvertake = qos === 0 && messages.some((message) => message.qos === 2);
+    const mayBeOvertaken = (step === 'pipeline' || step === 'connect') && payload.includes('q2');
+    return `${mayOvertake ? ', delivered with QoS 0' : ''}${mayBeOvertaken ? ', published with QoS 2' : ''}`;
+  }
+
+  #countCalls(broker) {
+    const { persistence, publish } = broker;
+    const begin = () => {
+      this.#events++;
+      this.#pending++;
+      return () => void this.#pending--;
+    };
+    for (const name of AWAITED) {
+      const method = persistence[name].bind(persistence);
+      persistence[name] = (...args) => {
+        const result = method(...args);
+        const end = begin();
+        (result.pipe ? finished(result) : result).then(end, end);
+        return result;
+      };
+    }
+    broker.publish = (...args) => {
+      this.#senders.add(broker);
+      const end = begin();
+      publish.call(broker, ...args.slice(0, -1), (error) => args.at(-1)(error, end()));
+    };
+  }
+
+  /** Sends markers after the brokers' messages , until a round passes in which nothing else happens. */
+  async #settle() {
+    const turns = async () => {
+      for (let i = 0; i < TURNS; i++) await setImmediate();
+    };
+    for (let before; before !== this.#events; ) {
+      await turns();
+      before = this.#events;
+      await until('the brokers are idle', () => this.#pending === 0);
+      for (const { broker, publish } of this.#servers) {
+        if (!this.#senders.delete(broker) || this.#servers.length === 1) continue;
+        this.#pending += this.#servers.length;
+        publish({ topic: '$marker' }, () => {});
+      }
+      await until('the brokers have the markers', () => this.#pending === 0);
+      await turns();
+    }
+  }
+
+  #see(who, what) {
+    this.#seen[who] ??= [];
+    this.#seen[who].push(what);
+  }
+}
+
+function packetOf({ number, topic, qos, retain, bytes }) {
+  return { cmd: 'publish', topic, qos, retain, payload: Buffer.alloc(bytes, `${number}q${qos} `) };
+}

@@ -1,0 +1,82 @@
+/** Compares the adapters with their hosts' own on generated programs: comparison.mjs. It exits with 1 on a difference. */
+import { spawnSync } from 'node:child_process';
+import { createRequire, register } from 'node:module';
+import { resolve } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { Argument, Command, Option } from 'commander';
+import { install, redisPackages, startNode, startRedis } from '../../../dist/bench/measure/adapters/backends.js';
+import { Cleanup } from '../../../dist/harness/cleanup.js';
+import { compare } from './comparison.mjs';
+
+const HOSTS = ['socket-io', 'aedes'];
+const LAYOUTS = ['single', 'spread', 'redis'];
+const WORKERS = 8;
+
+const command = new Command('node test/adapters/programs/run.mjs')
+  .addArgument(new Argument('[hosts...]').choices(HOSTS).default(HOSTS))
+  .option('--seeds <from..to>', 'one program for each', '1..1000')
+  .addOption(new Option('--layouts <names...>', 'the seeds take turns among these').choices(LAYOUTS).default(LAYOUTS))
+  .addOption(new Option('--peers <end>', 'install this end of the peer ranges').choices(['oldest', 'newest']))
+  .option(
+    '--checkout <folder>',
+    'a built checkout whose adapters to test',
+    fileURLToPath(new URL('../../..', import.meta.url)),
+  )
+  .parse();
+const { seeds, layouts, peers, checkout } = command.opts();
+const [first, last = first] = seeds.split('..').map(Number);
+if (!(first <= last)) command.error(`invalid seeds "${seeds}"; expected a number, or a range such as 1..100`);
+const needsRedis = layouts.includes('redis');
+if (needsRedis && spawnSync('redis-server', ['--version']).error)
+  command.error('redis-server is not on the path: install it, or pass --layouts single spread', { exitCode: 3 });
+
+const cleanup = new Cleanup();
+if (peers) {
+  const ranges = createRequire(import.meta.url)('../../../package.json').peerDependencies;
+  const names = ['aedes', 'mqemitter', 'socket.io', 'socket.io-adapter'];
+  const versionOf = (name) => (peers === 'oldest' ? /[\d.]+/.exec(ranges[name])[0] : ranges[name]);
+  const from = install(
+    names.map((name) => `${name}@${versionOf(name)}`),
+    cleanup.folder(),
+  );
+  register('./versions.mjs', import.meta.url, { data: pathToFileURL(from).href });
+  console.log(
+    names.map((name) => `${name} ${createRequire(from)(`./node_modules/${name}/package.json`).version}`).join(', '),
+  );
+}
+const requireRedis = needsRedis && createRequire(redisPackages());
+const { brokers } = await startNode(cleanup);
+
+let hasFailed = false;
+for (const name of command.processedArgs[0]) {
+  const host = await import(`./${name}.mjs`);
+  const adapters = await import(pathToFileURL(resolve(checkout, `dist/src/exports/${name}.js`)));
+  const differing = [];
+  let total = 0;
+  let next = first;
+  const work = async (_, worker) => {
+    const varve = host.onVarve(adapters, { brokers }, `${name}-${worker}`);
+    const redis = needsRedis && host.onRedis(requireRedis, await startRedis(cleanup));
+    while (next <= last) {
+      const seed = next++;
+      const { observations, difference } = await compare(host, {
+        seed,
+        layout: layouts[seed % layouts.length],
+        varve,
+        redis,
+      });
+      total += observations;
+      if (seed % 100 === 0) console.log(`${name}: at seed ${seed}`);
+      if (difference === undefined) continue;
+      differing.push(seed);
+      console.log(difference);
+    }
+  };
+  await Promise.all(Array.from({ length: WORKERS }, work));
+  console.log(
+    `${name}: ${last - first + 1} programs, ${total} observations, ${differing.length} differ ${differing.join(' ')}`,
+  );
+  hasFailed ||= differing.length > 0;
+}
+await cleanup.finish();
+process.exit(hasFailed ? 1 : 0);
