@@ -42,23 +42,19 @@ test('local clients get all events during an outage, and the others get them aft
   expect((await b.join(ticket)).got).toEqual([2]);
 });
 
-test.each([true, false])(
-  'a server that starts in an outage serves clients, which recover if the topic was empty: %s',
-  async (isEmpty) => {
-    const cluster = await startCluster(1, { topics: [] });
-    if (!isEmpty) await (await startServer({ brokers: cluster.brokers })).knows(1);
-    const offsetOf = vi.spyOn(Bus.prototype, 'offsetOf').mockRejectedValue(new Error('no leader'));
-    onTestFinished(() => offsetOf.mockRestore());
-    const { server, join } = await startServer({ brokers: cluster.brokers });
-    const client = await join();
-    await expect(server.timeout(600).fetchSockets()).rejects.toThrow('timeout reached');
-    offsetOf.mockRestore();
-    await eventually(() => server.timeout(500).fetchSockets());
-    server.emit('m', 1);
-    await until('it has arrived', () => client.got.length === 1);
-    expect((await join(await client.drop())).remote.recovered).toBe(isEmpty);
-  },
-);
+test('a server that starts during an outage serves its clients, but does not let them recover', async () => {
+  const cluster = await startCluster(1, { topics: [] });
+  const offsetOf = vi.spyOn(Bus.prototype, 'offsetOf').mockRejectedValue(new Error('no leader'));
+  onTestFinished(() => offsetOf.mockRestore());
+  const { server, join } = await startServer({ brokers: cluster.brokers });
+  const client = await join();
+  await expect(server.timeout(600).fetchSockets()).rejects.toThrow('timeout reached');
+  offsetOf.mockRestore();
+  await eventually(() => server.timeout(500).fetchSockets());
+  server.emit('m', 1);
+  await until('it has arrived', () => client.got.length === 1);
+  expect((await join(await client.drop())).remote.recovered).toBe(false);
+});
 
 test('after a lost broadcast, only the clients that got it recover, on old servers and new ones', async () => {
   const { a, b, where, holdA } = await start();

@@ -8,7 +8,7 @@
 import type { Envelope } from './messages.js';
 
 export interface Position {
-  /** The last offset of the topic's prefix, or -1 before the server has reached the topic. */
+  /** The last offset of the topic's prefix. */
   readonly offset: number;
   /** The server's last message. */
   readonly own?: { readonly uid: string; readonly seq: number } | undefined;
@@ -23,7 +23,7 @@ export function formatPosition({ offset, own }: Position): string {
 }
 
 export function parsePosition(text: string): Position | undefined {
-  const [, offset, uid, seq] = /^(-1|\d{1,15})(?:\.([\w-]{8})\.(\d{1,15}))?$/.exec(text) ?? [];
+  const [, offset, uid, seq] = /^(\d{1,15})(?:\.([\w-]{8})\.(\d{1,15}))?$/.exec(text) ?? [];
   if (offset === undefined) return undefined;
   return { offset: Number(offset), own: uid === undefined ? undefined : { uid, seq: Number(seq) } };
 }

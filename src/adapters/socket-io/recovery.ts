@@ -63,7 +63,6 @@ export class Recovery {
   readonly #rollCall = inRounds(() => this.#callRoll());
   readonly #trimming: NodeJS.Timeout;
   #missed: MissedPackets;
-  #hasReachedTopic = false;
 
   constructor(link: ServerLink, store: SessionStore, keepMs: number) {
     this.#link = link;
@@ -104,10 +103,10 @@ export class Recovery {
 
   /** Call this when a socket has passed the middleware, before its client is told that it is connected. */
   connect(socket: Socket): void {
-    const { position } = this.#link;
+    const { bus, position } = this.#link;
     const now = { since: position.offset + 1, sinceOwn: position.own };
     if (!socket.recovered) {
-      const canRecover = !this.#store.isFull && socket.nsp.name.length < MAX_NAME_LENGTH;
+      const canRecover = bus.topicId !== undefined && !this.#store.isFull && socket.nsp.name.length < MAX_NAME_LENGTH;
       if (canRecover) this.#own(socket, now);
       return;
     }
@@ -184,8 +183,7 @@ export class Recovery {
   ): Promise<boolean> {
     const link = this.#link;
     const { sid, server } = session;
-    if (received.offset >= link.bus.next || received.offset <= (session.roomChanges?.droppedAt ?? -Infinity))
-      return false;
+    if (received.offset >= link.bus.next || received.offset <= (session.roomChanges?.droppedAt ?? -1)) return false;
     const collection = new Collection(nsp, session, received, link.position);
     const returning: Returning = { collection, present };
     const isCurrent = (): boolean => this.#returning.get(sid) === returning;
@@ -218,22 +216,10 @@ export class Recovery {
 
   #receive(message: Message, span: Span): void {
     const { uid, type } = message;
-    if (!this.#hasReachedTopic) this.#onFirstMessage();
     this.#missed.history.add(message, span);
     if (uid === this.#link.bus.id) return;
     if (type === Type.Loss) this.#onLoss(uid);
     if (type !== Type.Goodbye && this.#presumedKilled.delete(uid)) this.#onReturn(uid);
-  }
-
-  /** Clients that were let in before this server reached the topic may have missed broadcasts, unless it was empty. */
-  #onFirstMessage(): void {
-    const { start, topicId } = this.#link.bus;
-    this.#hasReachedTopic = true;
-    if (start > 0) return;
-    for (const [sid, { origin }] of this.#owned) {
-      origin.topicId = topicId!;
-      this.#save(sid);
-    }
   }
 
   /** The connected clients may have missed something. They stay connected, unless they may have been told otherwise. */
@@ -256,7 +242,7 @@ export class Recovery {
   }
 
   #own(socket: Socket, { since, sinceOwn, roomChanges = noRoomChanges() }: SessionOrigin, returning?: Returning): void {
-    const { id: server, topicId = '' } = this.#link.bus;
+    const { id: server, topicId } = this.#link.bus;
     this.#owned.set(socket.id, {
       socket,
       key: sessionKey(socket.nsp.name, socket['pid'], returning?.claim ?? 0),

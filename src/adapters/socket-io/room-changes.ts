@@ -8,13 +8,13 @@ import { covers, formatPosition, type Position } from './position.js';
 export interface RoomChanges {
   /** Oldest first. The socket joined or left each of `rooms` when its server had delivered all that `at` covers. */
   readonly latest: { readonly at: Position; readonly rooms: string[] }[];
-  /** The offset of the last change that was dropped. A client that has received nothing since cannot recover. */
-  droppedAt?: number;
+  /** The offset of the last change that was dropped, or -1. A client that has received nothing since cannot recover. */
+  droppedAt: number;
 }
 
 const MAX_CHANGES = 64;
 
-export const noRoomChanges = (): RoomChanges => ({ latest: [] });
+export const noRoomChanges = (): RoomChanges => ({ latest: [], droppedAt: -1 });
 
 export function noteRoomChange(changes: RoomChanges, room: string, at: Position): void {
   const last = changes.latest.at(-1);

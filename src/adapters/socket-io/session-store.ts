@@ -22,8 +22,7 @@ export interface SessionOrigin {
   readonly sinceOwn?: Position['own'];
   readonly roomChanges?: RoomChanges;
   readonly server?: string;
-  /** Empty, and so that of no topic, until the server has reached its topic. */
-  topicId?: string;
+  readonly topicId?: string | undefined;
 }
 export type StoredSession = SocketState & SessionOrigin;
 
