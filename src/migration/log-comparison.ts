@@ -3,7 +3,8 @@
  * aborted. It knows only what the two sides return, and decodes only batches whose bytes differ.
  *
  * Each side compacts at its own pace. So in a compacted topic, one side may lack a marker, an aborted record, or a record whose key has
- * a later committed one. The source may also lack a tombstone, since a copy keeps those until its switch.
+ * a later committed one. The source may also lack a tombstone, since a copy keeps those until its switch. Kafka's replicas also
+ * drop tombstones at their own pace, so a new leader may have one that was never copied. That is harmless if it has nothing to delete.
  */
 import { VarveError } from '../errors.js';
 import { AbortedRecords } from '../record/aborted-records.js';
@@ -23,7 +24,7 @@ import type { Record } from '../record/types.js';
 import { hasValidCrc } from '../record/validate-batch.js';
 import { patiently, Stop } from './failures.js';
 import type { Fetched } from './source.js';
-import { type LoneRecord, UnexplainedKeys } from './unexplained-keys.js';
+import { KEYS_MAX, type LoneRecord, shortKey, UnexplainedKeys } from './unexplained-keys.js';
 
 /** Reads committed records from an offset, or from the log start if that has passed it. */
 export type ReadLog = (offset: number) => Promise<Fetched>;
@@ -32,6 +33,8 @@ export interface ComparedLogs {
   readonly source: ReadLog;
   readonly copy: ReadLog;
   readonly start: number;
+  /** Whether the logs have records before `start`, which are not read. */
+  readonly isPartial?: boolean;
   readonly end: number;
   readonly isCompacted: boolean;
   /** How many keys are kept in memory. */
@@ -124,6 +127,8 @@ class Comparison {
   readonly #source: Cursor;
   readonly #copy: Cursor;
   readonly #counts: Counts = { records: 0, compacted: 0 };
+  /** The offsets of the tombstones that only the source has, by key. Those beyond KEYS_MAX never count as harmless. */
+  readonly #loneTombstones = new Map<string, number>();
 
   constructor(logs: ComparedLogs, unexplained: UnexplainedKeys) {
     this.#logs = logs;
@@ -145,7 +150,7 @@ class Comparison {
       for (const { batches } of cursors) if (batches.at(-1)?.left?.length === 0) batches.pop();
     }
     for (const cursor of cursors) await this.#readRest(cursor);
-    const lone = this.#unexplained.find(this.#start);
+    const lone = await this.#findUnexplained();
     if (lone !== undefined) throw lacking(lone);
     return this.#counts;
   }
@@ -153,6 +158,29 @@ class Comparison {
   /** Retention goes on during a comparison. The caller checks that the copy does not start after its source. */
   get #start(): number {
     return Math.max(this.#source.start, this.#copy.start);
+  }
+
+  async #findUnexplained(): Promise<LoneRecord | undefined> {
+    const lone = this.#unexplained.find((offset) => offset >= this.#start);
+    if (lone === undefined || this.#loneTombstones.size === 0 || this.#logs.isPartial) return lone;
+    const harmless = await this.#harmlessTombstones();
+    return this.#unexplained.find((offset) => offset >= this.#start && !harmless.has(offset));
+  }
+
+  /** Reads the copy again. @returns the offsets of the lone tombstones whose keys have no value there */
+  async #harmlessTombstones(): Promise<Set<number>> {
+    const harmless = new Set(this.#loneTombstones.values());
+    for (const cursor = new Cursor(this.#logs.copy, 'Varve', this.#start); ; ) {
+      await cursor.fill(this.#logs.end);
+      const batch = cursor.batches.pop();
+      if (batch === undefined) return harmless;
+      for (const { key, value } of isVisible(batch) ? decodeBatch(batch.bytes) : []) {
+        const tombstone = key === null ? undefined : this.#loneTombstones.get(shortKey(key));
+        if (tombstone === undefined) continue;
+        if (value === null) harmless.add(tombstone);
+        else harmless.delete(tombstone);
+      }
+    }
   }
 
   /** A record may have been compacted away in favour of one beyond the compared range. */
@@ -212,6 +240,8 @@ class Comparison {
     if (!this.#logs.isCompacted || (original?.key === null && isCommitted)) throw lacking(lone);
     if (!isCommitted) return;
     this.#counts.compacted++;
+    if (original?.value === null && this.#loneTombstones.size < KEYS_MAX)
+      this.#loneTombstones.set(shortKey(key!), offset);
     // Kafka's cleaner also drops tombstones and records without a key, so those need no later record.
     if (key !== null) this.#unexplained.see(key, copied?.value === null ? undefined : lone);
   }

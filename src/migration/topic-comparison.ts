@@ -126,10 +126,12 @@ class PartitionComparison {
     const proof = await persist(() =>
       proofAt(this.#clusters, this.#copy, { partition: this.#partition, offset: end, isCompacted }, this.#start),
     );
+    const start = usesProofs ? await persist(() => this.#firstUnproven(earlier)) : this.#start;
     const counts = await compareLogs({
       source: (offset) => this.#attempt(() => this.#readSource(offset)),
       copy: (offset) => this.#attempt(() => this.#readCopy(offset)),
-      start: usesProofs ? await persist(() => this.#firstUnproven(earlier)) : this.#start,
+      start,
+      isPartial: start > this.#start,
       end,
       isCompacted,
     });

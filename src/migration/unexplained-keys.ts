@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { invariant } from '../errors.js';
 import { Stop } from './failures.js';
 
-const KEYS_MAX = 100_000;
+export const KEYS_MAX = 100_000;
 /** A key of this length or more is replaced by its SHA-256, so no key can pass for the digest of another. */
 const DIGEST_BYTES = 32;
 const BUCKET_BITS = 8;
@@ -24,6 +24,10 @@ const Kind = { Explained: 0, OnSource: 1, OnCopy: 2 } as const;
 export interface LoneRecord {
   readonly offset: number;
   readonly isOnSource: boolean;
+}
+
+export function shortKey(key: Buffer): string {
+  return (key.length < DIGEST_BYTES ? key : createHash('sha256').update(key).digest()).toString('latin1');
 }
 
 export class UnexplainedKeys {
@@ -42,17 +46,17 @@ export class UnexplainedKeys {
   /** Notes a committed record, which explains the earlier ones of its key. @param lone given if this one needs an explanation too */
   see(key: Buffer, lone?: LoneRecord): void {
     if (lone === undefined && !this.mayHaveAny) return;
-    this.#apply((key.length < DIGEST_BYTES ? key : createHash('sha256').update(key).digest()).toString('latin1'), lone);
+    this.#apply(shortKey(key), lone);
   }
 
-  /** One of the records from `start` on that nothing has explained. */
-  find(start: number): LoneRecord | undefined {
-    for (const record of this.#records.values()) if (record.offset >= start) return record;
+  /** One of the records that nothing has explained, and whose offset matters. */
+  find(matters: (offset: number) => boolean): LoneRecord | undefined {
+    for (const record of this.#records.values()) if (matters(record.offset)) return record;
     for (const bucket of this.#file?.buckets.values() ?? []) {
       const share = new UnexplainedKeys(this.#keysMax);
       try {
         this.#file!.replay(bucket, (key, lone) => share.#apply(key, lone));
-        const found = share.find(start);
+        const found = share.find(matters);
         if (found !== undefined) return found;
       } finally {
         share.close();

@@ -34,6 +34,7 @@ test.each([
   ['an old value on Varve', '- a=2', 'a=1 a=2'],
   ['an old value whose successor is not copied yet', '- b=1 a=2', 'a=1 b=1'],
   ['a tombstone that the source has removed', '- - b=1', 'a=1 a b=1'],
+  ['a tombstone that an earlier leader of the source had removed', 'a=1 a b=1', '- - b=1'],
   ['an aborted record', 'a=1 a=2!', 'a=1 -'],
 ])('only compaction explains %s', async (_, source, copy) => {
   expect(await compare(source, copy)).toMatchObject({ records: 1 });
@@ -43,6 +44,7 @@ test.each([
 test.each([
   ['a missing last value', 'a=1 a=2', 'a=1 -', 'offset 1 is missing'],
   ['a missing tombstone', 'a=1 a', 'a=1 -', 'offset 1 is missing'],
+  ['a missing tombstone whose value only Varve still has', '- a', 'a=1 -', 'offset 1 is missing'],
   ['a value that only an aborted one follows', 'a=1 a=2!', '- a=2!', 'offset 0 is missing'],
   ['a deleted key that lives on', '- -', 'a=1 -', 'offset 0 is on Varve'],
   ['another outcome of a transaction', 'a=1!', 'a=1', 'committed only on Varve'],
@@ -51,6 +53,9 @@ test.each([
 ])('compaction does not explain %s', (_, source, copy, message) =>
   expect(compare(source, copy)).rejects.toThrow(message),
 );
+
+test('a missing tombstone may delete a record that is not compared', () =>
+  expect(compare('a=1 a', 'a=1 -', { start: 1, isPartial: true })).rejects.toThrow('offset 1 is missing'));
 
 test('compares records that the sides have batched differently', async () => {
   const source: ReadLog = async () => ({
