@@ -6,6 +6,7 @@ const PROGRAMS = {
   advice: "the benchmark's advice, followed with Kafka's Java producer and librdkafka on Varve and on Kafka",
   survey: 'time, memory and accuracy of the survey of 400 topics on three Kafka brokers',
   migrate: 'rate and memory of varve migrate against MirrorMaker 2, also with 1,000 partitions',
+  switch: 'time and reads of varve migrate switch for a verified topic of 5 GB, and for a tenth of it',
   risks: 'each risk that the survey names, shown by its fault on Kafka, with and without the printed fix',
   partitions: 'idle cost, CPU per record, producer pauses and restart time with many partitions',
   calm: 'false alarms and elections of three healthy nodes at full load',

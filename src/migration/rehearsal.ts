@@ -38,9 +38,9 @@ export async function rehearseSwitch(
   { quietMs, onCompared }: SwitchOptions,
 ): Promise<Rehearsal> {
   const { environment } = clusters.target;
-  const beganMs = environment.monotonic();
   const handover = await beginSwitch(clusters, names);
-  const checksMs = environment.monotonic() - beganMs;
+  // Up to here, this command has done the same as a switch: it has started, logged in, and checked the topics.
+  const checksMs = 1000 * process.uptime();
   const timed = async (work: () => Promise<void>): Promise<number> => {
     const startMs = environment.monotonic();
     await work();
