@@ -8,7 +8,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { JVM_FLAGS, KafkaTopics } from '../../dist/bench/measure/survey/kafka-topics.js';
-import { kafka, MIRROR_MAKER, startKafkaNode } from '../../dist/bench/peers/kafka.js';
+import { mavenPackage } from '../../dist/bench/peers/install.js';
+import { MIRROR_MAKER } from '../../dist/bench/peers/kafka.js';
 import { tlsOf } from '../../dist/src/cli/tls-flags.js';
 import { ClusterClient } from '../../dist/src/client/cluster-client.js';
 import { resolveClientOptions } from '../../dist/src/client/resolved-options.js';
@@ -16,11 +17,20 @@ import { BatchBuilder } from '../../dist/src/main.js';
 import { copyBounds, openWriter, targetTopic } from '../../dist/src/migration/target.js';
 import { stampBatch } from '../../dist/src/record/record-batch.js';
 import { eventually } from '../deploy/tools.mjs';
+import { addresses, major, PLAIN, SASL, server, startBrokers } from './kafka-brokers.mjs';
 
-export const software = [kafka.server, MIRROR_MAKER];
+const STREAMS = mavenPackage('kafka-streams-4.3.2', ['org.apache.kafka:kafka-streams:4.3.2']);
+export const software = [server, MIRROR_MAKER, STREAMS];
 
-const addresses = (base) => [1, 2, 3].map((id) => `127.0.0.1:${base + id}`).join();
-const [PLAIN, SASL] = [19090, 19190];
+/** The guide's blocks of commands, in their order. */
+const STEPS = ['plan', 'copy', 'verify', 'rehearse', 'switch', 'worker', 'connector', 'force'];
+/** The rights that the guide names, and what the commands say without each. */
+const RIGHTS = {
+  'read topic *': /lacks Read on the topic/,
+  'describe_configs topic *': /lacks DescribeConfigs on the topic/,
+  'describe group *': /group "count" are unknown: give the source's user Describe/,
+  'describe cluster kafka-cluster': /groups may be hidden.*Describe on the cluster/,
+};
 const FROM = '--from "$KAFKA" --command-config kafka.properties';
 const COMPACTED = { 'cleanup.policy': 'compact', 'segment.ms': 1000, 'min.cleanable.dirty.ratio': 0.01 };
 /** Kafka compacts `profiles` only before the copy, so both sides must have the same records. Both compact `state` all the time. */
@@ -31,33 +41,15 @@ const TOPICS = {
   profiles: { ...COMPACTED, 'delete.retention.ms': 1000 },
   state: COMPACTED,
 };
+const REPLICAS = [
+  [1, 2, 3],
+  [2, 3, 1],
+  [3, 1, 2],
+];
 const NAMES = Object.keys(TOPICS).join(' ');
-const GROUPS = { billing: 'classic', audit: 'consumer' };
+const GROUPS = { billing: 'classic', audit: major >= 4 ? 'consumer' : 'classic' };
 
 const say = (text) => console.log(`[${Math.round(performance.now() / 1000)} s] ${text}`);
-
-/** Only the first broker is a controller, so that both others can be down. */
-const serverProperties = (id) => `process.roles=broker${id === 1 ? ',controller' : ''}
-node.id=${id}
-controller.quorum.voters=1@127.0.0.1:19000
-listeners=PLAINTEXT://127.0.0.1:${PLAIN + id},SASL_PLAINTEXT://127.0.0.1:${SASL + id}${id === 1 ? ',CONTROLLER://127.0.0.1:19000' : ''}
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT
-sasl.enabled.mechanisms=PLAIN
-listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_reader="secret" user_writer="secret";
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:ANONYMOUS;User:writer
-initial.broker.registration.timeout.ms=600000
-log.dirs=data
-log.retention.hours=-1
-log.cleaner.backoff.ms=2000
-log.cleaner.dedupe.buffer.size=2000000
-offsets.topic.num.partitions=3
-transaction.state.log.num.partitions=1
-transaction.state.log.min.isr=1
-group.initial.rebalance.delay.ms=0
-unclean.leader.election.interval.ms=1000
-`;
 
 const login = (user) => `security.protocol=SASL_PLAINTEXT
 sasl.mechanism=PLAIN
@@ -81,7 +73,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
     ...JVM_FLAGS,
     '-Dorg.slf4j.simpleLogger.defaultLogLevel=error',
     '-cp',
-    `${installed[1]}/libs/*`,
+    `${installed[1]}/libs/*:${installed[2]}/libs/*`,
     join(import.meta.dirname, 'Clients.java'),
   ];
   const child = cleanup.spawn('java', args, { cwd: folder, stdio: ['pipe', 'pipe', 'inherit'] });
@@ -96,9 +88,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 
 async function setUp(context) {
   const { env, folder, installed, shell } = context;
-  const brokers = [0, 1, 2].map((i) =>
-    startKafkaNode(`${installed[0]}/libs`, context, JVM_FLAGS, i, serverProperties(i + 1)),
-  );
+  const brokers = await startBrokers(`${installed[0]}/libs`, context);
   const [onKafka, onVarve] = javaClients(context);
   for (const [, name, value] of shell('. varve-cluster/admin/env; env').matchAll(/^(VARVE_\w+)=(.*)/gm))
     env[name] = value;
@@ -119,24 +109,77 @@ async function setUp(context) {
     assert.equal(error?.code ?? 0, code, stdout + stderr);
     for (const pattern of patterns) assert.match(stdout + stderr, pattern);
     say(`$ ${commands.trim()}\n${stdout}`);
+    return stdout + stderr;
   };
   const copied = async (name) =>
     (await copyBounds(target, await targetTopic(target, name))).reduce((sum, { end }) => sum + end, 0);
-  return { ...context, brokers, onKafka, onVarve, target, topics, expect, copied };
+  const blocks = Object.fromEntries(STEPS.map((step, i) => [step, context.blocks[i].trim()]));
+  for (const right of Object.keys(RIGHTS)) await onKafka(`allow ${right}`);
+  return { ...context, blocks, brokers, onKafka, onVarve, target, topics, expect, copied };
+}
+
+/** Moves a Kafka Streams application with exactly-once while it works. On Varve it has no local state, and restores the changelog. */
+async function moveStreams({ blocks, start, expect, topics, onKafka, onVarve }) {
+  const names = "words totals 'count-*'";
+  await topics.create(['words', 'totals'].map((name) => ({ name, replicas: REPLICAS, configs: {} })));
+  await onKafka('load words transactions');
+  await onKafka('count');
+  await eventually(async () => assert.ok((await onKafka('values totals')).length > 300));
+  await expect(0, blocks.plan, /Switch together.*\n +count-\S+-changelog count-\S+-repartition words\n/);
+  const copy = start('copy-streams', blocks.copy);
+  await eventually(() => assert.ok(copy.timesLogged('4 topics copying'), copy.lastWords()));
+  await expect(0, blocks.verify.replace('orders', names));
+  await expect(0, blocks.rehearse.replace('orders', names), /45 s of waiting/);
+  await expect(1, blocks.switch.replace('orders', names), /still grows/);
+  await onKafka('close');
+  await onKafka('write words none 20 100');
+  await onKafka('stop');
+  await expect(0, blocks.switch.replace('orders', names), /"count" still has members/);
+  assert.ok(await copy.endsWithin(60_000));
+
+  await onVarve('count');
+  await onVarve('write words transactions 20 100');
+  const counts = new Map();
+  const expected = (await onVarve('read words read_committed')).flatMap((record) => {
+    const [, , key, isTombstone] = record.split(':');
+    return isTombstone === 'true' ? [] : `${key}=${counts.set(key, (counts.get(key) ?? 0) + 1).get(key)}`;
+  });
+  await eventually(async () => assert.ok((await onVarve('values totals')).length >= expected.length));
+  await onVarve('close');
+  assert.deepEqual(await onVarve('values totals'), expected.sort());
+  say(
+    `Kafka Streams has counted each of ${expected.length} records once, ${(await onKafka('values totals')).length} of them on Kafka`,
+  );
+}
+
+async function removeEachRight({ expect, topics, onKafka }) {
+  await topics.create(['guarded-a', 'guarded-b'].map((name) => ({ name, replicas: [[1]], configs: {} })));
+  await onKafka('write guarded-a none 1 100');
+  const command = (step) => `varve migrate ${step} 'guarded-*' ${FROM}`;
+  await expect(0, command('copy --once'));
+  for (const [right, named] of Object.entries({
+    ...RIGHTS,
+    'describe topic guarded-b': /guarded-b.*lacks Describe/s,
+  })) {
+    await onKafka(`deny ${right}`);
+    await eventually(() => expect(1, command('plan'), named));
+    await expect(/^describe /.test(right) ? 0 : 1, command('copy --once'), named);
+    for (const step of ['verify', 'switch --dry-run', 'switch --quiet-period 0']) await expect(1, command(step), named);
+    await onKafka(`undeny ${right}`);
+  }
+  await eventually(() => expect(0, command('switch --quiet-period 0'), /guarded-a: switched, and open/));
 }
 
 async function fill({ topics, onKafka }) {
-  const replicas = [
-    [1, 2, 3],
-    [2, 3, 1],
-    [3, 1, 2],
-  ];
   await topics.create([
-    ...Object.entries(TOPICS).map(([name, configs]) => ({ name, replicas, configs })),
+    // Each replica compacts on its own, so a new leader of `profiles` would have other records than those that were copied.
+    ...Object.entries(TOPICS).map(([name, configs]) => ({
+      name,
+      replicas: name === 'profiles' ? [[1], [1], [1]] : REPLICAS,
+      configs,
+    })),
     { name: 'unclean', replicas: [[2, 3]], configs: { 'unclean.leader.election.enable': true } },
   ]);
-  for (const rule of ['read topic *', 'describe_configs topic *', 'describe group *', 'describe cluster kafka-cluster'])
-    await onKafka(`allow ${rule}`);
   await onKafka('write profiles transactions 20 100');
   await onKafka('write orders none 40 100');
   await onKafka('write unclean none 1 100');
@@ -158,8 +201,8 @@ async function fill({ topics, onKafka }) {
   say('Kafka is under load');
 }
 
-async function copyThroughFaults({ blocks, start, brokers, nodes, topics, onKafka, copied }) {
-  const copy = start('copy', blocks[1]);
+async function copyThroughFaults({ blocks, start, expect, brokers, nodes, topics, onKafka, copied }) {
+  const copy = start('copy', blocks.copy);
   const advances = async (when) => {
     const before = await eventually(() => copied('payments'));
     await eventually(async () => assert.ok((await copied('payments')) > before + 30, copy.lastWords()));
@@ -178,6 +221,7 @@ async function copyThroughFaults({ blocks, start, brokers, nodes, topics, onKafk
   await onKafka('write unclean none 1 100');
   await advances('after a broker was killed');
   await eventually(async () => assert.equal(await copied('unclean'), 20));
+  await expect(0, blocks.verify.replace('orders', 'unclean'));
   await brokers[1].kill();
   brokers[2].start();
   await topics.until('an unclean election', ['unclean'], ({ leader }) => leader === 3);
@@ -192,22 +236,24 @@ async function copyThroughFaults({ blocks, start, brokers, nodes, topics, onKafk
 /** @returns what each group has read on Kafka */
 async function switchOver({ blocks, start, expect, onKafka, target }) {
   await expect(0, `varve migrate verify orders clicks profiles ${FROM}`);
-  await expect(1, blocks[3], /still grows/);
+  await expect(1, blocks.switch, /still grows/);
   await onKafka('stop');
-  await expect(0, blocks[2]);
+  await expect(0, blocks.verify);
   const consumed = {};
   for (const [group, protocol] of Object.entries(GROUPS)) {
     consumed[group] = await onKafka(`join orders ${group} ${protocol} earliest 200`);
-    await expect(1, blocks[3], new RegExp(`"${group}" still has members`));
+    const waiting = start(`switch-${group}`, blocks.switch);
+    await eventually(() => assert.ok(waiting.timesLogged(`"${group}" still has members`), waiting.lastWords()));
+    await waiting.kill();
     await onKafka('leave');
   }
-  const killed = start('switch', `${blocks[3].trim()} --quiet-period 1h`);
-  await eventually(async () =>
-    assert.match((await targetTopic(target, 'orders')).properties['varve.migration'], /^switch/),
-  );
+  const killed = start('switch', blocks.switch.replace('orders', NAMES));
+  const ownerOf = async (name) => (await targetTopic(target, name)).properties['varve.migration'];
+  while ((await ownerOf('orders')) === 'copying') assert.ok(killed.isRunning, killed.lastWords());
   await killed.kill();
+  for (const name of Object.keys(TOPICS)) assert.ok(await ownerOf(name), `${name} is still closed`);
   say('a switch was killed');
-  await expect(0, blocks[3].replace('orders', NAMES), /orders: switched, and open for writes/);
+  await expect(0, blocks.switch.replace('orders', NAMES), /orders: switched, and open for writes/);
   return consumed;
 }
 
@@ -280,14 +326,14 @@ async function goBack({ blocks, folder, installed, provide, shell, start, expect
   provide('connect-standalone.sh', `${java} org.apache.kafka.connect.cli.ConnectStandalone`);
   provide('kafka-get-offsets.sh', `${java} org.apache.kafka.tools.GetOffsetShell`);
   writeFileSync(join(folder, 'kafka.properties'), login('writer'));
-  writeFileSync(join(folder, 'worker.sh'), blocks[4]);
+  writeFileSync(join(folder, 'worker.sh'), blocks.worker);
   start('connect', 'bash worker.sh');
   await eventually(() => shell('curl -fsS http://127.0.0.1:8083/health'));
-  shell(blocks[5]);
+  shell(blocks.connector);
   const all = await onVarve('read orders read_committed');
   await eventually(async () => assert.equal((await onKafka('read orders read_committed')).length, all.length));
   assert.deepEqual(await onKafka('read orders read_committed'), all);
-  await expect(1, blocks[2], /^orders: NOT equal\n( {2}group .*\n)+$/);
+  await expect(1, blocks.verify, /^orders: NOT equal\n( {2}group .*\n)+$/);
   say('the way back has brought the newer records to Kafka, at the same offsets');
 }
 
@@ -295,16 +341,25 @@ export async function migrate(given) {
   const context = await setUp(given);
   const { blocks, brokers, expect, target, topics } = context;
   try {
+    await moveStreams(context);
+    await removeEachRight(context);
     await fill(context);
-    await expect(0, blocks[0], /retention.ms=-1/, /User:reader may/);
+    assert.doesNotMatch(await expect(0, blocks.plan, /retention.ms=-1/, /User:reader may/), /orders: /);
     const copy = await copyThroughFaults(context);
     await compare(context, await switchOver(context));
     assert.ok(await copy.endsWithin(60_000), 'the copy ends when no topic is left');
     await expect(1, `varve migrate copy unclean ${FROM}`, /other records at offset 19/);
+    await expect(1, blocks.rehearse.replace('orders', 'unclean'), /changed since it was verified/, /offset 10 differs/);
+    await expect(1, blocks.switch.replace('orders', 'unclean'), /lost records that were copied/);
     await forge(context);
     await goBack(context);
     for (const broker of brokers) await broker.kill();
-    await expect(0, blocks[6], /unclean: switched.*\n.*copied up to offset 20, last record at/);
+    await expect(
+      0,
+      blocks.force,
+      /unclean: switched.*\n.*copied up to offset 20, last record at/,
+      /unclean: the copy had stopped.*unclean election/,
+    );
   } finally {
     target.close();
     await topics.client.close();

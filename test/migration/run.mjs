@@ -2,6 +2,7 @@
 // It installs the broker on first use, needs root for a network namespace, and exits with 3 if it cannot run.
 //
 //   node test/migration/run.mjs kafka|rabbitmq
+//   KAFKA_VERSION=2.8.2 node test/migration/run.mjs kafka
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
