@@ -24,6 +24,8 @@ const HEARTBEAT_MS = 2000;
 const DISCOVERY_MS = 500;
 /** Longer than an election. After this, clients are let in without the cluster, and without their sessions. */
 const OUTAGE_MS = 5000;
+/** The same for a new server, whose cluster may be starting too. Socket.IO ends a connection that is not let in within 45 s. */
+const START_MS = 15_000;
 const DEFAULT_TIMEOUT_MS = 5000;
 
 interface Events {
@@ -78,7 +80,8 @@ export class ServerLink extends EventEmitter<Events> {
       if (isOwn) this.outage.noteProgress();
       if (readsOwn || !isOwn) this.#receive(message);
     });
-    this.ready = this.outage.unlessStalled(this.#heartbeat());
+    const start = new StallWatch(START_MS);
+    this.ready = start.unlessStalled(start.track(this.#heartbeat()));
     this.discovered = this.ready.then(() => sleep(DISCOVERY_MS));
     this.#ticker = setInterval(() => this.#tick(), TICK_MS).unref();
   }
