@@ -95,9 +95,9 @@ Example:
     .option('--all', 'every offline partition of the cluster')
     .option('--dry-run', 'show what would be lost and change nothing (the default without --allow)')
     .option(
-      '--allow <longest-log|no-loss>',
-      'elect the replica with the longest log; records it lacks are lost. With no-loss, only where it provably lacks none',
-      argument((text) => parseChoice(text, ['longest-log', 'no-loss'])),
+      '--allow <longest-log|no-loss|one-copy>',
+      'elect the replica with the longest log; records it lacks are lost. With no-loss, only where it provably lacks none. With one-copy, a recovery that has begun serves without waiting for a second copy',
+      argument((text) => parseChoice(text, ['longest-log', 'no-loss', 'one-copy'])),
     )
     .option('--without <ids>', 'nodes that are stopped for good; records that only they had are lost too', nodeIds)
     .addHelpText(
@@ -252,7 +252,7 @@ async function verifyObjects(flags: BrokerFlags & { readonly topic?: string }): 
 }
 
 interface RecoverFlags extends BrokerFlags {
-  readonly allow?: 'longest-log' | 'no-loss';
+  readonly allow?: 'longest-log' | 'no-loss' | 'one-copy';
   readonly without?: number[];
   readonly topic?: string;
   readonly all?: boolean;

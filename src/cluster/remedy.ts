@@ -7,4 +7,6 @@ export type RemedyRequest =
   /** Corrects stored times that lie in the future. `now` is the caller's time. Answered with how many milliseconds they were ahead. */
   | readonly ['accept-clock', now: number]
   /** Continues a partition from this node's replica: see moves/survivor-recovery.ts. Answered with an `UncleanRecovery`. */
-  | readonly ['take-over', topic: string, partition: number, lost: readonly number[], mayLose: boolean];
+  | readonly ['take-over', topic: string, partition: number, lost: readonly number[], mayLose: boolean]
+  /** Ends the wait of this node's recovery for a second copy. Answered in the same way. */
+  | readonly ['one-copy', topic: string, partition: number];

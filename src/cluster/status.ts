@@ -171,6 +171,8 @@ export interface PartitionStatus {
   readonly forgetful: boolean;
   /** Set in the description of a partition if this log is from before its recovery from a survivor. */
   readonly isSuperseded?: true;
+  /** Set in the description of a partition while it is being recovered from the replica of `survivor`. `obstacle` is empty unless that waits. */
+  readonly recovering?: { readonly survivor: number; readonly obstacle: string; readonly mayLose: boolean };
   /** The unclean recovery by which this replica leads, or has led since its process started; null if there was none. */
   readonly uncleanRecovery: UncleanRecovery | null;
   /** On the leader: the replicas that a write under acks=all needs, if that is more than one. Earlier releases do not report it. */
@@ -209,6 +211,8 @@ export interface UncleanRecovery {
   readonly isAlone: boolean;
   /** Set if the replica that continued provably had every committed record. */
   readonly isLossless?: true;
+  /** Set if the new replicas are still copying. The partition serves once they have finished, which needs no further command. */
+  readonly isCopying?: true;
 }
 
 /** The memory that stored state takes on one node, as estimated by the components that hold it. */

@@ -17,13 +17,13 @@ import { type AccessSnapshot, AccessState } from '../access/access-state.js';
 import { invariant, VarveError } from '../errors.js';
 import { impliedSettings, withImpliedChanges } from '../kafka-properties.js';
 import type { StateMachine } from '../machine/state-machine.js';
-import { type Fence, Fences } from './fences.js';
+import { type ConfirmCommand, type Fence, type FenceCommand, Fences, type RecoveryPlan } from './fences.js';
 import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
 import { shardCounts } from './internal-topics.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
 import { type Quota, type QuotaChange, Quotas } from './quotas.js';
-import { type MoveCommand, Moves, type MovesSnapshot } from './moves.js';
+import { type MoveCommand, Moves, type MovesSnapshot, type Place } from './moves.js';
 
 /** The number of producer ids in a block, which one node reserves and gives out. */
 export const PRODUCER_ID_BLOCK = 1000;
@@ -157,8 +157,8 @@ export type ControllerCommand =
   | { readonly type: 'protect-machine'; readonly topicId: string }
   /** Sets the name under which a tiered topic's objects are stored (`tierOwner`), unless the topic has one. */
   | { readonly type: 'begin-tier'; readonly topicId: string; readonly owner: string }
-  /** Bars a partition's present logs from leading, before one of them takes over at `epoch`. */
-  | ({ readonly type: 'fence-partition'; readonly previous: number } & Fence)
+  | FenceCommand
+  | ConfirmCommand
   /** A partition's leader reports a newly committed membership. */
   | ({ readonly type: 'place-replicas'; readonly topicId: string; readonly partition: number } & Placement)
   /** Creates a topic. The caller chooses its id, so a retry is idempotent. With `replicas` 0 it gets three, or as many as there are nodes. */
@@ -262,6 +262,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'alter-topics': SAFE_RECOVERY_LEVEL,
   'delay-move': STORED_MOVES_LEVEL,
   'fence-partition': STORED_MOVES_LEVEL,
+  'confirm-recovery': SAFE_RECOVERY_LEVEL,
   'record-store': SAFE_DELETION_LEVEL,
   'claim-store': SAFE_DELETION_LEVEL,
   'start-healing': SAFE_DELETION_LEVEL,
@@ -301,6 +302,7 @@ export function alterationsOf({
 export function levelOf(command: ControllerCommand): number {
   const settings = 'settings' in command ? command.settings : {};
   const level = LEVELS[command.type] ?? 2;
+  if ('recovery' in command) return SAFE_RECOVERY_LEVEL;
   if (settings['machine'] === TABLE_MACHINE) return STORED_MOVES_LEVEL;
   if ('details' in command || 'ifProperties' in command) return Math.max(level, STORED_MOVES_LEVEL);
   if (LEVEL_6_SETTINGS.some((name) => (settings[name] ?? null) !== null)) return BOUNDED_STATE_LEVEL;
@@ -630,9 +632,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'end-share':
         return this.#moves.apply(command);
       case 'fence-partition':
-        return this.isDeleted(command.topicId)
-          ? unknownTopic(command.topicId)
-          : this.#fences.raise(command, command.previous);
+        return this.#fence(command);
+      case 'confirm-recovery':
+        return this.#confirmRecovery(command);
       case 'place-replicas':
         return this.#placed(command);
       case 'create-topic':
@@ -712,6 +714,39 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const kept = claims.filter((each, i) => i >= claims.length - RECENT_CLAIMS || stored.includes(each));
     this.#storeClaims.set(node, kept);
     return null;
+  }
+
+  #fence(command: FenceCommand): ControllerAnswer {
+    if (this.isDeleted(command.topicId)) return unknownTopic(command.topicId);
+    const refusal = this.#fences.raise(command);
+    if (refusal === null && command.recovery !== undefined) this.#stateRecovery(command, command.recovery);
+    return refusal;
+  }
+
+  #confirmRecovery(command: ConfirmCommand): ControllerAnswer {
+    const { topicId, partition, offset, voters } = command;
+    const attempt = this.#fences.of(command)?.attempt;
+    const refusal = this.#fences.confirm(command);
+    if (refusal !== null) return refusal;
+    this.#stateRecovery(command, { ...attempt!, receivers: [...voters, ...attempt!.receivers] });
+    const replicas = voters.map(({ id, directory }) => [id, directory] as const);
+    const term = this.#fences.epochOf(command);
+    return this.#placed({ type: 'place-replicas', topicId, partition, term, offset, replicas });
+  }
+
+  /**
+   * Lists a recovery among the moves, which accounts for its room, and later adds the replicas that it could not. Lost nodes hold
+   * the places for which there is no receiver yet. The internal logs regain their voters by growth instead.
+   */
+  #stateRecovery({ topicId, partition }: Place, { survivor, receivers, former, replicas, bytes }: RecoveryPlan): void {
+    if (!this.#names.has(topicId)) return;
+    const earlier = this.#moves.requestOf({ topicId, partition })?.to ?? [];
+    const to = [...new Set([...[survivor, ...receivers, ...former].map(({ id }) => id), ...earlier])].slice(
+      0,
+      replicas,
+    );
+    const details = { reason: 'recovery', receivers: to.slice(1), bytes } as const;
+    this.#moves.apply({ type: 'reassign', topicId, partition, from: former.map(({ id }) => id), to, details });
   }
 
   #placed(command: ControllerCommand & { type: 'place-replicas' }): null {

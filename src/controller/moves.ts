@@ -118,6 +118,12 @@ export class Moves {
     return this.#requests.get(partitionKey(place));
   }
 
+  /** The number of replicas that a recovery has yet to bring the partition to; 0 if it has no such move. */
+  recoveringReplicasOf(place: Place): number {
+    const request = this.#requests.size === 0 ? undefined : this.requestOf(place);
+    return request?.reason === 'recovery' ? request.to.length : 0;
+  }
+
   healingOf(place: Place): Move | undefined {
     return this.#healing.get(partitionKey(place));
   }

@@ -9,10 +9,13 @@ type Snapshot = Required<ControllerSnapshot>;
 /** Every partition starts anew on `self` alone, and regains its replication factor as nodes join. */
 export function reduceToOneNode(snapshot: Snapshot, self: Member, identity: string): Snapshot {
   const placements = new Placements(snapshot.placements);
+  const moves = new Moves(snapshot);
   const topics = snapshot.topics.map((topic): TopicRecord => {
     const counts = topic.partitions.map((initialVoters, partition) => {
       const replicas = placements.of(topic.topicId, partition)?.replicas ?? initialVoters;
-      return new Set(replicas.map(([id]) => id)).size;
+      return (
+        moves.recoveringReplicasOf({ topicId: topic.topicId, partition }) || new Set(replicas.map(([id]) => id)).size
+      );
     });
     const targetReplicas = Math.max(...counts);
     return {

@@ -30,6 +30,8 @@ export class Configurations {
    * node with that configuration, and then no other could be elected (dissertation §4.2.2).
    */
   mayCampaign(member: Member): boolean {
+    // Nobody is elected under a provisional configuration: its voter is given its term.
+    if (this.current.isProvisional) return false;
     return this.#entries.some(({ configuration }) => isVoter(configuration, member));
   }
 

@@ -31,9 +31,10 @@ export function membersOf({ voters, outgoing, learners }: Configuration): Member
   return members;
 }
 
+/** Whether the member commits by itself. */
 export function isSoleVoter(configuration: Configuration, member: Member): boolean {
   const { voters } = configuration;
-  return voters.length === 1 && includes(voters, member) && !isJoint(configuration);
+  return voters.length === 1 && includes(voters, member) && !isJoint(configuration) && !configuration.isProvisional;
 }
 
 export function sameMembers(a: readonly Member[], b: readonly Member[]): boolean {

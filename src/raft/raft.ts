@@ -134,7 +134,7 @@ export class Raft {
       isAbstaining: this.isAbstaining,
     });
     this.#abstention.markIfEpochUnknown();
-    this.#roles.start();
+    this.#roles.start(options.provisionalTerm);
   }
 
   get role(): Role {

@@ -182,6 +182,7 @@ export class Replication {
   committed(own: { readonly counted: number; readonly durable: number }): number {
     const { log, term, configurations } = this.#host;
     const highWatermark = this.#host.highWatermark();
+    if (configurations.current.isProvisional) return highWatermark;
     let end = this.#reached((voter) => (voter === 'self' ? own.counted : voter.counted));
     // Durable offsets matter only while a configuration is uncommitted, which is seldom.
     if (this.#options.countBy === 'written' && configurations.firstFrom(highWatermark) !== undefined) {

@@ -98,9 +98,12 @@ export class Roles {
     return this.#host.follower.steady(parts, this.#leader, this.#timer);
   }
 
-  /** Called at start-up, when a sole voter becomes leader at once. */
-  start(): void {
+  /** Called at start-up, when a sole voter becomes leader at once. @see RaftOptions.provisionalTerm */
+  start(provisionalTerm: number | undefined): void {
+    const { self, configurations, outbox } = this.#host;
+    const { current } = configurations;
     if (this.#isAlone) this.#leadAlone();
+    else if (current.isProvisional && isVoter(current, self) && outbox.term + 1 === provisionalTerm) this.#campaign();
   }
 
   hastenFirstElection(): void {
@@ -201,8 +204,8 @@ export class Roles {
   }
 
   #resign(): void {
-    const { outbox } = this.#host;
-    if (this.#isAlone) return;
+    const { outbox, configurations } = this.#host;
+    if (this.#isAlone || configurations.current.isProvisional) return;
     if (this.#leadership !== undefined) this.#leadership.resign();
     else if (this.#candidacy !== undefined) this.becomeFollower(outbox.term);
   }

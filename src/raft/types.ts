@@ -31,6 +31,8 @@ export interface Configuration {
   readonly voters: readonly Member[];
   readonly outgoing: readonly Member[];
   readonly learners: readonly Member[];
+  /** Set while the one voter only copies its log to the learners, in a recovery. Nothing is committed meanwhile. */
+  readonly isProvisional?: true;
 }
 
 /** A configuration and its position in the log. Its control batch takes one offset. */
@@ -375,6 +377,8 @@ export interface RaftOptions {
   readonly allowsUnclean?: (() => boolean) | undefined;
   /** Whether a sole voter may elect itself now; default: yes. It is asked again at later ticks. */
   readonly mayLeadAlone?: (() => boolean) | undefined;
+  /** The one term that this node may lead under a provisional configuration. Default: none. */
+  readonly provisionalTerm?: number | undefined;
   /** Heartbeats are sent every this many ticks. */
   readonly heartbeatTicks: number;
   /** Elections start after a random number of ticks in [electionTicks, 2 × electionTicks). */

@@ -1,6 +1,6 @@
 /** Bugs planted in the guards of a founding and of a takeover. The table has the form of store-mutants.mjs. */
 const takeover = { files: ['test/cluster/replica/takeover.test.ts'] };
-const PEERS = 'src/cluster/node/peers.ts';
+const GUARD = 'src/cluster/control/history-guard.ts';
 
 export const outageMutants = [
   {
@@ -14,14 +14,14 @@ export const outageMutants = [
     name: 'takeover-by-abstainer',
     says: 'one of two replicas continues without consent, although it has lost data',
     file: 'src/cluster/replica/takeover.ts',
-    changes: [['if (isAbstaining || ', 'if ((isAbstaining && fence < 0) || ']],
+    changes: [['isAbstaining && history.end === log.end', 'isAbstaining && history.end < 0']],
     killer: takeover,
   },
   {
     name: 'takeover-by-both',
     says: 'each of two replicas continues alone',
-    file: 'src/cluster/moves/survivor-recovery.ts',
-    changes: [['if (hasController && ', 'if (!isLossless && ']],
+    file: 'src/cluster/replica/takeover.ts',
+    changes: [['fence.epoch > 0 && lastEpoch', 'fence.epoch < 0 && lastEpoch']],
     killer: takeover,
   },
   {
@@ -34,15 +34,15 @@ export const outageMutants = [
   {
     name: 'takeover-fence-ignored',
     says: 'replicas elect a log from before the fence',
-    file: PEERS,
+    file: GUARD,
     changes: [['if (fence > 0 && ', 'if (fence < 0 && ']],
     killer: takeover,
   },
   {
     name: 'takeover-fence-not-awaited',
     says: 'returning replicas elect before they have heard the controller',
-    file: PEERS,
-    changes: [['if (controller.wasCurrent || ', 'if (fence >= 0 || ']],
+    file: GUARD,
+    changes: [['if (controller.wasCurrent || ', 'if (replica.term >= 0 || ']],
     killer: takeover,
   },
 ];

@@ -115,7 +115,9 @@ export const EVENTS = {
   'token-keys-renewed':
     "The token `issuer`'s public `keys` were fetched for the first time, after a failure, or have changed",
   'token-keys-unavailable': "The token issuer's keys could not be fetched. Those that the node has stay in use",
-  'survivor-continued': 'A replica has become the only voter of a partition whose majority is `lost`',
+  'survivor-continued':
+    'A recovery continues a partition whose majority is `lost` from this replica, and copies it to the `receivers`',
+  'recovery-confirmed': 'The new `voters` of a recovered partition have their copies',
   'topic-not-opened': "A topic's settings are invalid. Fix them with `varve topic alter`",
   'topics-delayed': 'Opening or removing replicas failed, and will be retried',
   'disk-rolled-back':

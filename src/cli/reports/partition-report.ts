@@ -55,7 +55,10 @@ export function renderRecoveries(results: readonly RecoveryResult[]): string {
   const lines = results.map((result) => {
     const name = `${result.topic}-${result.partition}`;
     if (result.outcome === 'failed') return `${name}: cannot be recovered: ${result.reason}`;
-    const [leads, are] = result.outcome === 'planned' ? ['would lead', 'would be'] : ['leads', 'are'];
+    const [leads, are] =
+      result.outcome === 'planned'
+        ? ['would lead', 'would be']
+        : [result.isCopying ? 'leads once it has been copied' : 'leads', 'are'];
     if (result.isLossless) return `${name}: node ${result.leader} ${leads}, with every committed record`;
     return `${name}: node ${result.leader} ${leads}; any acknowledged records from offset ${result.lostFrom} on ${are} lost`;
   });

@@ -98,8 +98,11 @@ export interface ReplaceOptions extends ManyMovesOptions {
 
 /** Options of `Admin.recoverUnclean`. */
 export interface RecoverOptions {
-  /** Confirms that the replica with the longest log may lead. With 'no-loss', only if it provably has every committed record. */
-  readonly allow: 'longest-log' | 'no-loss';
+  /**
+   * Confirms that the replica with the longest log may lead. With 'no-loss', only if it provably has every committed record. 'one-copy'
+   * lets a recovery that has begun serve before a second node has a copy.
+   */
+  readonly allow: 'longest-log' | 'no-loss' | 'one-copy';
   /** Ids of nodes that will not return. Records that only they had are lost too. Default: none. */
   readonly without?: readonly number[];
 }
@@ -585,6 +588,9 @@ export class Admin {
 }
 
 function checkAllow(allow: unknown): void {
-  if (allow === 'longest-log' || allow === 'no-loss') return;
-  throw new VarveError('INVALID_ARGUMENT', `invalid allow ${String(allow)}: expected 'longest-log' or 'no-loss'`);
+  if (allow === 'longest-log' || allow === 'no-loss' || allow === 'one-copy') return;
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid allow ${String(allow)}: expected 'longest-log', 'no-loss' or 'one-copy'`,
+  );
 }

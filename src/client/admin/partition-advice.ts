@@ -7,6 +7,7 @@ import type { PartitionDescription, ReplicaDescription } from './partition-descr
 /** Returns one sentence per problem. */
 export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): string[] {
   const { replicas, leader } = partition;
+  if (partition.recovering !== undefined) return [recoveryAdvice(partition, partition.recovering)];
   const advice = leader === 0 ? [whyOffline(partition)] : [];
   const isLost = whyLost(partition) !== undefined;
   for (const { node, state, role, problem } of replicas) {
@@ -44,6 +45,16 @@ export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): stri
   return advice;
 }
 
+function recoveryAdvice(
+  { leader }: Pick<PartitionDescription, 'leader'>,
+  { survivor, obstacle }: NonNullable<PartitionDescription['recovering']>,
+): string {
+  const effect = leader === 0 ? 'OFFLINE' : 'writes under acks=all wait';
+  if (obstacle !== '')
+    return `${effect}: the recovery from node ${survivor} waits, because ${obstacle}. See "varve doctor"`;
+  return `${effect}: a recovery is copying the log of node ${survivor}, and ends by itself once enough nodes have it`;
+}
+
 /** @param expected the replica count that the leader expects: see Expectation in cluster/control/replica-growth.ts */
 export function growthAdvice(
   { topic, replicas }: Pick<PartitionDescription, 'topic' | 'replicas'>,
@@ -68,9 +79,32 @@ export function rackRisk(rack: string): string {
 
 /** The voters whose logs are at hand. */
 export function survivorsOf(replicas: readonly ReplicaDescription[]): ReplicaDescription[] {
-  return replicas.filter(
-    ({ role, state }) => role !== 'learner' && ['following', 'forgetful', 'damaged'].includes(state),
+  return replicas.filter((replica) => replica.role !== 'learner' && isAtHand(replica));
+}
+
+function isAtHand({ state }: ReplicaDescription): boolean {
+  return state === 'following' || state === 'forgetful' || state === 'damaged';
+}
+
+type Copies = Pick<PartitionDescription, 'replicas' | 'otherCopies' | 'recovering'>;
+
+/**
+ * The log that a recovery continues from: one that provably has every committed record, or else the longest at hand. That may be a
+ * learner's, or that of a node that has left. The survivor checks the proof again: see cluster/replica/takeover.ts.
+ */
+export function sourceOf({
+  replicas,
+  otherCopies = [],
+  recovering,
+}: Copies): { readonly replica: ReplicaDescription; readonly isLossless: boolean } | undefined {
+  const learners = [...replicas, ...otherCopies].filter(({ role, logEnd }) => role === 'learner' && logEnd > 0);
+  const isRecovering = ({ node }: ReplicaDescription): number => Number(node === recovering?.survivor);
+  const logs = [...survivorsOf(replicas), ...learners.filter(isAtHand)].sort(
+    (a, b) => isRecovering(b) - isRecovering(a),
   );
+  const complete = recovering?.mayLose ? undefined : logs.find((log) => holdsEverything(log, replicas));
+  const replica = complete ?? logs.find((log) => !logs.some((other) => isLonger(other, log)));
+  return replica && { replica, isLossless: complete !== undefined };
 }
 
 /** The voters that have lost their data directories, or are down and given up by the operator. */
@@ -90,9 +124,7 @@ export function needsTakeover(replicas: readonly ReplicaDescription[], without: 
   );
 }
 
-/** Whether a takeover keeps every committed record. The survivor checks that again: see cluster/replica/takeover.ts. */
-export function isLossless(replicas: readonly ReplicaDescription[]): boolean {
-  const survivor = longestLog(replicas);
+function holdsEverything(survivor: ReplicaDescription, replicas: readonly ReplicaDescription[]): boolean {
   if (survivor.state !== 'following' || survivor.lastEpoch < 0 || survivor.isSuperseded) return false;
   return votingSetsOf(replicas).every((voters) => voters.length <= 2 && voters.includes(survivor));
 }
@@ -105,18 +137,20 @@ function votingSetsOf(replicas: readonly ReplicaDescription[]): ReplicaDescripti
 
 /** Explains why no election can succeed, and what to do; otherwise undefined. */
 export function whyLost(
-  description: Pick<PartitionDescription, 'topic' | 'partition' | 'leader' | 'replicas'>,
+  description: Pick<PartitionDescription, 'topic' | 'partition' | 'leader'> & Copies,
 ): string | undefined {
   const { topic, partition, leader, replicas } = description;
+  if (leader === 0 && description.recovering) return recoveryAdvice(description, description.recovering);
   if (leader !== 0 || !needsTakeover(replicas)) return undefined;
   const lost = lostOf(replicas, []);
   const cause = `${nodes(lost)} restarted with a different data directory, and the other replicas are not a majority`;
   const restore = `${cause}: only the old directories can restore all of the partition. Stop the nodes and put them back`;
-  if (survivorsOf(replicas).length === 0) return `${restore}, or start its other nodes`;
-  const { node, logEnd, isSuperseded } = longestLog(replicas);
+  const source = sourceOf(description);
+  if (source === undefined) return `${restore}, or start its other nodes`;
+  const { node, logEnd, isSuperseded } = source.replica;
   const recover = (allow: string): string =>
     `"varve partition recover ${topic}-${partition} --allow ${allow}" continues with the log of node ${node}`;
-  if (isLossless(replicas))
+  if (source.isLossless)
     return `${cause}. ${recover('no-loss')}, which has every committed record. Self-healing does that by itself`;
   if (topic === CONTROLLER_LOG.name) return `${restore}; if they are gone, see "varve cluster recover --help"`;
   const lastResort = `${recover('longest-log')}: ${describeLoss({ lostFrom: logEnd })}`;

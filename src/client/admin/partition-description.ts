@@ -72,6 +72,10 @@ export interface PartitionDescription {
   readonly logEnd: number;
   /** The partition's replicas, sorted by node id. */
   readonly replicas: readonly ReplicaDescription[];
+  /** Without a leader: the other nodes that still have records of the partition, which a recovery can use. Their role is 'learner'. */
+  readonly otherCopies?: readonly ReplicaDescription[];
+  /** Set while the partition is being recovered from one replica. */
+  readonly recovering?: NonNullable<PartitionStatus['recovering']>;
   /** The unclean recovery that elected the current leader; null if there was none. */
   readonly uncleanRecovery: UncleanRecovery | null;
   /** The rack that holds a majority of the voters, if any. Also reported in `advice` if there are enough racks. */
@@ -161,6 +165,8 @@ function combine(topic: string, partition: number, answers: ReadonlyMap<number, 
         ...stateOf(directory, answers.get(id), leader),
       };
     });
+  const otherCopies = leader === undefined ? otherCopiesOf(answers, replicas) : [];
+  const recovering = leader === undefined ? recoveringOf(answers) : leader.recovering;
   const description = {
     topic,
     partition,
@@ -170,6 +176,8 @@ function combine(topic: string, partition: number, answers: ReadonlyMap<number, 
     highWatermark: Math.max(...statuses.map(({ highWatermark }) => highWatermark)),
     logEnd: leader?.logEnd ?? -1,
     replicas,
+    ...(otherCopies.length > 0 && { otherCopies }),
+    ...(recovering && { recovering }),
     uncleanRecovery: leader?.uncleanRecovery?.epoch === leader?.term ? (leader?.uncleanRecovery ?? null) : null,
   };
   const ofLeader = answers.get(description.leader);
@@ -179,6 +187,27 @@ function combine(topic: string, partition: number, answers: ReadonlyMap<number, 
   if (criticalRack === '') return { ...description, advice };
   if (isAvoidable) advice.push(`${rackRisk(criticalRack)}: run "varve cluster balance"`);
   return { ...description, criticalRack, advice };
+}
+
+function otherCopiesOf(
+  answers: ReadonlyMap<number, Answer>,
+  replicas: readonly ReplicaDescription[],
+): ReplicaDescription[] {
+  return [...answers].flatMap(([node, answer]) => {
+    if (answer instanceof VarveError || !answer.status?.logEnd) return [];
+    const { directory } = answer;
+    if (replicas.some((replica) => replica.directory === directory)) return [];
+    return { node, directory, role: 'learner' as const, ...stateOf(directory, answer, undefined) };
+  });
+}
+
+/** The survivor's own account of its recovery, or else another node's. */
+function recoveringOf(answers: ReadonlyMap<number, Answer>): PartitionStatus['recovering'] {
+  const accounts = [...answers].flatMap(([node, answer]) => {
+    const recovering = answer instanceof VarveError ? undefined : answer.status?.recovering;
+    return recovering === undefined ? [] : { recovering, isOwn: recovering.survivor === node };
+  });
+  return (accounts.find(({ isOwn }) => isOwn) ?? accounts[0])?.recovering;
 }
 
 function whyUnknown(topic: string, partition: number, answers: ReadonlyMap<number, Answer>): VarveError {

@@ -8,16 +8,7 @@ import type { UncleanRecovery } from '../../cluster/status.js';
 import { VarveError } from '../../errors.js';
 import { type AllowUncleanRecoveryHeader, FrameType } from '../../rpc/protocol.js';
 import type { TopicPartition } from '../options.js';
-import {
-  isLossless,
-  longestLog,
-  lostOf,
-  majorityOf,
-  needsTakeover,
-  nodes,
-  survivorsOf,
-  whyLost,
-} from './partition-advice.js';
+import { longestLog, lostOf, majorityOf, needsTakeover, nodes, sourceOf, whyLost } from './partition-advice.js';
 import { askRemedy } from './remedies.js';
 import { CONTROLLER_TOPIC } from '../../topic-name.js';
 import {
@@ -46,13 +37,15 @@ export type RecoveryResult = TopicPartition &
         readonly lostFrom: number;
         /** Set if the new leader provably has every committed record. */
         readonly isLossless?: true;
+        /** Set if the partition serves only once its new replicas have finished copying. */
+        readonly isCopying?: true;
       }
     | { readonly outcome: 'failed'; readonly reason: string }
   );
 
 /** What an operator accepts. */
 interface Consent {
-  readonly allow: 'longest-log' | 'no-loss';
+  readonly allow: 'longest-log' | 'no-loss' | 'one-copy';
   /** Nodes not to wait for; records that only they have are lost. */
   readonly without: readonly number[];
   readonly timeoutMs: number;
@@ -87,17 +80,33 @@ export async function recoverPartitions(
   );
   const recover = async ({ topic, partition }: TopicPartition): Promise<RecoveryResult | undefined> => {
     const description = await describePartition(cluster, topic, partition);
-    const isTakeover = needsTakeover(description.replicas, consent.without);
-    if (description.leader !== 0 || (!isTakeover && canElect(description))) return undefined;
-    const proof = isTakeover && isLossless(description.replicas) && ({ isLossless: true } as const);
+    const isTakeover = isFromSurvivor(description, consent.without);
+    const isOffline = description.leader === 0 && (isTakeover || !canElect(description));
+    if (!isOffline && !(consent.allow === 'one-copy' && description.recovering)) return undefined;
     const reason = whyNot(description, consent);
     if (reason !== undefined) return { topic, partition, outcome: 'failed', reason };
     if (dryRun) {
-      const { node, logEnd } = longestLog(description.replicas);
-      return { topic, partition, outcome: 'planned', leader: node, lostFrom: logEnd, ...proof };
+      const source = isTakeover ? sourceOf(description) : undefined;
+      const { node, logEnd } = source?.replica ?? longestLog(description.replicas);
+      return {
+        topic,
+        partition,
+        outcome: 'planned',
+        leader: node,
+        lostFrom: logEnd,
+        ...(source?.isLossless && { isLossless: true }),
+      };
     }
-    const { leader, lostFrom } = await recoverUnclean(cluster, topic, partition, consent);
-    return { topic, partition, outcome: 'recovered', leader, lostFrom, ...proof };
+    const { leader, lostFrom, isLossless, isCopying } = await recoverUnclean(cluster, topic, partition, consent);
+    return {
+      topic,
+      partition,
+      outcome: 'recovered',
+      leader,
+      lostFrom,
+      ...(isLossless && { isLossless }),
+      ...(isCopying && { isCopying }),
+    };
   };
   const orFailure = (each: TopicPartition): Promise<RecoveryResult | undefined> =>
     recover(each).catch((error: unknown) => {
@@ -130,9 +139,11 @@ export async function recoverUnclean(
   let description = await describePartition(cluster, topic, partition);
   const refusal = whyNot(description, consent);
   if (refusal !== undefined) throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${refusal}`);
-  const takeover = needsTakeover(description.replicas, without) && (await takeOver(cluster, description, without));
+  const takeover = isFromSurvivor(description, without) && (await takeOver(cluster, description, consent));
   while (description.leader === 0) {
     if (cluster.environment.monotonic() > deadline) {
+      const { recovering } = description;
+      if (takeover && recovering?.obstacle === '') return { ...takeover, leader: recovering.survivor, isCopying: true };
       throw new VarveError(
         'TIMEOUT',
         `${topic}-${partition}: no leader within ${timeoutMs} ms: ${description.advice.join('; ')}`,
@@ -157,28 +168,45 @@ export async function recoverUnclean(
   );
 }
 
+/** Whether the partition continues from one replica, because no election can succeed. */
+function isFromSurvivor({ replicas, recovering }: PartitionDescription, without: readonly number[]): boolean {
+  return recovering !== undefined || needsTakeover(replicas, without);
+}
+
 async function takeOver(
   cluster: NodesOfCluster,
-  { topic, partition, replicas }: PartitionDescription,
-  without: readonly number[],
+  description: PartitionDescription,
+  { allow, without }: Consent,
 ): Promise<UncleanRecovery> {
-  const lost = lostOf(replicas, without).map(({ node }) => node);
-  const request = ['take-over', topic, partition, lost, !isLossless(replicas)] as const;
-  return (await askRemedy(cluster, longestLog(replicas).node, request)) as UncleanRecovery;
+  const { topic, partition, replicas, recovering } = description;
+  if (allow === 'one-copy')
+    return (await askRemedy(cluster, recovering!.survivor, ['one-copy', topic, partition])) as UncleanRecovery;
+  const { replica, isLossless } = sourceOf(description)!;
+  const lost = [...new Set([...lostOf(replicas, without).map(({ node }) => node), ...without])];
+  return (await askRemedy(cluster, replica.node, [
+    'take-over',
+    topic,
+    partition,
+    lost,
+    !isLossless,
+  ])) as UncleanRecovery;
 }
 
 function whyNot(description: PartitionDescription, { allow, without }: Consent): string | undefined {
-  const { leader, replicas } = description;
+  const { leader, replicas, recovering } = description;
+  if (allow === 'one-copy')
+    return recovering ? undefined : 'no recovery waits for a copy: begin one with --allow no-loss or longest-log';
   if (leader !== 0) return `node ${leader} is the leader: there is nothing to recover`;
-  const isTakeover = needsTakeover(replicas, without);
-  if (isTakeover && isLossless(replicas)) return undefined;
-  if (isTakeover && (survivorsOf(replicas).length === 0 || description.topic === CONTROLLER_TOPIC))
+  const isTakeover = isFromSurvivor(description, without);
+  const source = sourceOf(description);
+  if (isTakeover && source?.isLossless) return undefined;
+  if (isTakeover && (source === undefined || description.topic === CONTROLLER_TOPIC))
     return whyLost(description) ?? 'too few replicas are left: start the others, or see "varve cluster recover --help"';
   const voters = votersOf(replicas);
   const away = awayOf({ replicas }, without);
   if (away.length > 0) {
     const ids = away.map(({ node }) => node).join(',');
-    if (survivorsOf(replicas).length > 0 && isLossless(replicas))
+    if (source?.isLossless)
       return `start ${nodes(away)}. If it is stopped for good, "--without ${ids} --allow no-loss" continues with every committed record`;
     return `${nodes(away)} may have records that the other replicas lost: start ${nodes(away)}, or accept losing them (--without ${ids})`;
   }

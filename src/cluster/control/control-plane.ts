@@ -37,10 +37,12 @@ import type { PeerChannel, PeerLink } from '../wire/peer-link.js';
 import { sweepPositions } from './position-sweep.js';
 import { ProducerIds } from './producer-ids.js';
 import type { Replica } from '../replica/replica.js';
-import { isSuperseded } from '../replica/takeover.js';
 import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
 import { Mover } from '../moves/mover.js';
 import { ReplicaGrowth } from '../moves/replica-growth.js';
+import { Recoverer } from '../moves/recoverer.js';
+import { HistoryGuard } from './history-guard.js';
+import { ReplicaRelease } from './replica-release.js';
 import { staticTopicId } from './topic-id.js';
 
 export interface ControlPlaneParts {
@@ -73,6 +75,9 @@ export class ControlPlane {
   readonly addresses: NodeAddresses;
   readonly growth: ReplicaGrowth;
   readonly mover: Mover;
+  readonly recoverer: Recoverer;
+  readonly release: ReplicaRelease;
+  readonly history: HistoryGuard;
   /** The committed offsets of consumer groups. */
   readonly positions: RunningMachine<PositionState>;
   readonly positionsReplica: Replica;
@@ -109,6 +114,7 @@ export class ControlPlane {
       this.#duties.look();
       this.growth.look(topicId === undefined ? undefined : parts.partitions.ofTopic(topicId));
       this.mover.look();
+      this.recoverer.look();
     }, parts.hold.accepted);
     const configured = new ConfiguredTopics(parts.options);
     this.#cleanup = new CleanupAgreement(parts, configured);
@@ -126,6 +132,9 @@ export class ControlPlane {
       leaderOf: ({ topicId, partition }) => this.stateOf('', topicId, partition).leader,
     });
     this.growth = new ReplicaGrowth(this.mover);
+    this.recoverer = new Recoverer(this.mover.parts, this.mover.room);
+    this.release = new ReplicaRelease(this.mover.parts, (left) => this.isElsewhere(left));
+    this.history = new HistoryGuard(controller);
     this.#duties = new ControllerDuties({
       ...parts,
       controller,
@@ -138,7 +147,10 @@ export class ControlPlane {
       state,
       saveState: () => replica.log.saveHighWatermark(),
       known: this.#known,
-      isElsewhere: (left) => this.isElsewhere(left),
+      onPlacement: (each) => {
+        this.release.look(each);
+        this.recoverer.look();
+      },
       isAtLevel5: () => controller.isAtLevel5,
       isUpgraded: () => controller.nodesBelow(PARTITION_API_LEVEL).length === 0,
       onTopics: (topicIds) => {
@@ -164,6 +176,8 @@ export class ControlPlane {
     this.#duties.start();
     this.growth.rounds.start();
     this.mover.rounds.start();
+    this.recoverer.rounds.start();
+    this.release.rounds.start();
     this.#positionSweep = sweepPositions(this.#parts.environment, this.positions, this.controller);
   }
 
@@ -171,6 +185,8 @@ export class ControlPlane {
     this.#duties.stop();
     this.growth.rounds.stop();
     this.mover.rounds.stop();
+    this.recoverer.rounds.stop();
+    this.release.rounds.stop();
     this.#parts.environment.cancel(this.#positionSweep);
   }
 
@@ -257,7 +273,7 @@ export class ControlPlane {
   isUnfenced(log: Replica['log']): boolean {
     const { wasCurrent, replica, state } = this.controller;
     const isInformed = wasCurrent || isSoleVoter(replica.membership.configuration, this.#parts.self);
-    return (isInformed || this.#hasControllerStopped) && !isSuperseded({ log }, state.fences.epochOf(log));
+    return (isInformed || this.#hasControllerStopped) && log.lastEpoch >= state.fences.epochOf(log);
   }
 
   /** @see ReplicaHost.mayCleanUp */
@@ -334,7 +350,8 @@ export class ControlPlane {
   groupChanged(replica: Replica): void {
     if (replica === this.controller.replica) this.#duties.look();
     this.#duties.groupChanged(replica);
-    this.#topics.groupChanged(replica);
+    this.release.look(replica);
+    this.recoverer.look();
     this.growth.look([replica]);
     this.mover.look();
     this.announce(replica);
@@ -368,7 +385,7 @@ export class ControlPlane {
       this.#parts.onPartition(topicId, partition);
       // Recheck the local replica, since the announcement may say that this node is no longer a member.
       const replica = this.#parts.partitions.find(topicId, partition);
-      if (replica !== undefined) this.#topics.groupChanged(replica);
+      if (replica !== undefined) this.release.look(replica);
     });
     return true;
   }

@@ -74,6 +74,25 @@ const MOVE_DETAILS: Readonly<Record<string, Check>> = {
   bytesPerSecond: (value = 0) => must(isInteger(value, 0, Number.MAX_SAFE_INTEGER)),
 };
 
+const member: Check = (value) => checkFields(value, { id: node, directory: id });
+const memberList =
+  (least: number): Check =>
+  (value) => {
+    must(Array.isArray(value) && value.length >= least);
+    for (const each of value) member(each);
+  };
+
+const RECOVERY_PLAN: Readonly<Record<string, Check>> = {
+  survivor: member,
+  former: memberList(1),
+  replicas: integer(1, Number.MAX_SAFE_INTEGER),
+  receivers: memberList(0),
+  bytes: integer(0, Number.MAX_SAFE_INTEGER),
+  kept: (value) =>
+    value === undefined ||
+    checkFields(value, { lastEpoch: integer(-1, 2 ** 31 - 1), end: integer(0, Number.MAX_SAFE_INTEGER) }),
+};
+
 /** The fields of each command, besides `type`. */
 const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'allocate-producer-ids': {},
@@ -118,6 +137,14 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
     partition: integer(0, MAX_PARTITIONS - 1),
     epoch: integer(1, 2 ** 31 - 1),
     previous: integer(0, 2 ** 31 - 1),
+    recovery: (value) => value === undefined || checkFields(value, RECOVERY_PLAN),
+  },
+  'confirm-recovery': {
+    topicId: id,
+    partition: integer(0, MAX_PARTITIONS - 1),
+    epoch: integer(1, 2 ** 31 - 1),
+    offset: integer(0, Number.MAX_SAFE_INTEGER),
+    voters: memberList(1),
   },
   'place-replicas': {
     topicId: id,

@@ -1,5 +1,5 @@
 /**
- * Decides when the replica of a partition that has moved away may discard its data. All of these must hold:
+ * Decides when a replica has left its partition, so that replica-release.ts may look for the evidence to empty it. All of these must hold:
  *
  *   - The controller's state has a committed membership without this replica.
  *   - The replica knows of no later membership that includes it, and of no later term, unless that term's leader agrees.

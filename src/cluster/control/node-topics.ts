@@ -3,7 +3,7 @@
  *
  * A node opens a partition if its current data directory is an initial voter, it already has the log, its configuration names the
  * topic, or the leader contacts it, which is how it gains replicas later. It deletes a log only if the state says that the topic
- * was deleted; logs of unknown topics are kept and reported. Replicas that were moved away are emptied (left-replica.ts).
+ * was deleted; logs of unknown topics are kept and reported. Replicas that were moved away are emptied (replica-release.ts).
  *
  * Changed settings are applied in place if possible (`liveOptions`). Otherwise the logs are reopened: followers first, and then,
  * once those can take over, leaders after a handover. State machines keep their settings until the node restarts.
@@ -23,7 +23,7 @@ import { includes } from '../../raft/membership.js';
 import { majority } from '../../raft/quorum.js';
 import type { Member } from '../../raft/types.js';
 import { type KnownTopic, type KnownTopics, unknownTopic } from './known-topics.js';
-import { mayGo, membersOf, votersOf } from './left-replica.js';
+import { membersOf, votersOf } from './left-replica.js';
 import { handOver } from '../replica/leadership-handover.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
@@ -46,8 +46,8 @@ export interface NodeTopicsParts {
   readonly partitions: Partitions;
   /** Makes the controller's current state durable, so that a crash cannot roll it back. */
   saveState(): Promise<void>;
-  /** @see ControlPlane.isElsewhere */
-  isElsewhere(replica: Replica): boolean;
+  /** Called when the replica may have been moved away. */
+  onPlacement(replica: Replica): void;
   /** Whether every node is known to support dense offsets. */
   isUpgraded(): boolean;
   /** @see Controller.isAtLevel5 */
@@ -124,11 +124,6 @@ export class NodeTopics {
     }
   }
 
-  /** Called after a leader or membership change. Rechecks a replica that was moved away, since it cannot be emptied while it leads. */
-  groupChanged(replica: Replica): void {
-    if (this.#newReplicasOf(replica) !== undefined) this.changed(replica.log.topicId);
-  }
-
   /** Whether the replica's log has the topic's latest known settings. */
   hasItsSettings(replica: Replica): boolean {
     const topic = this.known.get(replica.log.topic);
@@ -193,7 +188,7 @@ export class NodeTopics {
     const topicIds = this.#takePending();
     try {
       await this.#bring(topicIds);
-      this.#emptyLeft(topicIds);
+      for (const replica of this.#replicasOf(topicIds)) this.#parts.onPlacement(replica);
       await this.#renew(topicIds);
       if (this.#lack !== undefined) throw this.#lack;
     } catch (error) {
@@ -274,34 +269,6 @@ export class NodeTopics {
     }
   }
 
-  #emptyLeft(topicIds: readonly string[]): void {
-    for (const replica of this.#replicasOf(topicIds)) {
-      const newReplicas = this.#newReplicasOf(replica);
-      if (newReplicas === undefined) continue;
-      const { log, name } = replica;
-      const records = log.end - log.start;
-      if (replica.leave(newReplicas)) this.#parts.event('info', 'moved-away', { partition: name, records });
-      // The replica is paused, for example by a full disk. No event signals the end of that, so poll.
-      else if (replica.stopped === undefined) this.#lookAfter(RETRY_MS, [log.topicId]);
-    }
-  }
-
-  /** The replicas that the partition has moved to, if the local data may be discarded; otherwise undefined. */
-  #newReplicasOf(replica: Replica): readonly Member[] | undefined {
-    const { state, self } = this.#parts;
-    const { log, isMachine, term } = replica;
-    const placement = state.placementOf(log.topicId, log.partition);
-    if (placement === undefined || log.end === 0) return undefined;
-    // The placement of a recovered partition does not show that its successor is complete.
-    if (state.fences.epochOf(log) > log.lastEpoch) return undefined;
-    // Keep the data of a state machine without a factory, since it could not be restarted if the replica moved back.
-    if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
-    // A new leader does not resubmit an unchanged placement, so its term may be old. If the leader has announced that this node is not a
-    // member, treat the placement as valid for the replica's term.
-    const latest = this.#parts.isElsewhere(replica) ? { ...placement, term } : placement;
-    return mayGo(replica, latest, self) ? votersOf(placement.replicas) : undefined;
-  }
-
   /** Reopens the logs whose new settings could not be applied in place. */
   async #renew(topicIds: readonly string[]): Promise<void> {
     const { environment, options } = this.#parts;
@@ -372,21 +339,25 @@ export class NodeTopics {
       partition,
       log,
       initialVoters: this.#initialVotersOf(topic, partition),
-      policy: this.#policyOf(topic),
+      policy: this.#policyOf(topic, partition),
     });
     if (this.#isOn) this.#parts.onOpened(replica);
+    this.#parts.onPlacement(replica);
   }
 
-  #policyOf({ name, topicId }: KnownTopic): ReplicaPolicy {
+  #policyOf({ name, topicId }: KnownTopic, partition: number): ReplicaPolicy {
     const { state, isUpgraded } = this.#parts;
     const settings = (): KnownTopic['partitionSettings'] | undefined => this.known.get(name)?.partitionSettings;
     // Dense offsets need support on all nodes. The controller checks that, but not for a topic from the node's
     // configuration.
     const isAgreed = (): boolean => state.topicOf(topicId)?.settings['offsets'] === 'dense' || isUpgraded();
+    const place = { topicId, partition };
     return {
       hidesControlBatches: () => settings()?.offsets === 'dense' && isAgreed(),
       isAtLevel5: () => this.#parts.isAtLevel5(),
       minInSyncReplicas: () => settings()?.minInSyncReplicas ?? 1,
+      recoveringReplicas: () => state.moves.recoveringReplicasOf(place),
+      owedReplicas: () => (state.fences.of(place)?.confirmed ? 0 : state.moves.recoveringReplicasOf(place)),
       allowsUncleanRecovery: () => settings()?.uncleanRecovery === 'longest-log',
       isRestoring: () => state.topicOf(topicId)?.properties?.[RESTORING] !== undefined,
       wasRestored: () => state.topicOf(topicId)?.properties?.[RESTORED] !== undefined,

@@ -62,6 +62,8 @@ export class CommitWatch {
     for (const replica of awake) {
       const { term, highWatermark, log } = replica;
       if (!replica.isLeader || highWatermark >= log.end) continue;
+      // A recovery commits nothing while it copies, and watches its receivers itself.
+      if (!replica.mayRead && replica.membership.configuration.isProvisional) continue;
       const wait = before.get(replica);
       const continues = wait?.term === term && wait.highWatermark === highWatermark;
       this.#waits.set(

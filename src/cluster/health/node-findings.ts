@@ -2,6 +2,7 @@
  * Findings about a node's replicas, state machines and listeners. Only a fault of the whole node makes it unready: the fault of one
  * partition is the same on all its nodes, and would take them all out of a load balancer.
  */
+import type { NamedPlace } from '../../controller/moves.js';
 import { includes, isSoleVoter } from '../../raft/membership.js';
 import { majority } from '../../raft/quorum.js';
 import type { Member } from '../../raft/types.js';
@@ -12,7 +13,8 @@ import type { Cluster } from '../partition/cluster.js';
 import type { Replica } from '../replica/replica.js';
 import { ELECTION_GRACE, type Place, placesWith } from './catch-up.js';
 import type { HealthMonitor } from './health-monitor.js';
-import { fencedFindings, recoveryFindings } from './recovery-findings.js';
+import { keptFindings } from './kept-findings.js';
+import { electionFindings, lostMajorityFindings, recoveryFindings } from './recovery-findings.js';
 
 const UNHEALTHY = ['partition', 'list', '--unhealthy'];
 
@@ -65,8 +67,10 @@ export function replicaFindings(
       ...(nodes.length > 0 ? { nodes } : { action: 'inspect', command: UNHEALTHY }),
     }),
     ...found('catching-up', [...awaited]),
-    ...recoveryFindings(plane, health.catchUp.couldElect ? leaderless : [], health.nodes),
-    ...fencedFindings(stopped),
+    ...(health.catchUp.couldElect ? lostMajorityFindings(plane, replicas, leaderless, health.nodes) : []),
+    ...electionFindings(plane, leaderless),
+    ...recoveryFindings(plane, replicas),
+    ...keptFindings(plane, replicas),
     // Without a leader, nothing catches up.
     ...found('replicas-abstaining', namesOf(abstaining.filter(({ leader }) => leader !== 0))),
     ...found('reset-delayed', namesOf(replicas.filter(({ isResetDelayed }) => isResetDelayed)), { command: UNHEALTHY }),
@@ -94,7 +98,23 @@ export function machineFindings(
   ];
 }
 
-/** Reports replicas that are assigned to an earlier data directory of this node. */
+/** The partitions that went on without an earlier data directory of this node, and have yet to refill the present one. */
+function unfinishedRefills(plane: ControlPlane, isLost: (members: readonly Member[]) => boolean): NamedPlace[] {
+  const { replica: controller, state } = plane.controller;
+  const { self } = controller.host;
+  return state.moves.all.flatMap(({ reason, topicId, partition, receivers }) => {
+    const topic = plane.topicOf(topicId);
+    if (reason !== 'recovery' || topic === undefined || !receivers.includes(self.id)) return [];
+    const former = state.fences.of({ topicId, partition })?.confirmed?.former ?? topic.initialVoters[partition] ?? [];
+    const isRefilled = plane.stateOf(topic.name, topicId, partition).inSyncReplicas.includes(self.id);
+    return isLost(former) && !isRefilled ? { topic: topic.name, topicId, partition } : [];
+  });
+}
+
+/**
+ * Reports replicas that are assigned to an earlier data directory of this node. The node is unready even if they have no leader, since
+ * a platform would otherwise go on to empty the node with the last copy.
+ */
 export function lostReplicas(plane: ControlPlane, isHealing: boolean): Finding[] {
   const { replica: controller, state } = plane.controller;
   const [{ self }, { nodes }] = [controller.host, state];
@@ -113,20 +133,27 @@ export function lostReplicas(plane: ControlPlane, isHealing: boolean): Finding[]
   const lost = [
     ...internal.filter((each) => !plane.isElsewhere(each)).map(({ log }) => log),
     ...places.filter(hasSurvivor),
+    ...unfinishedRefills(plane, isLost),
   ];
-  const canRefill = lost.some(({ topic, topicId, partition }) => plane.stateOf(topic, topicId, partition).leader !== 0);
+  const led = lost.filter(({ topic, topicId, partition }) => plane.stateOf(topic, topicId, partition).leader !== 0);
+  const isRecovering = (place: NamedPlace): boolean =>
+    state.fences.of(place)?.attempt !== undefined || state.moves.recoveringReplicasOf(place) > 0;
+  const recovery = { action: 'wait', detail: 'a recovery replaces them, see', command: UNHEALTHY } as const;
   const refill = isHealing
     ? ({ action: 'wait', detail: 'self-healing replaces them, see', command: ['cluster', 'healing'] } as const)
     : { detail: 'run', command: ['node', 'replace', `${self.id}`] };
   const offline = {
-    severity: 'fault',
     action: 'inspect',
     detail: 'they have no leader, see',
     command: UNHEALTHY,
   } as const;
   const nameOf = ({ topic, partition }: Omit<Place, 'members'>): string => `${topic}-${partition}`;
   return [
-    ...found('replicas-lost', lost.map(nameOf), canRefill ? refill : offline),
+    ...found(
+      'replicas-lost',
+      [...new Set(lost.map(nameOf))],
+      led.length === 0 ? offline : led.every(isRecovering) ? recovery : refill,
+    ),
     ...found('partitions-lost', places.filter((place) => !hasSurvivor(place)).map(nameOf)),
   ];
 }

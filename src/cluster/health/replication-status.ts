@@ -33,6 +33,8 @@ export function replicationStatus(plane: ControlPlane, replicas: Partitions, clu
         : state.replicas;
       const log = { topic, topicId, partition };
       if (state.leader === 0) status.offline++;
+      // A recovery has findings of its own, and its provisional voter is not the partition's only replica.
+      if (own?.isProvisional && isKnown && !isInternalTopic(topic)) continue;
       if (voters.length === 1) status.singleReplica++;
       if (voters.length > 0 && voters.length < plane.growth.expectationOf(log).replicas) status.lackingReplicas++;
       if (racks.critical(voters) !== '') status.atRisk++;

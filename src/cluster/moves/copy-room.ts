@@ -14,6 +14,7 @@ import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';
+import type { Obstacle } from './obstacle.js';
 import { catchUp, type MoveParts } from './parts.js';
 
 const ANSWER_MS = 3000;
@@ -33,8 +34,16 @@ export class CopyRoom {
   }
 
   /** Why a copy does not fit on one of these nodes; empty if it fits on all. */
-  async lackOn(nodes: readonly NodeId[], { topicId, partition, sizeBytes }: Copy): Promise<string> {
-    if (sizeBytes < CHECKED_BYTES) return '';
+  async lackOn(nodes: readonly NodeId[], copy: Copy): Promise<string> {
+    return (await this.obstacleOn(nodes, copy))?.message ?? '';
+  }
+
+  /** The first of these nodes on which a copy does not fit. */
+  async obstacleOn(
+    nodes: readonly NodeId[],
+    { topicId, partition, sizeBytes }: Copy,
+  ): Promise<Extract<Obstacle, { kind: 'no-room' }> | undefined> {
+    if (sizeBytes < CHECKED_BYTES) return undefined;
     const lacks = nodes.map(async (node) => {
       if (node === this.#parts.self.id) return this.#lackHere({ topicId, partition, sizeBytes });
       const link = this.#parts.links.get(node);
@@ -42,7 +51,9 @@ export class CopyRoom {
       const [lack] = await link.ask(FrameType.ReserveRoom, [topicId, partition, sizeBytes], ANSWER_MS).catch(() => []);
       return typeof lack === 'string' ? lack : '';
     });
-    return (await Promise.all(lacks)).find((lack) => lack !== '') ?? '';
+    const messages = await Promise.all(lacks);
+    const at = messages.findIndex((message) => message !== '');
+    return at < 0 ? undefined : { kind: 'no-room', node: nodes[at]!, message: messages[at]! };
   }
 
   /** @throws VarveError CHANGE_FAILED if one of the nodes lacks room */

@@ -17,10 +17,13 @@ import type { StoredMember } from '../../controller/controller-state.js';
 import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
 import { VarveError } from '../../errors.js';
+import { inParallel } from '../../in-parallel.js';
 import type { HealingDescription, HealingMoveDescription } from '../healing.js';
 import { type PartitionReport, reportPartitions } from './led-partitions.js';
 import type { Mover } from './mover.js';
 import { type MoveParts, Rounds, succeeds } from './parts.js';
+import type { Recoverer } from './recoverer.js';
+import { recoverFromSurvivor } from './survivor-recovery.js';
 
 const ROUND_MS = 2000;
 /** While work is left and nothing changes, the partitions are surveyed once in this many rounds. */
@@ -32,6 +35,7 @@ const SETTLE_MS = 10_000;
 const NEWS_MS = 15_000;
 /** The files of a replica that was moved away are freed within this time. Until then, the free space of its disk misleads. */
 const FREEING_MS = 30_000;
+const PARALLEL_TAKEOVERS = 256;
 const DESCRIBED_MOVES = 1000;
 
 /** What the active controller tells each node. `isActive` is false while self-healing is paused or has stopped. */
@@ -60,6 +64,7 @@ export interface NodeReport {
 
 export interface HealerParts {
   readonly mover: Mover;
+  readonly recoverer: Recoverer;
   readonly channel: {
     serve(handler: (request: unknown, from: number) => unknown, options: { admins: boolean }): unknown;
     request(node: number, request: unknown): Promise<unknown>;
@@ -127,8 +132,7 @@ export class Healer {
     if (request?.[0] === 'describe') return this.#describe(from);
     if (from === 0) throw new VarveError('INVALID_ARGUMENT', 'unknown self-healing request');
     if (request[0] === 'partitions') return reportPartitions(mover, new Map(request[1]));
-    if (request[0] === 'take-over')
-      throw new VarveError('CHANGE_FAILED', 'only an operator may recover this partition');
+    if (request[0] === 'take-over') return this.#takeOver(request[1]);
     if (request[1] !== null) this.#told = { ...request[1], at: environment.monotonic() };
     return report();
   }
@@ -160,7 +164,18 @@ export class Healer {
     watch.isHalted = plan.halt !== '';
     if (isPaused) return;
     await Promise.all(movesToStart(plan.moves, facts).map((move) => this.#start(move)));
+    // A survivor that refuses reports why, and is asked again after the next survey.
+    await inParallel(plan.takeovers ?? [], PARALLEL_TAKEOVERS, async (takeover) => {
+      if (controller.state.hasBegunLevel9) await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
+    });
     for (const node of plan.served) await controller.submit({ type: 'end-share', node });
+  }
+
+  async #takeOver({ topicId, partition, from, to }: Takeover): Promise<unknown> {
+    const replica = this.#parts.partitions.find(topicId, partition);
+    return replica
+      ? recoverFromSurvivor(this.#parts.recoverer, replica, { by: 'healing', lost: [from], receiver: to })
+      : null;
   }
 
   async #start(move: HealingMove): Promise<void> {
@@ -235,7 +250,8 @@ export class Healer {
     const factsOf = (place: NamedPlace, members: readonly StoredMember[], isPinned: boolean): PartitionFacts => {
       const known = led.get(partitionKey(place)) ?? leaderless(members, directories);
       // A leader below feature level 8 gives up every healing move of a partition that is being reassigned.
-      const isBusy = known.isBusy || (!state.hasBegunLevel8 && state.moves.requestOf(place) !== undefined);
+      const isReassigned = !state.hasBegunLevel8 && state.moves.requestOf(place) !== undefined;
+      const isBusy = known.isBusy || isReassigned || state.fences.of(place)?.attempt !== undefined;
       // The only voter of a partition would keep its records after a move.
       return { ...place, ...known, isBusy, isPinned: isPinned || known.voters.length === 1 };
     };

@@ -27,7 +27,8 @@ export function judge(facts: MoveFacts): Verdict | undefined {
   const members = membersOf(move, registered);
   const added = members.filter((member) => !includes(voters, member));
   const isVoter = (node: number): boolean => voters.some(({ id }) => id === node);
-  if (added.some((member) => !includes(registered, member) && !isConnected(member)))
+  // A recovery's move is never given up, since nothing else remembers its number of replicas. It gets another receiver instead.
+  if (move.reason !== 'recovery' && added.some((member) => !includes(registered, member) && !isConnected(member)))
     return { move, failure: 'a target node has left the cluster, or has lost its disk' };
   if (!isHealing(move)) {
     const isOutdated = move.to.length > facts.target || voters.some((voter) => !includes(members, voter));

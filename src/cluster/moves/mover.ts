@@ -1,14 +1,14 @@
 /**
  * Carries out the moves of the partitions that this node leads, whoever wants them. The target is in the controller's table and the
- * progress in the partition's log, so the next leader continues where this one stopped.
+ * progress in the partition's log, so the next leader continues where this one stopped. move-steps.ts decides each step.
  *
  * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
  */
 import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
-import { VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';
-import { impossible, includes, isJoint, sameMember } from '../../raft/membership.js';
+import { impossible, includes, sameMember } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
 import type { AssignReplicasReplyHeader } from '../../rpc/protocol.js';
 import { isInternalTopic } from '../../topic-name.js';
@@ -16,31 +16,38 @@ import type { MoveDescription } from '../healing.js';
 import type { Replica } from '../replica/replica.js';
 import { CopyRoom } from './copy-room.js';
 import { awaitedOf, judge, type MoveFacts, targetOf } from './move-rules.js';
+import { type MoveProgress, type MoveStep, nextMoveStep } from './move-steps.js';
+import { describeObstacle, isSameObstacle, type Obstacle } from './obstacle.js';
 import { catchUp, isBug, type MoveParts, Rounds, succeeds } from './parts.js';
+import { chooseSuccessors } from './successors.js';
 
 const ROUND_MS = 250;
 const STORE_MS = 5000;
-/** The interval at which a copy's room and rate are checked. A new rate discards the throttle's credit, which covers a second. */
-const CHECK_MS = 1000;
-/** The wait after a step has failed, or a disk lacked room. */
-const RETRY_MS = 5000;
-/** An automatic move is given up after this many failed steps, or election timeouts without its receiver. */
-const FAILURES_MAX = 3;
-const ABSENT_ELECTIONS = 30;
+/** How often a recovery's blocked move looks for another receiver. */
+const REPLAN_MS = 5000;
 
-/** What a leader remembers of the move that it attends to. The times are monotonic. */
-interface Copy {
+interface Copy extends MoveProgress {
+  /** The term and the move that this is about. */
   readonly id: string;
-  connectedAt: number;
-  retryAt: number;
-  /** The last check of room and rate, and the log's end at that time. */
-  checked?: { readonly at: number; readonly end: number };
-  failures: number;
   /** The last failure, until the waiting command has been told. */
-  error?: unknown;
-  /** Why the move is being given up. */
-  failure?: string;
-  obstacle: string;
+  error: VarveError | undefined;
+  /** The obstacle that was last logged, and the one that was last stored. */
+  logged: Obstacle | undefined;
+  stored: Obstacle | undefined;
+  replannedAt: number;
+}
+
+/** The answer to an operator's poll. */
+export type MoveAnswer =
+  | { readonly state: 'done' }
+  /** The move was not accepted, and is to be stated again. */
+  | { readonly state: 'deferred'; readonly obstacle?: string }
+  /** `isStored` says that the move goes on without further polls. */
+  | { readonly state: 'accepted'; readonly isStored: boolean; readonly obstacle?: string | undefined };
+
+export function replyOf(answer: MoveAnswer): AssignReplicasReplyHeader {
+  if (answer.state === 'done') return [true, ''];
+  return [false, answer.obstacle ?? '', answer.state === 'accepted' && answer.isStored];
 }
 
 export class Mover {
@@ -103,26 +110,28 @@ export class Mover {
     wanted: readonly Member[],
     bytesPerSecond: number,
     isWaiting: boolean,
-  ): Promise<AssignReplicasReplyHeader> {
+  ): Promise<MoveAnswer> {
     const { log, name, assignment } = replica;
     const isCurrent = replica.mayRead && (await catchUp(this.parts));
     if (!replica.mayRead) throw replica.notLeader();
     const facts = this.factsOf(replica);
     const { request, voters } = facts;
     const isStated = request?.directories?.join() === wanted.map(({ directory }) => directory).join();
-    if (assignment.has(wanted) && (request === undefined || (isStated ? !isCurrent : isWaiting))) return [true, ''];
+    if (assignment.has(wanted) && (request === undefined || (isStated ? !isCurrent : isWaiting)))
+      return { state: 'done' };
     const isStored = this.#unstored.requestOf(log) === undefined;
     const mayStoreNow = !isStored && !isWaiting && isCurrent && this.parts.controller.state.hasBegunLevel8;
     if (isStated && !mayStoreNow && (isWaiting || request!.bytesPerSecond === bytesPerSecond)) {
       const copy = this.#copies.get(replica);
       const error = copy?.error;
-      delete copy?.error;
+      if (copy !== undefined) copy.error = undefined;
       if (error !== undefined) throw error;
-      return [false, request!.obstacle ?? '', isStored];
+      return { state: 'accepted', isStored, obstacle: request!.obstacle };
     }
-    if (isWaiting && !isCurrent) return [false, 'the controller does not answer', true];
+    if (isWaiting && !isCurrent)
+      return { state: 'accepted', isStored: true, obstacle: describeObstacle({ kind: 'no-controller' }) };
     if (isWaiting && voters.length === wanted.length && wanted.every((member) => includes(voters, member)))
-      return [true, ''];
+      return { state: 'done' };
     if (isWaiting)
       throw new VarveError(
         'CHANGE_FAILED',
@@ -134,11 +143,21 @@ export class Mover {
         ? 'a configuration needs at least one voter'
         : impossible({ voters: wanted, outgoing: [], learners: [] });
     if (problem !== undefined) throw new VarveError('INVALID_ARGUMENT', `${name}: ${problem}`);
+    // Commands such as `node replace` derive their request from the present voters, and must not cut a recovery short by that.
+    if (request?.reason === 'recovery' && wanted.length < request.to.length) {
+      if (!request.obstacle) return { state: 'deferred' };
+      if (replica.awaitsCopies && wanted.length === 1)
+        throw new VarveError('CHANGE_FAILED', `${name} is being recovered: see "varve partition describe ${name}"`);
+    }
     const added = wanted.filter((member) => !includes(voters, member));
     const absent = awaitedOf(wanted, facts);
-    if (absent !== undefined) return [false, this.#absence(absent)];
+    if (absent !== undefined)
+      return {
+        state: 'deferred',
+        obstacle: describeObstacle({ kind: 'absent', node: absent.id, leader: this.parts.self.id }),
+      };
     await this.room.require(idsOf(added), log);
-    return [false, '', await this.want(replica, wanted, 'operator', bytesPerSecond)];
+    return { state: 'accepted', isStored: await this.want(replica, wanted, 'operator', bytesPerSecond) };
   }
 
   /** States the voters that a partition led here should have. @returns whether the controller has stored that */
@@ -178,7 +197,7 @@ export class Mover {
   }
 
   async #round(): Promise<void> {
-    const { partitions, links, self, leaderOf, onFatal } = this.parts;
+    const { controller, partitions, links, self, leaderOf, onFatal } = this.parts;
     const terms = new Map<Replica, number>();
     const { moves } = this;
     if (moves.length > 0) this.rounds.after(ROUND_MS + moves.length / 20);
@@ -193,85 +212,159 @@ export class Mover {
     // Catch up first: the previous leader may have finished a move, or an operator cancelled it.
     const isCurrent = await catchUp(this.parts);
     const isUp = (node: number): boolean => node === self.id || links.get(node)?.isUp('control') === true;
-    const running = admit(this.moves, (move) => !move.obstacle && move.receivers.every(isUp) && leaderOf(move) !== 0);
+    // A recovery's attempt copies without a turn, since its partition is offline.
+    const isLed = (move: Move): boolean =>
+      leaderOf(move) !== 0 && controller.state.fences.of(move)?.attempt === undefined;
+    const running = admit(this.moves, (move) => !move.obstacle && move.receivers.every(isUp) && isLed(move));
     for (const [replica, term] of terms) {
       if (!this.rounds.isOn || replica.term !== term || !replica.mayRead || this.#stepping.has(replica)) continue;
       if (!isCurrent && this.#unstored.requestOf(replica.log) === undefined) continue;
       this.#stepping.add(replica);
-      void this.#step(replica, running)
+      void this.#attend(replica, running)
         .catch((error: unknown) => isBug(error) && onFatal(error))
         .then(() => this.#stepping.delete(replica));
     }
   }
 
-  async #step(replica: Replica, running: readonly Move[]): Promise<void> {
-    const { environment, options, controller } = this.parts;
-    const { log, assignment, membership, term } = replica;
+  /** Takes the next step of the partition's move. A check of the room is followed by the step that it leads to. */
+  async #attend(replica: Replica, running: readonly Move[]): Promise<void> {
+    const { term } = replica;
+    const taken = await this.#step(replica, running);
+    if (taken?.state === 'checking' && replica.term === term && replica.mayRead) await this.#step(replica, running);
+  }
+
+  async #step(replica: Replica, running: readonly Move[]): Promise<MoveStep | undefined> {
+    const { environment, options, self } = this.parts;
     const facts = this.factsOf(replica);
     const verdict = judge(facts);
-    if (
-      verdict === undefined ||
-      this.#ended.has(verdict.move) ||
-      !membership.committed ||
-      isJoint(membership.configuration)
-    )
-      return;
+    if (verdict === undefined || this.#ended.has(verdict.move)) return undefined;
     const { move } = verdict;
     const now = environment.monotonic();
     const copy = this.#copyOf(replica, move, now);
-    if ('failure' in verdict) return this.#end(replica, move, verdict.failure);
-    const { wanted } = verdict;
-    if (assignment.has(wanted)) return this.#end(replica, move);
-    if (copy.failure !== undefined) return this.#end(replica, move, copy.failure);
+    const step = nextMoveStep({
+      facts,
+      verdict,
+      progress: copy,
+      membership: replica.membership,
+      leader: self.id,
+      hasTurn: running.includes(move),
+      isComplete: 'wanted' in verdict && replica.assignment.has(verdict.wanted),
+      now,
+      electionMs: options.electionMs,
+    });
+    if (!('obstacle' in step) || step.obstacle.kind !== 'absent') copy.connectedAt = now;
+    await this.#take(step, replica, move, running);
+    return step;
+  }
 
-    const added = wanted.filter((member) => !includes(facts.voters, member));
-    const absent = awaitedOf(wanted, facts);
-    if (absent !== undefined) {
-      assignment.abandon();
-      const isLasting = now - copy.connectedAt > ABSENT_ELECTIONS * options.electionMs;
-      return this.#delay(replica, move, this.#absence(absent), isLasting);
-    }
-    copy.connectedAt = now;
-    // A copy that has begun keeps its turn, and a move that copies nothing needs none.
-    const hasTurn =
-      running.includes(move) || added.every((member) => includes(membership.configuration.learners, member));
-    if (now < copy.retryAt || !(hasTurn || move.obstacle)) return;
-
-    if (copy.checked === undefined || now - copy.checked.at >= CHECK_MS) {
-      replica.learnerThrottle.set(this.#rateOf(replica, move, running, copy.checked));
-      copy.checked = { at: now, end: log.end };
-      const lack = await this.room.lackOn(idsOf(added), log);
-      // Without this, growth would undo the move, and a cluster could not shrink.
-      if (wanted.length < Math.min(facts.target, facts.voters.length))
-        await controller.submit({ type: 'suspend-growth', topicId: log.topicId }).catch((error: VarveError) => {
-          if (error.code === 'UNSUPPORTED_VERSION') return;
-          delete copy.checked;
-          throw error;
-        });
-      const isSame = replica.term === term && replica.membership.offset === membership.offset;
-      if (!isSame || judge(this.factsOf(replica))?.move !== move) return void delete copy.checked;
-      if (lack !== '') {
-        delete copy.checked;
-        if (this.#withdraw(replica)) copy.retryAt = now + RETRY_MS;
-        return this.#delay(replica, move, lack, true);
-      }
-    }
-    delete copy.error;
-    if (move.obstacle || copy.obstacle) return this.#delay(replica, move, '', false);
-    try {
-      assignment.advance(wanted);
-    } catch (error) {
-      if (isBug(error) || (error as VarveError).code !== 'CHANGE_FAILED') throw error;
-      Object.assign(copy, { error, retryAt: now + RETRY_MS });
-      return this.#delay(replica, move, (error as VarveError).message, ++copy.failures >= FAILURES_MAX);
+  async #take(step: MoveStep, replica: Replica, move: Move, running: readonly Move[]): Promise<void> {
+    invariant(replica.mayRead, 'only a leader that has committed in its term moves replicas');
+    switch (step.state) {
+      case 'checking':
+        return this.#check(replica, move, step.wanted, running);
+      case 'copying':
+        return this.#advance(replica, step.wanted);
+      case 'blocked':
+        return this.#report(replica, move, step.obstacle);
+      case 'replanning':
+        await this.#report(replica, move, step.obstacle);
+        return this.#replaceReceiver(replica, move, step.receiver);
+      case 'unblocked':
+        return this.#report(replica, move, undefined);
+      case 'failed':
+        this.#copies.get(replica)!.failure = step.failure;
+        return this.#end(replica, move, step.failure);
+      case 'done':
+        return this.#end(replica, move);
+      case 'queued':
+      case 'switching':
     }
   }
 
+  /** Sets the copy's rate, and asks its receivers for room. */
+  async #check(replica: Replica, move: Move, wanted: readonly Member[], running: readonly Move[]): Promise<void> {
+    const { controller, environment } = this.parts;
+    const { log, membership } = replica;
+    const { voters, target } = this.factsOf(replica);
+    const copy = this.#copies.get(replica)!;
+    replica.learnerThrottle.set(this.#rateOf(replica, move, running, copy.checked));
+    copy.checked = undefined;
+    const obstacle = await this.room.obstacleOn(idsOf(wanted.filter((member) => !includes(voters, member))), log);
+    // Without this, growth would undo the move, and a cluster could not shrink.
+    if (wanted.length < Math.min(target, voters.length))
+      await controller.submit({ type: 'suspend-growth', topicId: log.topicId }).catch((error: VarveError) => {
+        if (error.code !== 'UNSUPPORTED_VERSION') throw error;
+      });
+    if (replica.membership.offset !== membership.offset) return;
+    const at = environment.monotonic();
+    if (obstacle === undefined) copy.checked = { at, end: log.end };
+    else copy.setback = { at, obstacle };
+  }
+
+  /** Starts the next membership change, unless one is running. */
+  #advance(replica: Replica, wanted: readonly Member[]): void {
+    const copy = this.#copies.get(replica)!;
+    invariant(copy.checked !== undefined, 'a copy begins only after its room was checked');
+    copy.error = undefined;
+    copy.logged = undefined;
+    try {
+      replica.assignment.advance(wanted);
+    } catch (error) {
+      if (!(error instanceof VarveError) || error.code !== 'CHANGE_FAILED') throw error;
+      copy.error = error;
+      copy.failures++;
+      copy.setback = {
+        at: this.parts.environment.monotonic(),
+        obstacle: { kind: 'step-failed', message: error.message },
+      };
+    }
+  }
+
+  /** Gives a recovery's move another node in the place of `receiver`, if one has room. */
+  async #replaceReceiver(replica: Replica, move: Move, receiver: number): Promise<void> {
+    const { controller, environment } = this.parts;
+    const { log, host, membership } = replica;
+    const { topicId, partition, from } = move;
+    const copy = this.#copies.get(replica)!;
+    if (environment.monotonic() - copy.replannedAt < REPLAN_MS) return;
+    copy.replannedAt = environment.monotonic();
+    const spare = controller.state.nodes.filter((node) => !move.to.includes(node.id) && host.isConnected(node));
+    const obstacles = await Promise.all(spare.map(({ id }) => this.room.obstacleOn([id], log)));
+    const roomy = spare.filter((_, i) => obstacles[i] === undefined);
+    const present = move.to.filter((id) => id !== receiver);
+    const isAble = (member: Member): boolean => includes(roomy, member);
+    const chosen = chooseSuccessors(controller.state, {
+      partition,
+      present,
+      replicas: move.to.length,
+      preferred: from,
+      isAble,
+    });
+    if (chosen.length === 0 || !replica.mayRead || controller.state.moves.requestOf(log) !== move) return;
+    const to = [...present, ...idsOf(chosen)];
+    invariant(to.length === move.to.length, 'a recovery keeps its number of replicas');
+    const receivers = to.filter((id) => !idsOf(membership.configuration.voters).includes(id));
+    const details = { reason: 'recovery', receivers, bytes: log.sizeBytes } as const;
+    await controller.submit({ type: 'reassign', topicId, partition, from, to, details });
+  }
+
+  /** Begins to remember a move, unless it is the one that this leader has attended to last. */
   #copyOf(replica: Replica, { reason, to, directories }: Move, now: number): Copy {
     const id = [replica.term, reason, to, directories].join(' ');
     if (this.#copies.get(replica)?.id !== id) {
       replica.assignment.abandon();
-      this.#copies.set(replica, { id, connectedAt: now, retryAt: 0, failures: 0, obstacle: '' });
+      this.#copies.set(replica, {
+        id,
+        connectedAt: now,
+        checked: undefined,
+        setback: undefined,
+        failures: 0,
+        failure: undefined,
+        error: undefined,
+        logged: undefined,
+        stored: undefined,
+        replannedAt: Number.NEGATIVE_INFINITY,
+      });
     }
     return this.#copies.get(replica)!;
   }
@@ -294,21 +387,24 @@ export class Mover {
     });
   }
 
-  /** Records what a move waits for; '' if it may go on. @param isLasting whether an automatic move should be planned anew */
-  async #delay(replica: Replica, move: Move, obstacle: string, isLasting: boolean): Promise<void> {
+  /** Halts a move and records what it waits for, or that it waits no more. */
+  async #report(replica: Replica, move: Move, obstacle: Obstacle | undefined): Promise<void> {
     const { controller, event } = this.parts;
     const { topicId, partition, to } = move;
     const copy = this.#copies.get(replica)!;
-    // The sizes in a message vary from one check to the next.
-    const isNewTo = (known = ''): boolean => known.replace(/\d+ MiB/g, '') !== obstacle.replace(/\d+ MiB/g, '');
-    if (!isManual(move) && isLasting) copy.failure = obstacle;
-    if (isManual(move) && obstacle !== '' && isNewTo(copy.obstacle))
-      event('warn', 'reassignment-delayed', { partition: replica.name, message: obstacle });
-    copy.obstacle = obstacle;
-    if (isHealing(move) || !isNewTo(move.obstacle)) return;
-    const command = { type: 'delay-move', topicId, partition, to, obstacle } as const;
+    if (obstacle === undefined) copy.error = undefined;
+    if (obstacle?.kind === 'absent') replica.assignment.abandon();
+    if (obstacle?.kind === 'no-room') this.#withdraw(replica);
+    const message = obstacle === undefined ? '' : describeObstacle(obstacle);
+    if (isManual(move) && obstacle !== undefined && !isSameObstacle(obstacle, copy.logged))
+      event('warn', 'reassignment-delayed', { partition: replica.name, message });
+    copy.logged = obstacle;
+    const isStored = obstacle !== undefined && Boolean(move.obstacle) && isSameObstacle(obstacle, copy.stored);
+    if (isHealing(move) || isStored) return;
+    const command = { type: 'delay-move', topicId, partition, to, obstacle: message } as const;
     if (this.#unstored.requestOf(move) === move) this.#unstored.apply(command);
     else if (controller.state.hasBegunLevel8) await controller.submit(command);
+    copy.stored = obstacle;
   }
 
   /** Drops the partial copies, which frees their space. @returns false until that is committed */
@@ -335,10 +431,6 @@ export class Mover {
     } else if (isHealing(move)) event('warn', 'healing-abandoned', { ...details, message: failure });
     else if (isManual(move)) event('warn', 'reassignment-dropped', { partition, message: failure });
     else event('warn', 'growth-delayed', { partition, message: failure });
-  }
-
-  #absence({ id }: Member): string {
-    return `node ${id} is not connected to the leader, node ${this.parts.self.id}`;
   }
 }
 

@@ -1,108 +1,177 @@
 /**
- * Continues a partition from this node's replica after its majority is lost, by the rules of replica/takeover.ts:
+ * Decides whether a partition may continue from this node's replica, at the request of an operator or of self-healing, and begins that
+ * recovery. recoverer.ts carries it out.
  *
- *   1. The controller stores a move to the full number of replicas, so that no crash leaves the partition with one.
- *   2. The controller fences the lost ones. Even the other of two needs that, or it could return and take over too.
- *   3. The replica makes itself the only voter. Other survivors become learners, and keep their logs.
- *
- * Only the call that raised a fence takes step 3. A node that did so on reading the fence could do it twice, from an older copy of its disk.
+ * A cluster below feature level 9 cannot store a recovery, and neither can one without a controller. A dead node holds the level back,
+ * so an operator must still be able to go on there. The survivor then *takes over directly*, as the only voter, and an ordinary move
+ * adds the others. It refuses acks=all until that is done.
  */
-import { addReplicas, type Candidate } from '../../controller/placement.js';
+import { termOfAttempt } from '../../controller/fences.js';
 import { VarveError } from '../../errors.js';
-import { includes, isVoter, membersOf, sameMember } from '../../raft/membership.js';
+import { includes, membersOf, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
 import type { Replica } from '../replica/replica.js';
-import { EPOCH_GAP, hasMajorityWithout, holdsEverything, isSuperseded } from '../replica/takeover.js';
-import { describeLoss } from '../replica/unclean-recovery.js';
+import { EPOCH_GAP, hasMajorityWithout, historyOf, holdsEverything, isSuperseded } from '../replica/takeover.js';
+import { describeLoss, uncleanRecoveryOf } from '../replica/unclean-recovery.js';
 import type { UncleanRecovery } from '../status.js';
 import { catchUp, type MoveParts } from './parts.js';
+import type { Recoverer } from './recoverer.js';
+import { chooseSuccessors } from './successors.js';
 
-export interface SurvivorRequest {
-  /** The nodes whose replicas are given up. */
-  readonly lost: readonly NodeId[];
-  /** Whether an operator has accepted the loss of what only they had. */
-  readonly mayLose: boolean;
-  /** The nodes that are to have the partition; default: chosen here. */
-  readonly to?: readonly NodeId[];
-}
+export type SurvivorRequest =
+  /** `lost` names the nodes whose replicas are given up, and `mayLose` accepts the loss of what only they had. */
+  | { readonly by: 'operator'; readonly lost: readonly NodeId[]; readonly mayLose: boolean }
+  | { readonly by: 'healing'; readonly lost: readonly NodeId[]; readonly receiver: NodeId };
 
-/** @throws VarveError CHANGE_FAILED, and the errors of `Controller.submit` */
+/** Resolves once the recovery is stored. @throws VarveError CHANGE_FAILED, and the errors of `Controller.submit` */
 export async function recoverFromSurvivor(
-  parts: MoveParts,
+  recoverer: Recoverer,
   replica: Replica,
   request: SurvivorRequest,
 ): Promise<UncleanRecovery> {
+  const { parts } = recoverer;
+  const hasController = replica.log.topic !== CONTROLLER_TOPIC && (await catchUp(parts));
+  if (!hasController || !parts.controller.state.hasBegunLevel9) {
+    if (request.by === 'healing') throw refusal(replica, 'self-healing needs the controller, at feature level 9');
+    return takeOverDirectly(recoverer, replica, request, hasController);
+  }
+  await recoverer.begin(replica, {
+    mayLose: request.by === 'operator' && request.mayLose,
+    proposed: request.by === 'healing' ? [request.receiver] : [],
+    check: () => checkIsCalledFor(parts, replica, request.lost),
+  });
+  if (givesUpAllOthers(parts, request)) recoverer.continueAlone(replica);
+  return outcomeOf(recoverer, replica);
+}
+
+/** Carries out an operator's choice not to wait for a second copy. @throws VarveError CHANGE_FAILED */
+export async function continueOnOneCopy(recoverer: Recoverer, replica: Replica): Promise<UncleanRecovery> {
+  const { controller } = recoverer.parts;
+  const { log } = replica;
+  await catchUp(recoverer.parts);
+  if (replica.isLeader && replica.awaitsCopies) {
+    // The move goes on as the operator's own, for which no write waits.
+    const { topicId, partition, from, to, receivers } = controller.state.moves.requestOf(log)!;
+    await controller.submit({
+      type: 'reassign',
+      topicId,
+      partition,
+      from,
+      to,
+      details: { reason: 'operator', receivers },
+    });
+    return { ...uncleanRecoveryOf(log, { end: log.end, isAlone: false }, replica.term), isLossless: true };
+  }
+  const outcome = outcomeOf(recoverer, replica);
+  recoverer.continueAlone(replica);
+  return outcome;
+}
+
+function outcomeOf(recoverer: Recoverer, replica: Replica): UncleanRecovery {
+  const attempt = recoverer.attemptOf(replica);
+  if (attempt === undefined)
+    throw refusal(replica, `no recovery runs on this node: see "varve partition describe ${replica.name}"`);
+  const { end } = historyOf(replica, recoverer.fenceOf(replica));
+  const outcome = uncleanRecoveryOf(replica.log, { end, isAlone: false }, termOfAttempt(attempt.epoch));
+  return attempt.kept === undefined ? { ...outcome, isLossless: true } : outcome;
+}
+
+/** An operator who gives up every other node of the cluster has thereby chosen one copy. */
+function givesUpAllOthers({ links }: MoveParts, { by, lost }: SurvivorRequest): boolean {
+  return by === 'operator' && [...links.values()].every((link) => lost.includes(link.id) && !link.isUp('control'));
+}
+
+/** @throws VarveError CHANGE_FAILED if an election could still succeed, or a better log may be only a start away */
+function checkIsCalledFor({ controller: { state }, self }: MoveParts, replica: Replica, lost: readonly NodeId[]): void {
+  const { log, host, leader } = replica;
+  if (leader !== 0) throw refusal(replica, `node ${leader} is the leader: there is nothing to recover`);
+  const fence = state.fences.of(log);
+  const history = historyOf(replica, fence);
+  if (history.end === 0 && !includes(history.configuration.voters, self))
+    throw refusal(replica, `node ${self.id} has no copy of it`);
+  const isHere = (member: Member): boolean => sameMember(member, self) || host.isConnected(member);
+  const isLost = (member: Member): boolean =>
+    !isHere(member) && (lost.includes(member.id) || !includes(state.nodes, member));
+
+  const placement = state.placementOf(log.topicId, log.partition);
+  const placed = placement?.replicas.map(([id, directory]) => ({ id, directory })) ?? [];
+  const hasLeft = placement !== undefined && !includes(placed, self) && placement.term >= history.lastEpoch;
+  const awaited = hasLeft ? placed.filter((member) => !isHere(member) && !isLost(member)) : [];
+  if (awaited.length > 0) {
+    const ids = awaited.map(({ id }) => id).join(',');
+    throw refusal(replica, `the replica of node ${self.id} is outdated: start node ${ids}, or add it to --without`);
+  }
+  if (fence?.attempt !== undefined) return;
+  const mayElect = hasLeft
+    ? !placed.some(isLost) && placement.term >= (fence?.epoch ?? 0)
+    : hasMajorityWithout(history.configuration, isLost) && !isSuperseded(history, fence);
+  if (mayElect) throw refusal(replica, 'a majority of the replicas is left');
+}
+
+/**
+ * 1. The controller stores a move to the full number of replicas, so that no crash leaves the partition with one.
+ * 2. The controller fences the lost ones. Even the other of two needs that, or it could return and take over too.
+ * 3. The replica makes itself the only voter. Other survivors become learners, and keep their logs.
+ */
+async function takeOverDirectly(
+  recoverer: Recoverer,
+  replica: Replica,
+  request: SurvivorRequest & { by: 'operator' },
+  hasController: boolean,
+): Promise<UncleanRecovery> {
+  const { parts } = recoverer;
   const { controller, self, event } = parts;
   const { log, name, host, membership } = replica;
   const place = { topicId: log.topicId, partition: log.partition };
-  const refuse = (why: string): never => {
-    throw new VarveError('CHANGE_FAILED', `${name}: ${why}`);
-  };
-  const hasController = log.topic !== CONTROLLER_TOPIC && (await catchUp(parts));
   const previous = controller.state.fences.epochOf(log);
-  const isLossless = holdsEverything(replica, previous);
+  const fence = recoverer.fenceOf(replica);
+  const isLossless = holdsEverything(replica, fence);
   const epoch = Math.max(replica.term, log.lastEpoch, previous) + EPOCH_GAP;
   /** The facts are checked again after each wait. */
   const check = (): void => {
-    const isSame = replica.membership.offset === membership.offset && holdsEverything(replica, previous) === isLossless;
-    const obstacle = isSame ? obstacleOf(parts, replica, request.lost, previous) : 'the replica has changed: try again';
-    if (obstacle !== undefined) refuse(obstacle);
+    if (replica.membership.offset !== membership.offset || holdsEverything(replica, fence) !== isLossless)
+      throw refusal(replica, 'the replica has changed: try again');
+    checkIsCalledFor(parts, replica, request.lost);
   };
+  if (!hasController && !(isLossless && isInternalTopic(log.topic) && fence?.attempt === undefined))
+    throw refusal(replica, `the controller has no leader: see "varve partition describe ${CONTROLLER_TOPIC}-0"`);
   check();
-  if (!isLossless && !request.mayLose) refuse(`node ${self.id} may lack acknowledged records`);
-  if (!hasController && !(isLossless && isInternalTopic(log.topic)))
-    refuse(`the controller has no leader: see "varve partition describe ${CONTROLLER_TOPIC}-0"`);
-  if (!isLossless && !controller.state.hasBegunLevel8) refuse('this needs feature level 8: upgrade all nodes first');
+  if (!isLossless && !request.mayLose) throw refusal(replica, `node ${self.id} may lack acknowledged records`);
+  const { hasBegunLevel8 } = controller.state;
+  if (!isLossless && !hasBegunLevel8) throw refusal(replica, 'this needs feature level 8: upgrade all nodes first');
 
   // The internal logs regain their voters by growth.
   if (!isInternalTopic(log.topic)) {
-    const to = request.to ?? successorsOf(parts, replica);
-    const details = { reason: 'recovery', receivers: to.filter((id) => id !== self.id), bytes: log.sizeBytes } as const;
-    const move = { ...place, from: [self.id], to, ...(controller.state.hasBegunLevel8 && { details }) };
-    await controller.submit({ type: 'reassign', ...move });
+    const { former, replicas } = recoverer.goalOf(replica);
+    const preferred = former.map(({ id }) => id);
+    const choice = { ...place, present: [self.id], replicas, preferred, isAble: host.isConnected };
+    const chosen = chooseSuccessors(controller.state, choice).map(({ id }) => id);
+    const to = [...new Set([self.id, ...chosen, ...preferred])].slice(0, replicas);
+    const reason = givesUpAllOthers(parts, request) ? 'operator' : 'recovery';
+    const details = { reason, receivers: to.slice(1), bytes: log.sizeBytes } as const;
+    await controller.submit({ type: 'reassign', ...place, from: [self.id], to, ...(hasBegunLevel8 && { details }) });
+    // The survivor must know of that move before it leads.
+    await controller.query(Boolean);
     check();
   }
-  if (hasController && controller.state.hasBegunLevel8) {
+  if (hasController && hasBegunLevel8) {
     await controller.submit({ type: 'fence-partition', ...place, epoch, previous });
     // The fence has ended all elections, so a replica that lacks nothing goes on even if its partner is back.
-    if (!isLossless || !holdsEverything(replica, previous)) check();
+    if (!isLossless || !holdsEverything(replica, fence)) check();
   }
-  const learners = membersOf(membership.configuration).filter((member) => host.isConnected(member));
-  const recovery = await replica.takeOver(epoch, learners, isLossless);
-  event('warn', 'survivor-continued', { partition: name, lost: request.lost, epoch, message: describeLoss(recovery) });
-  return recovery;
+  if (replica.term >= epoch) throw refusal(replica, 'the replica has changed: try again');
+  const outcome = {
+    ...uncleanRecoveryOf(log, { end: log.end, isAlone: false }, epoch + 1),
+    ...(isLossless && { isLossless }),
+  };
+  const learners = membersOf(membership.configuration).filter(host.isConnected);
+  const configuration = { voters: [self], outgoing: [], learners };
+  await replica.takeOver({ configuration, epoch, term: epoch, lostFrom: isLossless ? undefined : log.end });
+  event('warn', 'survivor-continued', { partition: name, lost: request.lost, epoch, message: describeLoss(outcome) });
+  return outcome;
 }
 
-function obstacleOf(
-  { controller, self }: MoveParts,
-  replica: Replica,
-  lost: readonly NodeId[],
-  fence: number,
-): string | undefined {
-  const { log, host, leader, membership } = replica;
-  const { configuration } = membership;
-  if (leader !== 0) return `node ${leader} is the leader: there is nothing to recover`;
-  if (!isVoter(configuration, self)) return `node ${self.id} has no voting replica`;
-  const placement = controller.state.placementOf(log.topicId, log.partition);
-  const placed = placement?.replicas.map(([id, directory]) => ({ id, directory })) ?? [self];
-  if (!includes(placed, self) && placement!.term >= log.lastEpoch)
-    return `the replica of node ${self.id} is outdated: start node ${placed.map(({ id }) => id).join(', ')}`;
-  const isLost = (member: Member): boolean =>
-    lost.includes(member.id) && !sameMember(member, self) && !host.isConnected(member);
-  if (hasMajorityWithout(configuration, isLost) && !isSuperseded(replica, fence))
-    return 'a majority of the replicas is left';
-  return undefined;
-}
-
-/** Each voter's node if it is connected, even with a new disk, and otherwise another node if there is one. */
-function successorsOf({ controller: { state }, links, self }: MoveParts, { membership, log }: Replica): NodeId[] {
-  const voters = membership.configuration.voters.map(({ id }) => id);
-  const counts = state.replicaCounts();
-  const up = state.nodes
-    .filter(({ id }) => id === self.id || links.get(id)?.isUp('control'))
-    .map(({ id, rack }): Candidate => ({ id, rack, load: counts.get(id) ?? 0, isUp: true }));
-  const [kept, spare] = [up.filter(({ id }) => voters.includes(id)), up.filter(({ id }) => !voters.includes(id))];
-  const chosen = addReplicas(kept, spare, Math.min(voters.length, up.length), log.partition).map(({ id }) => id);
-  return [...new Set([self.id, ...chosen, ...voters])].slice(0, voters.length);
+function refusal({ name }: Replica, why: string): VarveError {
+  return new VarveError('CHANGE_FAILED', `${name}: ${why}`);
 }

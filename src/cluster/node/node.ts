@@ -43,6 +43,7 @@ import type { Record as LogRecord } from '../../record/types.js';
 import type { Partition, PartitionOptions } from '../partition/types.js';
 import { isTiered } from '../partition-settings.js';
 import { handOverAll } from '../replica/leadership-handover.js';
+import { COPY_PROOF_CHANNEL } from '../repair/copy-proof.js';
 import { REMEDY_CHANNEL } from '../remedy.js';
 import type { Replica } from '../replica/replica.js';
 import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
@@ -524,6 +525,7 @@ export class Node {
     this.#hostMachines();
     tiering.clusterStore.connect(this.channel(STORE_CHANNEL));
     this.channel(OBJECT_CHECK_CHANNEL).serve((request) => tiering.checkObjects(request), { admins: true });
+    this.#plane.release.connect(this.channel(COPY_PROOF_CHANNEL));
     const onRemedy = (request: unknown): unknown => serveRemedy(request, this.#replication, this.#store, this.#events);
     this.channel(REMEDY_CHANNEL).serve(onRemedy, { admins: true });
     this.#access = new ClusterAccess({
@@ -538,6 +540,7 @@ export class Node {
     const startedAt = environment.monotonic();
     const healer = new Healer({
       mover: this.#plane.mover,
+      recoverer: this.#plane.recoverer,
       channel: this.channel(HEALING_CHANNEL),
       report: () =>
         this.#replication.health.standing(environment.monotonic() - startedAt, this.#replication.peers.twins),
@@ -734,6 +737,7 @@ export class Node {
       stored: this.access,
       growth: this.#plane.growth,
       mover: this.#plane.mover,
+      recoverer: this.#plane.recoverer,
       shortage: () => shortageText(this.#store.stats()),
       refusals: this.#refusals,
       latencies: this.#latencies,

@@ -24,7 +24,6 @@ import { type PeerChannel, PeerLink } from '../wire/peer-link.js';
 import { appendStart, isFromLeader, unpackMessage } from '../wire/raft-codec.js';
 import { readRaftFrame } from '../wire/raft-frames.js';
 import type { Replica } from '../replica/replica.js';
-import { isElection, mayBeFenced, passesFence } from '../replica/takeover.js';
 import { TermRecovery } from '../replica/term-recovery.js';
 import type { FoundingGuard } from './founding-guard.js';
 import type { RollbackGuard } from './rollback-guard.js';
@@ -315,17 +314,6 @@ export class Peers {
       if (start !== undefined) care.reportBad(link, replica, start);
       return;
     }
-    if (this.#isOfThisHistory(replica, message)) replica.step(message);
-  }
-
-  /** Keeps the replicas that a recovery has given up from forming a second majority (replica/takeover.ts). */
-  #isOfThisHistory(replica: Replica, message: Message): boolean {
-    const { controller, machineFailures } = this.#parts.plane();
-    const fence = controller.state.fences.epochOf(replica.log);
-    if (fence > 0 && !passesFence(message, replica, fence)) return false;
-    if (controller.wasCurrent || !isElection(message) || replica === controller.replica) return true;
-    // A node that cannot apply the controller's log would wait for ever.
-    if (machineFailures.has(controller.replica)) return true;
-    return !mayBeFenced(replica.membership.configuration, controller.replica.membership.configuration);
+    if (this.#parts.plane().history.admit(replica, message)) replica.step(message);
   }
 }

@@ -27,6 +27,7 @@ import {
   type TopicChanges,
   type TopicDefaults,
 } from '../topic-commands.js';
+import { replyOf } from '../moves/mover.js';
 import { packMembers } from '../wire/founding.js';
 import { AppendGroup } from './append-group.js';
 import { timeoutOf } from './arguments.js';
@@ -251,7 +252,7 @@ export class Cluster {
     let isWaiting = false;
     const step = async (): Promise<AssignReplicasReplyHeader> => {
       const members = await this.#plane.controller.query(() => nodes.map((node) => this.#memberOf(node)));
-      if (!partition.isRemote) return this.#plane.mover.request(local.replica, members, 0, isWaiting);
+      if (!partition.isRemote) return replyOf(await this.#plane.mover.request(local.replica, members, 0, isWaiting));
       const { header } = await partition.request(FrameType.AssignReplicas, [
         topic,
         index,

@@ -87,7 +87,11 @@ export class PartitionLeader {
 
   /** Whether writes wait for a follower to catch up. A node that lags in an internal topic holds up the writes of others. */
   get needsCatchUp(): boolean {
-    const needed = Math.max(this.#minInSync, majority(this.#replica.membership.configuration.voters.length));
+    if (this.#isProvisional || this.#replica.awaitsCopies) return true;
+    const needed = Math.max(
+      this.#replica.minInSyncReplicas,
+      majority(this.#replica.membership.configuration.voters.length),
+    );
     return this.inSyncReplicas.length < needed || isInternalTopic(this.#log.topic);
   }
 
@@ -184,6 +188,21 @@ export class PartitionLeader {
       throw new VarveError('NOT_LEADER', `${name} takes no records until its restore has ended`);
   }
 
+  #refuseWhileRecovering({ acks }: ProduceRequest): void {
+    const replica = this.#replica;
+    if (this.#isProvisional) throw replica.notLeader();
+    if (acks === -1 && replica.awaitsCopies)
+      throw new VarveError(
+        'NOT_LEADER',
+        `${replica.name} is being recovered, and takes writes once enough nodes have a copy`,
+      );
+  }
+
+  /** A provisional leader never commits, so a request would wait for as long as its copy takes. */
+  get #isProvisional(): boolean {
+    return !this.#replica.mayRead && this.#replica.membership.configuration.isProvisional === true;
+  }
+
   #refuseIfFollowersAreFull(): void {
     const replica = this.#replica;
     const full = replica.isLeader ? fullFollowersOf(replica) : undefined;
@@ -198,6 +217,7 @@ export class PartitionLeader {
     if (replica.stopped !== undefined) throw replica.stopped;
     if (!replica.isLeader) throw replica.notLeader();
     this.#refuseWhileTransferring();
+    this.#refuseWhileRecovering(request);
     const needsMore = request.acks === -1 && this.#checkInSync();
     const before = log.end;
     // Assert the epoch order here, or the log would report a violation to the client as an invalid argument.
@@ -427,18 +447,12 @@ export class PartitionLeader {
     host.setAlarm(this.#replica, this.#nextInSyncCheck);
   }
 
-  get #minInSync(): number {
-    // State machines ignore `minInSyncReplicas`: they answer a command once it is committed.
-    const wanted = this.#replica.isMachine ? 1 : this.#replica.policy.minInSyncReplicas();
-    return wanted === 1 ? 1 : Math.min(wanted, this.#replica.membership.configuration.voters.length);
-  }
-
   /**
    * @returns whether an acknowledgement needs more replicas than a commit does
    * @throws VarveError NOT_ENOUGH_NODES; NOT_LEADER while a new leader has not heard from enough followers
    */
   #checkInSync(): boolean {
-    const min = this.#minInSync;
+    const min = this.#replica.minInSyncReplicas;
     if (min === 1) return false;
     const { name, mayRead, membership } = this.#replica;
     const { length } = this.inSyncReplicas;
@@ -453,7 +467,7 @@ export class PartitionLeader {
   #completeReplicated(): void {
     if (!this.#produces.needsMoreReplicas) return;
     const reached = this.#followers().map((follower) => follower.reached);
-    const [min, { highWatermark }] = [this.#minInSync, this.#replica];
+    const [min, { highWatermark }] = [this.#replica.minInSyncReplicas, this.#replica];
     // The leader is one of the `min` replicas, so take the offset that `min` − 1 followers have reached.
     const end = min === 1 ? highWatermark : (reached.sort((a, b) => b - a)[min - 2] ?? 0);
     this.#produces.completeReplicated(Math.min(end, highWatermark));
@@ -462,7 +476,7 @@ export class PartitionLeader {
   #ask<T>(question: (raft: Raft) => Promise<T>): Promise<T> {
     const { stopped, isLeader } = this.#replica;
     if (stopped !== undefined) throw stopped;
-    if (!isLeader) throw this.#replica.notLeader();
+    if (!isLeader || this.#isProvisional) throw this.#replica.notLeader();
     const answer = question(this.#parts.core());
     this.#parts.guard(() => this.#parts.drain());
     return answer;

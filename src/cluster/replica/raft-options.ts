@@ -30,6 +30,7 @@ export function raftOptions(
   progress: LogProgress,
   speaksFor: (follower: Member) => boolean,
   allowsUnclean: () => boolean,
+  provisionalTerm: number | undefined,
 ): RaftOptions {
   return {
     self: host.self,
@@ -50,6 +51,7 @@ export function raftOptions(
     allowsUnclean,
     // Only a survivor can be given up while it is the only voter, and no message would tell it so.
     mayLeadAlone: () => log.lastEpoch < EPOCH_GAP || isInternalTopic(log.topic) || host.isUnfenced(log),
+    provisionalTerm,
     random: host.random,
   };
 }

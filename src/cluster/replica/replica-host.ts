@@ -14,6 +14,10 @@ export interface ReplicaPolicy {
   /** Whether every node supports feature level 5. Default: false. */
   isAtLevel5?(): boolean;
   minInSyncReplicas(): number;
+  /** @see Moves.recoveringReplicasOf */
+  recoveringReplicas?(): number;
+  /** The same after a direct takeover, whose writes wait for those replicas; otherwise 0. */
+  owedReplicas?(): number;
   allowsUncleanRecovery(): boolean;
   /** Whether the topic is being restored, so that nothing else may take its offsets. Default: false. */
   isRestoring?(): boolean;

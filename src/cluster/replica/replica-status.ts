@@ -9,13 +9,15 @@ export function statusOf(
 ): PartitionStatus {
   const { log } = replica;
   const minInSyncReplicas = replica.isLeader && !replica.isMachine ? replica.policy.minInSyncReplicas() : 1;
+  // A provisional leader serves nobody, and its one voter must not be taken for the partition's replicas.
+  const isCopying = replica.isLeader && replica.membership.configuration.isProvisional;
   return {
     topic: log.topic,
     topicId: log.topicId,
     partition: log.partition,
     flush: log.options.flush,
-    role: replica.role,
-    leader: replica.leader,
+    role: isCopying ? 'candidate' : replica.role,
+    leader: isCopying ? 0 : replica.leader,
     term: replica.term,
     lastEpoch: log.lastEpoch,
     logStart: log.start,

@@ -11,7 +11,8 @@
  * cannot store its first batch restarts as a follower from what its log holds. The node handles a failed disk or a
  * broken invariant (`ReplicaHost`).
  */
-import { VarveError } from '../../errors.js';
+import { termOfAttempt } from '../../controller/fences.js';
+import { invariant, VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import { OtherHistoryError } from '../../raft/invariant.js';
@@ -22,6 +23,7 @@ import type {
   Configuration,
   HardState,
   LogEnd,
+  LoggedConfiguration,
   Member,
   Membership,
   Message,
@@ -47,6 +49,7 @@ import { ReplicaDeletion } from './replica-deletion.js';
 import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
 import { statusOf } from './replica-status.js';
 import { GroupBudget, LearnerThrottle } from './replication-budget.js';
+import { commitsAsSafely, type Takeover } from './takeover.js';
 import { describeLoss, fenced, uncleanRecoveryOf } from './unclean-recovery.js';
 import type { Watchers } from './watchers.js';
 
@@ -93,6 +96,8 @@ export class Replica {
   #isFenced = false;
   #standsAside = false;
   #uncleanRecovery: UncleanRecovery | null = null;
+  /** @see RaftOptions.provisionalTerm */
+  #provisionalTerm: number | undefined;
   /** The number of pending writes that save the hard state or discard the log. */
   #unsaved = 0;
   readonly #firstGeneration: number;
@@ -238,7 +243,11 @@ export class Replica {
 
   /** Every configuration in the log's history, from the initial one on. */
   get configurations(): readonly Configuration[] {
-    return configurationsOf(this.log, this.#founding, this.name).map(({ configuration }) => configuration);
+    return this.loggedConfigurations.map(({ configuration }) => configuration);
+  }
+
+  get loggedConfigurations(): readonly LoggedConfiguration[] {
+    return configurationsOf(this.log, this.#founding, this.name);
   }
 
   /** The in-sync replicas, which only the leader knows; empty elsewhere. */
@@ -491,22 +500,62 @@ export class Replica {
   }
 
   /**
-   * Makes this replica the only voter, bypassing Raft: takeover.ts has the conditions. It is one batch, so a crash leaves all or
-   * nothing. The core is rebuilt once that is durable, and then elects itself.
+   * Appends a configuration without an election: moves/recovery-steps.ts has the conditions. It is one batch, so a crash leaves all or
+   * nothing. The term is stored first, so that no crash lets the replica campaign in an epoch that is reserved for another.
    * @throws VarveError CHANGE_FAILED, DISK_FULL, DISK_FAILED
    */
-  async takeOver(epoch: number, learners: readonly Member[], isLossless: boolean): Promise<UncleanRecovery> {
+  async takeOver({ configuration, epoch, term, lostFrom }: Takeover): Promise<void> {
     const { log, host } = this;
-    if (this.#isOut || epoch <= log.hardState.term)
+    if (this.#isOut || this.#unsaved > 0)
       throw new VarveError('CHANGE_FAILED', `${this.name}: the replica is stopped or busy: try again`);
-    const recovery = uncleanRecoveryOf(log, { end: log.end, isAlone: false }, epoch + 1);
-    const configuration = { voters: [host.self], outgoing: [], learners };
-    storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration });
-    if (!isLossless) this.#uncleanRecovery = recovery;
-    this.#guard(() => this.#restartWith({ ...log.hardState, term: epoch, vote: host.self.id }));
+    invariant(log.lastEpoch < epoch && epoch <= term, `${this.name}: a takeover begins a new epoch`);
+    const state = term > log.hardState.term ? { ...log.hardState, term, vote: host.self.id } : log.hardState;
+    // The core stays paused, and is rebuilt once both writes are durable.
     this.#unsaved++;
-    await log.flush().finally(() => this.#unsaved--);
-    return { ...recovery, ...(isLossless && { isLossless }) };
+    try {
+      await new Promise<void>((resolve) => this.#restartWith(state, resolve));
+      if (this.#stopped !== undefined) throw this.#stopped;
+      storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration });
+      await log.flush();
+    } finally {
+      this.#unsaved--;
+    }
+    this.#provisionalTerm = configuration.isProvisional ? termOfAttempt(epoch) : undefined;
+    if (lostFrom !== undefined)
+      this.#uncleanRecovery = uncleanRecoveryOf(log, { end: lostFrom, isAlone: false }, state.term + 1);
+  }
+
+  /** Stops leading under a provisional configuration. */
+  endAttempt(): void {
+    if (!this.#isOut) this.#guard(() => this.#restartWith(this.log.hardState));
+  }
+
+  /** The epoch of the log's last configuration, if that is provisional. */
+  get provisionalEpoch(): number | undefined {
+    const { offset, configuration } = this.loggedConfigurations.at(-1)!;
+    return configuration.isProvisional ? this.log.epochAt(offset) : undefined;
+  }
+
+  /** Whether a direct takeover has left so few voters that a commit would rest on fewer copies than before. */
+  get awaitsCopies(): boolean {
+    const owed = this.policy.owedReplicas?.() ?? 0;
+    if (owed === 0) return false;
+    const { voters, isProvisional } = this.membership.configuration;
+    return !isProvisional && !commitsAsSafely(voters.length, owed);
+  }
+
+  /** The replicas that a write under acks=all needs. The setting is capped at the number of voters that the partition should have. */
+  get minInSyncReplicas(): number {
+    // State machines ignore the setting: they answer a command once it is committed.
+    const wanted = this.isMachine ? 1 : this.policy.minInSyncReplicas();
+    if (wanted === 1) return 1;
+    const { length } = this.membership.configuration.voters;
+    return wanted <= length ? wanted : Math.min(wanted, Math.max(length, this.policy.recoveringReplicas?.() ?? 0));
+  }
+
+  /** Whether an operator's setting lets this replica discard acknowledged records that the leader lacks. */
+  get mayDiscardRecords(): boolean {
+    return this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery();
   }
 
   /** Whether the replica has stopped because the leader's log lacks records that were committed here. */
@@ -525,6 +574,8 @@ export class Replica {
   }
 
   notLeader(): VarveError {
+    if (this.membership.configuration.isProvisional)
+      return new VarveError('NOT_LEADER', `${this.name} is being recovered, and serves once enough nodes have a copy`);
     const leader = this.#leader !== 0 && this.#leader !== this.host.self.id ? `the leader is node ${this.#leader}` : '';
     const mine = this.#role === 'leader' ? 'the new leader has not committed in its term yet' : leader;
     return new VarveError('NOT_LEADER', `${this.name}: ${mine || 'the leader is unknown'}`);
@@ -630,6 +681,7 @@ export class Replica {
         (follower) => host.speaksFor(this, follower),
         // Require current settings: after a restart, this node may not know yet that `uncleanRecovery` was turned off.
         () => this.policy.allowsUncleanRecovery() && host.hasItsSettings(this),
+        this.#provisionalTerm,
       ),
       log,
     );
@@ -674,8 +726,12 @@ export class Replica {
       if (ready.leadership !== undefined) this.#setLeadership(ready.leadership);
       if (ready.membership !== undefined) this.host.onMembership(this);
       if (ready.abstaining !== undefined) this.host.onAbstention(this, ready.abstaining);
-      // A takeover has already recorded its loss.
-      if (ready.unclean !== undefined && this.#uncleanRecovery?.epoch !== this.#raft.term) {
+      // A recovery records its loss itself.
+      if (
+        ready.unclean !== undefined &&
+        this.#raft.term !== this.#provisionalTerm &&
+        this.#uncleanRecovery?.epoch !== this.#raft.term
+      ) {
         this.#uncleanRecovery = uncleanRecoveryOf(this.log, ready.unclean, this.#raft.term);
         this.host.warn(this, 'unclean-recovery', new Error(describeLoss(this.#uncleanRecovery)));
       }
@@ -688,11 +744,12 @@ export class Replica {
     }
   }
 
-  #save(state: HardState): void {
+  #save(state: HardState, onSaved?: () => void): void {
     const raft = this.#raft;
     this.#unsaved++;
     this.log.saveHardState(state, () => {
       this.#unsaved--;
+      onSaved?.();
       // Stop if the core was replaced or has failed. A replacement has already started from the log's hard state.
       if (raft !== this.#raft || this.#isOut) return;
       this.#guard(() => {
@@ -782,7 +839,7 @@ export class Replica {
   #onOtherHistory(error: OtherHistoryError): void {
     const { leader, committedConfiguration: committed } = this.#raft;
     const isLeaderAlone = committed.voters.some((voter) => voter.id === leader && isSoleVoter(committed, voter));
-    if (isLeaderAlone || this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery()) {
+    if (isLeaderAlone || this.mayDiscardRecords) {
       this.host.warn(this, 'log-given-up', error, this.describeCut());
       this.#giveUp(committed);
       return;
@@ -828,10 +885,10 @@ export class Replica {
   }
 
   /** Pauses the replica until this hard state is durable, and then rebuilds the core from it. */
-  #restartWith(state: HardState): void {
+  #restartWith(state: HardState, onSaved?: () => void): void {
     this.#pauseTicks = 1;
     this.#setLeadership({ role: 'follower', term: this.#term, leader: 0 });
-    this.#save(state);
+    this.#save(state, onSaved);
   }
 
   /** Rebuilds the core from the log, as after a restart. */

@@ -17,8 +17,13 @@ export function uncleanRecoveryOf(
   return { epoch, lostFrom: log.hidden.toDense(end), keptUntilMs: timestampBefore(log, end), isAlone };
 }
 
-export function describeLoss({ lostFrom, isLossless }: Pick<UncleanRecovery, 'lostFrom' | 'isLossless'>): string {
-  return isLossless ? 'no committed record is lost' : `acknowledged records from offset ${lostFrom} on are lost`;
+export function describeLoss({
+  lostFrom,
+  isLossless,
+  isCopying,
+}: Pick<UncleanRecovery, 'lostFrom' | 'isLossless' | 'isCopying'>): string {
+  const loss = isLossless ? 'no committed record is lost' : `acknowledged records from offset ${lostFrom} on are lost`;
+  return isCopying ? `${loss}; it serves once the new replicas have their copies` : loss;
 }
 
 /** The error for a replica that has committed more than the new leader. Only an operator may discard those records. */

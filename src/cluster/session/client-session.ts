@@ -140,6 +140,7 @@ export class ClientSession {
       self: host.self,
       growth: host.growth,
       mover: host.mover,
+      recoverer: host.recoverer,
       shortage: () => host.shortage(),
       whenOpened: (command) => host.whenOpened(command),
       directoryOf: (node) => host.directoryOf(node),

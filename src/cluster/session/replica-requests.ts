@@ -14,10 +14,11 @@ import {
 } from '../../rpc/protocol.js';
 import type { ObjectCache } from '../../tier/object-cache.js';
 import type { Controller } from '../control/controller.js';
-import type { Mover } from '../moves/mover.js';
+import { type Mover, replyOf } from '../moves/mover.js';
+import type { Recoverer } from '../moves/recoverer.js';
+import { statusInRecovery } from '../moves/recovery-status.js';
 import type { ReplicaGrowth } from '../moves/replica-growth.js';
 import type { Replica } from '../replica/replica.js';
-import { isSuperseded } from '../replica/takeover.js';
 import type { PartitionStatus } from '../status.js';
 import { unpackMembers } from '../wire/founding.js';
 import {
@@ -37,6 +38,7 @@ export interface ReplicaRequestHost {
   readonly controller: Controller;
   readonly growth: ReplicaGrowth;
   readonly mover: Mover;
+  readonly recoverer: Recoverer;
   /** Why the store refuses appends; empty if it does not. */
   shortage(): string;
 }
@@ -55,9 +57,7 @@ function describeReplica(host: ReplicaRequestHost, header: Buffer): DescribeRepl
 /** The status of this node's replica; null if it has none. */
 function statusOf(host: ReplicaRequestHost, topic: string, partition: number): PartitionStatus | null {
   try {
-    const replica = host.replica(topic, partition);
-    const fence = host.controller.state.fences.epochOf(replica.log);
-    return { ...replica.status(), ...(isSuperseded(replica, fence) && { isSuperseded: true }) };
+    return statusInRecovery(host.recoverer, host.replica(topic, partition));
   } catch (error) {
     if (error instanceof VarveError && error.code === 'NOT_LEADER') return null;
     throw error;
@@ -66,7 +66,9 @@ function statusOf(host: ReplicaRequestHost, topic: string, partition: number): P
 
 function assignReplicas(host: ReplicaRequestHost, header: Buffer): Promise<AssignReplicasReplyHeader> {
   const [topic, partition, packed, bytesPerSecond = 0, isWaiting] = assignReplicasHeader(header);
-  return host.mover.request(host.replica(topic, partition), unpackMembers(packed), bytesPerSecond, isWaiting === true);
+  return host.mover
+    .request(host.replica(topic, partition), unpackMembers(packed), bytesPerSecond, isWaiting === true)
+    .then(replyOf);
 }
 
 async function transferLeadership(host: ReplicaRequestHost, header: Buffer): Promise<TransferLeadershipReplyHeader> {

@@ -5,6 +5,7 @@
  *                   start, and the header "varve.remote" has the remote log (src/tier/remote-log.ts)
  *   Configuration   the membership from here on, committed or not: UTF-8 JSON, members as [node id, directory id]
  *                   {"version":1,"voters":[[1,"…"],…],"outgoing":[],"learners":[]}
+ *                   From feature level 9 on, a recovery's configuration may also have "isProvisional":true
  *
  * A tracker holds each uncommitted LogStart batch: added when appended, dropped when a truncation removes it, taken when the high
  * watermark passes it. After a restart the part of the log above the stored high watermark is scanned once; what lies below it
@@ -99,13 +100,14 @@ export function encodeLogStart(offset: number): Buffer {
 
 const CONFIGURATION_VERSION = 1;
 
-export function encodeConfiguration({ voters, outgoing, learners }: Configuration): Buffer {
+export function encodeConfiguration({ voters, outgoing, learners, isProvisional }: Configuration): Buffer {
   return Buffer.from(
     JSON.stringify({
       version: CONFIGURATION_VERSION,
       voters: packMembers(voters),
       outgoing: packMembers(outgoing),
       learners: packMembers(learners),
+      isProvisional,
     }),
   );
 }
@@ -130,7 +132,7 @@ export function decodeConfiguration(value: Buffer, what: string): Configuration 
 function parseConfiguration(text: string, what: string): Configuration {
   let problem = 'it is malformed';
   try {
-    const { version, voters, outgoing, learners } = JSON.parse(text) as { [name: string]: unknown };
+    const { version, voters, outgoing, learners, isProvisional } = JSON.parse(text) as { [name: string]: unknown };
     if (version !== CONFIGURATION_VERSION) {
       problem = `it has version ${String(version)}, this build reads ${CONFIGURATION_VERSION}`;
     } else {
@@ -138,6 +140,7 @@ function parseConfiguration(text: string, what: string): Configuration {
         voters: unpackMembers(voters),
         outgoing: unpackMembers(outgoing),
         learners: unpackMembers(learners),
+        ...(isProvisional === true && ({ isProvisional } as const)),
       };
       const wrong = impossible(configuration);
       if (wrong === undefined) return configuration;

@@ -2,7 +2,8 @@
 import { expect, test, vi } from 'vitest';
 import { askRemedy } from '../../../src/client/admin/remedies.js';
 import { EPOCH_GAP } from '../../../src/cluster/replica/takeover.js';
-import { Producer } from '../../../src/main.js';
+import { checkStop } from '../../../src/cluster/node/stop-check.js';
+import { Admin, Producer } from '../../../src/main.js';
 import { read, swapDisk, write } from '../accidents.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
@@ -29,14 +30,11 @@ async function votersOnceWhole(cluster: SimulatedCluster) {
 test.each([
   ['has lost its disk', swapDisk, [1, 3]],
   ['is gone', (node) => node.kill(), [1, 2]],
-])('an operator continues from one of two replicas when the leader %s', (_, strike, voters) =>
+])('self-healing continues from one of two replicas when the leader %s', (_, strike, voters) =>
   withTopic([3, 1], { healAfterMs: 5000 }, async (cluster) => {
     expect(cluster.events.filter(({ event }) => event === 'two-replicas')).toHaveLength(1);
     await write(cluster, 't', 'b');
     strike(cluster.sim(3));
-    await cluster.sleep(20_000);
-    expect(replicaOn(cluster, 1).leader).toBe(0);
-    await cluster.admin().recoverPartitions({ without: [3], allow: 'no-loss' });
     expect(await votersOnceWhole(cluster)).toEqual(voters);
     await write(cluster, 't', 'c');
     expect(await read(cluster, 't')).toEqual(['a', 'b', 'c']);
@@ -102,43 +100,202 @@ test('the dry run says what one of three replicas lacks, and the other two elect
     expect(replicaOn(cluster, 4).log.end).toBeGreaterThan(lostFrom);
     cluster.heal();
     await cluster.sleep(10_000);
-    expect(replicaOn(cluster, 4).log.end).toBeGreaterThan(lostFrom);
     expect(cluster.events.filter(({ details }) => details.partition === 't-0' && details.role === 'leader')).toEqual(
       [],
     );
     expect(await read(cluster, 't')).toEqual(['a', 'c']);
   }));
 
-test('a recovery that ends after its fence elects nobody, and the next one takes the longest log', () =>
+/** Calls `strike` when node `id` is about to append its provisional configuration, or its final one. */
+function beforeTakeover(cluster: SimulatedCluster, id: number, kind: 'provisional' | 'final', strike: () => void) {
+  const replica = replicaOn(cluster, id);
+  const takeOver = replica.takeOver.bind(replica);
+  return new Promise<void>((resolve) => {
+    vi.spyOn(replica, 'takeOver').mockImplementation((takeover) => {
+      if ((takeover.configuration.isProvisional ? 'provisional' : 'final') !== kind) return takeOver(takeover);
+      void cluster.sleep(0).then(strike).then(resolve);
+      return new Promise(() => {});
+    });
+  });
+}
+
+/** Keeps the records of "t" from reaching these nodes, as if the copy were long. @returns a function that ends that */
+function holdCopies(cluster: SimulatedCluster, from: number, ...to: number[]) {
+  const { host } = replicaOn(cluster, from);
+  const send = host.send;
+  host.send = (log, message, ...rest) => {
+    if (log.topic !== 't' || !(message.bytes > 0) || !to.includes(message.to.id)) send(log, message, ...rest);
+  };
+  return () => {
+    host.send = send;
+  };
+}
+
+const isCopying = (cluster: SimulatedCluster, id: number) =>
+  replicaOn(cluster, id).isLeader && replicaOn(cluster, id).provisionalEpoch !== undefined;
+
+const findingOn = (cluster: SimulatedCluster, id: number, wanted: string) =>
+  cluster
+    .sim(id)
+    .node?.status()
+    .health.findings?.find(({ code }) => code === wanted);
+
+/** Whether a record is acknowledged within three seconds. */
+async function isWritable(cluster: SimulatedCluster, acks: 'all' | 1 = 'all') {
+  const producer = new Producer(...cluster.client({ acks, idempotence: false, requestTimeoutMs: 3000 }));
+  const [{ status }] = await Promise.allSettled([producer.send({ topic: 't', partition: 0, value: 'probe' })]);
+  await producer.close();
+  return status === 'fulfilled';
+}
+
+const HEALING = { healAfterMs: 5000 };
+
+test('a recovery acknowledges nothing until a second node has a copy, and its survivor may not stop meanwhile', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    const release = holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    const { highWatermark } = replicaOn(cluster, 1);
+    expect([await isWritable(cluster), await isWritable(cluster, 1)]).toEqual([false, false]);
+    expect(replicaOn(cluster, 1).highWatermark).toBe(highWatermark);
+    expect(findingOn(cluster, 1, 'recovery-copying')).toBeDefined();
+    const description = await cluster.admin().describePartition('t', 0);
+    expect(description).toMatchObject({ leader: 0, recovering: { survivor: 1, obstacle: '', mayLose: false } });
+    expect(description.replicas.map(({ role }) => role)).toEqual(['voter', 'learner', 'voter']);
+    expect((await checkStop(cluster.sim(2).node, 1, { allowOffline: true })).reasons.join()).toContain(
+      't-0: no leader',
+    );
+    release();
+    expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
+    expect(await read(cluster, 't')).toEqual(['a']);
+  }));
+
+test('the former partner continues without consent if the survivor loses its disk during the copy', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    swapDisk(cluster.sim(1));
+    cluster.sim(3).start();
+    await cluster.sleep(3000);
+    expect(await votersOnceWhole(cluster)).toContain(3);
+    expect(await read(cluster, 't')).toEqual(['a']);
+  }));
+
+test('a partner that returns during the copy gets its place back', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    cluster.sim(3).start();
+    expect(await votersOnceWhole(cluster)).toEqual([1, 3]);
+    expect(await read(cluster, 't')).toEqual(['a']);
+  }));
+
+test('a receiver that stores nothing is replaced', () =>
+  withTopic([4, 5], HEALING, async (cluster) => {
+    const release = holdCopies(cluster, 4, 1, 2, 3);
+    cluster.sim(5).kill();
+    await cluster.until(() => isCopying(cluster, 4));
+    const [{ id }] = replicaOn(cluster, 4).membership.configuration.learners;
+    release();
+    holdCopies(cluster, 4, id);
+    expect(await votersOnceWhole(cluster)).not.toContain(id);
+  }));
+
+test.each(['provisional', 'final'])('a survivor that restarts before its %s configuration goes on by itself', (kind) =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    cluster.sim(3).kill();
+    await beforeTakeover(cluster, 1, kind, () => cluster.sim(1).kill());
+    cluster.sim(1).start();
+    await cluster.sleep(3000);
+    expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
+    expect(await read(cluster, 't')).toEqual(['a']);
+  }),
+);
+
+test('the receiver continues if the survivor loses its disk just after the confirmation', () =>
+  withTopic([4, 5], HEALING, async (cluster) => {
+    cluster.sim(5).kill();
+    await beforeTakeover(cluster, 4, 'final', () => swapDisk(cluster.sim(4)));
+    expect(await votersOnceWhole(cluster)).toHaveLength(2);
+    expect(await read(cluster, 't')).toEqual(['a']);
+  }));
+
+test('an emptied node is unready until it has its replica of a pair again', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    const release = holdCopies(cluster, 1, 2, 3);
+    swapDisk(cluster.sim(3));
+    const isReady = () =>
+      cluster.sim(3).node &&
+      !cluster
+        .sim(3)
+        .node.status()
+        .health.findings?.some(({ severity }) => severity === 'unready');
+    for (let ms = 0; ms < 20_000; ms += 100, await cluster.sleep(100)) expect(isReady()).not.toBe(true);
+    release();
+    await cluster.until(isReady);
+    expect(replicaOn(cluster, 3).log.lastEpoch).toBeGreaterThan(EPOCH_GAP);
+  }));
+
+test('a longer log that returns during the copy takes the place of the survivor', () =>
   withTopic([4, 5, 3], {}, async (cluster) => {
     await loseMajority(cluster);
-    const admin = cluster.admin();
-    vi.spyOn(replicaOn(cluster, 3), 'takeOver').mockRejectedValue(new Error('crash'));
-    await expect(admin.recoverUnclean('t', 0, { allow: 'longest-log', without: [4, 5] })).rejects.toThrow('crash');
-    for (const id of [4, 5]) cluster.sim(id).start();
-    await cluster.sleep(10_000);
-    expect((await admin.describePartition('t', 0)).advice.join()).toContain('If that recovery was interrupted');
-    await admin.recoverUnclean('t', 0, { allow: 'longest-log' });
-    expect(await votersOnceWhole(cluster)).toEqual([3, 4, 5]);
+    holdCopies(cluster, 3, 1, 2);
+    const admin = new Admin(...cluster.client({ requestTimeoutMs: 3000 }));
+    expect(await admin.recoverUnclean('t', 0, { allow: 'longest-log', without: [4, 5] })).toMatchObject({
+      isCopying: true,
+    });
+    cluster.sim(4).start();
+    expect(await votersOnceWhole(cluster)).toHaveLength(3);
     expect(await read(cluster, 't')).toEqual(['a', 'b']);
   }));
 
-/** Node 4 continues without node 5, acknowledges "b" and stops. Node 5 then returns. */
+test('a replica with records that a mistaken --without gave up keeps them until an operator discards them', () =>
+  withTopic([4, 5, 3], {}, async (cluster) => {
+    const lostFrom = await loseMajority(cluster);
+    const admin = cluster.admin();
+    await admin.recoverUnclean('t', 0, { allow: 'longest-log', without: [4, 5] });
+    for (const id of [4, 5]) cluster.sim(id).start();
+    await cluster.sleep(5000);
+    // Node 5 stays out, and node 4 is taken in again.
+    await expect(admin.moveReplicas('t', 0, [2, 3, 4])).rejects.toThrow('no progress');
+    await cluster.sleep(15_000);
+    for (const id of [4, 5]) {
+      expect(replicaOn(cluster, id).log.end).toBeGreaterThan(lostFrom);
+      expect(replicaOn(cluster, id).log.lastEpoch).toBeLessThan(EPOCH_GAP);
+      expect(findingOn(cluster, id, 'records-given-up').remedy.command).toContain('t:uncleanRecovery=longest-log');
+    }
+    await admin.alterTopic('t', { uncleanRecovery: 'longest-log' });
+    await cluster.until(() => replicaOn(cluster, 5).log.end === 0);
+    expect(await votersOnceWhole(cluster)).toEqual([2, 3, 4]);
+  }));
+
+test("one copy is an operator's choice, and still does not satisfy minInSyncReplicas=2", () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    const admin = cluster.admin();
+    await expect(admin.recoverUnclean('t', 0, { allow: 'one-copy' })).rejects.toThrow('no recovery waits');
+    const release = holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    await admin.recoverUnclean('t', 0, { allow: 'one-copy' });
+    expect(await isWritable(cluster)).toBe(true);
+    await admin.alterTopic('t', { minInSyncReplicas: 2 });
+    await cluster.sleep(500);
+    expect(await isWritable(cluster)).toBe(false);
+    release();
+    expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
+    expect(await isWritable(cluster)).toBe(true);
+  }));
+
+/** Node 4 continues alone without node 5, acknowledges "b" and stops. Node 5 then returns. */
 async function swapSurvivors(cluster: SimulatedCluster) {
-  const survivor = replicaOn(cluster, 4);
-  const takeOver = survivor.takeOver.bind(survivor);
-  // The controller never hears of the new voters.
-  vi.spyOn(survivor, 'takeOver').mockImplementation((...parameters) => {
-    for (const id of [1, 2, 3, 5]) cluster.link(4, id).isCut = cluster.link(id, 4).isCut = true;
-    return takeOver(...parameters);
-  });
+  holdCopies(cluster, 4, 1, 2, 3);
   cluster.sim(5).kill();
-  await cluster.sleep(6000);
-  await cluster.admin().recoverUnclean('t', 0, { allow: 'no-loss', without: [5] });
-  await cluster.until(() => survivor.isLeader && survivor.term > EPOCH_GAP);
+  await cluster.until(() => isCopying(cluster, 4));
+  await cluster.admin().recoverUnclean('t', 0, { allow: 'one-copy' });
   await write(cluster, 't', 'b');
   cluster.sim(4).kill();
-  cluster.heal();
   cluster.sim(5).start();
   await cluster.sleep(40_000);
 }
@@ -181,4 +338,30 @@ test('the dry run names the flags with which one of two replicas continues witho
     ]);
     await admin.recoverPartitions({ without: [3], allow: 'no-loss' });
     expect(await read(cluster, 't')).toEqual(['a']);
+  }));
+
+test('restarted replicas elect without the controller once all are up, and until then say what they wait for', () =>
+  withTopic([4, 5, 3], {}, async (cluster) => {
+    await cluster.admin().moveReplicas('__controller', 0, [1, 2, 3]);
+    await cluster.sleep(3000);
+    for (const node of cluster.nodes) node.kill();
+    for (const id of [4, 5]) cluster.sim(id).start();
+    await cluster.sleep(10_000);
+    expect(replicaOn(cluster, 4).leader).toBe(0);
+    expect(findingOn(cluster, 4, 'election-waiting').remedy).toMatchObject({ action: 'start', nodes: [3, 1, 2] });
+    cluster.sim(3).start();
+    await cluster.sleep(6000);
+    expect(await isWritable(cluster)).toBe(true);
+  }));
+
+test('replicas that were given up elect nobody without the controller, although the survivor is up', () =>
+  withTopic([4, 5, 3], {}, async (cluster) => {
+    await cluster.admin().moveReplicas('__controller', 0, [1, 2, 3]);
+    await loseMajority(cluster);
+    await cluster.admin().recoverUnclean('t', 0, { allow: 'longest-log', without: [4, 5] });
+    for (const id of [1, 2]) cluster.sim(id).kill();
+    await cluster.sleep(5000);
+    for (const id of [4, 5]) cluster.sim(id).start();
+    await cluster.sleep(15_000);
+    expect([4, 5].map((id) => replicaOn(cluster, id).leader)).toEqual([0, 0]);
   }));
