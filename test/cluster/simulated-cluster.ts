@@ -5,6 +5,7 @@ import { resolveClientOptions } from '../../src/client/resolved-options.js';
 import { FEATURE_LEVEL } from '../../src/controller/controller-state.js';
 import { Admin, type Node, type NodeEvent, type NodeOptions } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
+import { CopyReferee } from '../../torture/sim/copy-referee.js';
 import { EventKind, EventLoop } from '../../torture/sim/event-loop.js';
 import { runToEnd } from '../../torture/sim/microtasks.js';
 import { SimMachine } from '../../torture/sim/sim-machine.js';
@@ -26,6 +27,12 @@ export class SimulatedCluster {
   readonly events: (NodeEvent & { node: number })[] = [];
   readonly nodes: SimNode[] = [];
   readonly #loop = new EventLoop();
+  /** Fails the run if a node acknowledges or discards a record with too few copies. */
+  readonly referee = new CopyReferee(this.#loop, (error) => this.fail(error));
+  /** Called between any two events. */
+  onStep: (() => void) | undefined;
+  onEvent: ((event: NodeEvent & { node: number }) => void) | undefined;
+  #failure: Error | undefined;
   readonly #random: Prng;
   readonly #network: SimNetwork;
   readonly #overrides: Overrides;
@@ -56,6 +63,8 @@ export class SimulatedCluster {
       .then(() => scenario(cluster));
     void Promise.allSettled([result]).then(() => (isOver = true));
     await runToEnd(() => {
+      if (cluster.#failure !== undefined) throw cluster.#failure;
+      cluster.onStep?.();
       if (cluster.now > limitMs) throw new Error(`stuck: ${JSON.stringify(cluster.events.slice(-20), undefined, 1)}`);
       return !isOver && cluster.#loop.step();
     });
@@ -110,14 +119,23 @@ export class SimulatedCluster {
       ...(typeof this.#overrides === 'function' ? this.#overrides(id) : this.#overrides),
     };
     const node = new SimNode(machine, this.#network, options, {
+      referee: this.referee,
       onStart: (_, node) => {
         if (hasQueues(node)) void openQueues(node).then((engine) => this.#engines.set(node, engine));
       },
-      onEvent: (_, event) => this.events.push({ ...event, node: id }),
+      onEvent: (_, event) => {
+        this.events.push({ ...event, node: id });
+        this.onEvent?.(this.events.at(-1));
+      },
       onEnd: () => {},
     });
     this.nodes.push(node);
     return node;
+  }
+
+  /** Ends the run with this error after the present event. */
+  fail(error: Error): void {
+    this.#failure ??= error;
   }
 
   get now(): number {

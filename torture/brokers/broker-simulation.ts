@@ -11,6 +11,7 @@ import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
 import { RunError } from '../outcome/outcome.js';
 import { ClusterFaults, type Fault } from '../sim/cluster-faults.js';
 import type { SimulationOptions, SimulationReport } from '../sim/cluster-simulation.js';
+import { CopyReferee } from '../sim/copy-referee.js';
 import { DiskRot } from '../sim/disk-rot.js';
 import { EventLoop } from '../sim/event-loop.js';
 import { runToEnd } from '../sim/microtasks.js';
@@ -45,6 +46,7 @@ export class BrokerSimulation implements World {
   readonly #seed: number;
   readonly #options: SimulationOptions;
   readonly #loop = new EventLoop();
+  readonly referee = new CopyReferee(this.#loop, (error) => this.fail(error));
   readonly #network: SimNetwork;
   readonly #nodes: SimNode[];
   readonly #clients: SimMachine[] = [];
@@ -150,12 +152,13 @@ export class BrokerSimulation implements World {
       this.note('a copy of the cluster starts');
       this.#deadline.at += LIVENESS_MS;
       const network = new SimNetwork(this.#loop, this.#fork());
+      const referee = new CopyReferee(this.#loop, (error) => this.fail(error));
       const copies = this.#nodes.map(({ id, machine: { host, boots } }) => {
         const machine = new SimMachine(this.#loop, host, FIRST_COPY + id, this.#fork());
         machine.fileSystem = disks[id - 1]!;
         machine.boots = boots + 1;
         network.add(machine);
-        const watcher = { onEvent() {}, onEnd: (_: SimNode, error: Error) => this.fail(error) };
+        const watcher = { referee, onEvent() {}, onEnd: (_: SimNode, error: Error) => this.fail(error) };
         return new SimNode(machine, network, { ...this.#optionsOf(id), ...options }, watcher);
       });
       for (const copy of copies) copy.start();
@@ -241,6 +244,7 @@ export class BrokerSimulation implements World {
     machine.wallOffsetMs = this.random.below(SKEW_MS);
     this.#network.add(machine);
     return new SimNode(machine, this.#network, this.#optionsOf(id), {
+      referee: this.referee,
       onStart: (sim, node) => {
         // Listening fails without a majority, or if the node stops first. A real process would exit and be restarted.
         this.#workload

@@ -65,6 +65,7 @@ class HealingWorkload implements Workload {
       ...{ count: (what) => world.count(what), note: (line) => world.note(line) },
     });
     [this.#client, this.#moved] = [client, moved];
+    for (const { topic, replicas } of moved.topics) world.referee.expectReplicas(topic, replicas);
     while (!(await moved.create())) await client.sleep(500);
     this.#waitsFor = 'the end of all commands and sends';
     const repeat = async (action: () => Promise<void>): Promise<void> => {

@@ -3,6 +3,7 @@ import type { Prng } from '../../harness/prng.js';
 import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
 import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
 import type { Fault } from '../sim/cluster-faults.js';
+import type { CopyReferee } from '../sim/copy-referee.js';
 import type { SimNetwork } from '../sim/sim-network.js';
 import type { SimNode } from '../sim/sim-node.js';
 import type { DamagedMachine } from './damaged-machine.js';
@@ -13,6 +14,7 @@ export interface World {
   readonly nodeIds: readonly number[];
   /** For a workload that stages faults of its own. */
   readonly network: SimNetwork;
+  readonly referee: CopyReferee;
   /** The faults are over: stop producing, read what is left, and check it. */
   readonly isStopped: boolean;
   /** Simulated time in milliseconds, free of any node's clock skew. For checks only. */

@@ -22,6 +22,7 @@ import { RunError } from '../outcome/outcome.js';
 import { ClusterFaults, FAULTS, type Fault, type FaultCounts } from './cluster-faults.js';
 import { PartitionReferee } from './cluster-referee.js';
 import { CommittedReader } from './committed-reader.js';
+import { CopyReferee } from './copy-referee.js';
 import { DiskRot } from './disk-rot.js';
 import { EventLoop } from './event-loop.js';
 import { KEYED_TOPIC, KeyedTopic } from './keyed-topic.js';
@@ -196,6 +197,7 @@ export class ClusterSimulation {
     };
     this.#idleMs = store.checkpointIntervalMs + 2 * IDLE_CHECK_MS + 1000;
     if (trial === undefined && count >= 3) this.#moved = this.#moveMachine(new Prng(seed ^ MOVED_DICE));
+    const referee = new CopyReferee(this.#loop, (error) => this.#fail(error));
     this.#nodes = peers.map(({ id, host, port }): SimNode => {
       const machine = new SimMachine(this.#loop, host, id, this.#fork());
       machine.clockRate = 1 + (random.next() - 0.5) * 0.02;
@@ -227,6 +229,7 @@ export class ClusterSimulation {
       };
       const watches = this.#modelled.map((partition) => new ReplicaWatch(partition));
       return new SimNode(machine, this.#network, nodeOptions, {
+        referee,
         watchesOf: () => watches,
         onStart: (node, running) => this.#moved?.started(node, running),
         onEvent: (node, event) => this.#onNodeEvent(node, event),

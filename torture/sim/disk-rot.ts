@@ -69,12 +69,14 @@ export class DiskRot {
 
   /** Whether all damage was repaired, or deleted, compacted away or overwritten by journal replay before detection. */
   get isRepaired(): boolean {
-    return this.#ranges.every(({ node, partition, path, to, was }) => {
-      const file = path === undefined ? undefined : node.machine.fileSystem.find(path, 'stat');
-      const isReplaced = path !== undefined && file === undefined;
-      const isAsItWas = was !== undefined && file instanceof TwinFile && file.bytes[was.position] === was.byte;
-      return isReplaced || isAsItWas || this.#places[partition]!.startOn(node.id) >= to;
-    });
+    return this.#ranges.every((range) => this.#isGone(range));
+  }
+
+  #isGone({ node, partition, path, to, was }: Range): boolean {
+    const file = path === undefined ? undefined : node.machine.fileSystem.find(path, 'stat');
+    const isReplaced = path !== undefined && file === undefined;
+    const isAsItWas = was !== undefined && file instanceof TwinFile && file.bytes[was.position] === was.byte;
+    return isReplaced || isAsItWas || this.#places[partition]!.startOn(node.id) >= to;
   }
 
   /** Whether corruption was injected into this replica. */
@@ -206,7 +208,9 @@ export class DiskRot {
 
   #note(range: Range): void {
     this.#ranges.push(range);
-    const { node, partition, from: offset } = range;
+    const { node, partition, from: offset, to } = range;
+    const isRepaired = (): boolean => !this.#ranges.includes(range) || this.#isGone(range);
+    node.damaged(this.#places[partition]!.name, { from: offset, to, isRepaired });
     this.#history.add({
       op: 'fault',
       fault: 'bit-rot',

@@ -12,12 +12,16 @@ import { TwinDisk } from '../twin/twin-disk.js';
 import type { Choose } from '../twin/twin-file.js';
 import { TwinFileSystem } from '../twin/twin-file-system.js';
 import type { TwinFaults } from '../twin/twin-process.js';
+import type { CopyReferee } from './copy-referee.js';
+import type { Damage, Volume } from './partition-copies.js';
 import { simulatedCodecs } from './sim-codecs.js';
 import type { SimMachine } from './sim-machine.js';
 import type { SimNetwork } from './sim-network.js';
 import type { ReplicaWatch } from './watched-core.js';
 
 export interface SimNodeWatcher {
+  /** The referee that all nodes of the cluster share. */
+  readonly referee: CopyReferee;
   /** The observers of the node's replicas, by partition. */
   watchesOf?(node: SimNode): readonly ReplicaWatch[];
   /** Called when the node starts serving. */
@@ -44,6 +48,8 @@ export class SimNode {
   readonly #options: NodeOptions;
   readonly #watcher: SimNodeWatcher;
   readonly #watches: readonly ReplicaWatch[];
+  /** A file system that a fault puts into the machine is another volume, unless this node has used it before. */
+  readonly #volumes = new WeakMap<TwinFileSystem, Volume>();
   #disk: TwinDisk | undefined;
   #node: Node | undefined;
   #isStopping = false;
@@ -81,6 +87,9 @@ export class SimNode {
   /** A feature level to which the node is held from its next start. */
   featureLevel: number | undefined;
 
+  /** A lower limit on the appends of replicas that open from now on, so that even a short log is copied in several parts. */
+  maxAppendBytes: number | undefined;
+
   /** Whether the process exists, even if it is not serving yet. */
   get isRunning(): boolean {
     return this.machine.process !== undefined;
@@ -98,6 +107,8 @@ export class SimNode {
     const { environment } = process;
     const path = this.#options.dataDirectory;
     const bootId = `${machine.host} boot ${machine.boots}`;
+    const { referee } = this.#watcher;
+    const volume = this.#volume();
     const runtime: NodeRuntime = {
       environment,
       transport: this.#network.transportOf(process),
@@ -106,11 +117,17 @@ export class SimNode {
         openStore: (_, options, ofNode = environment) =>
           Store.open({ disk, path, bootId, environment: ofNode }, options),
       },
-      createCore: (options, log) =>
-        (log.topic === this.#options.topics?.[0]?.name ? this.#watches[log.partition] : undefined)?.createCore(
-          options,
-          log,
-        ) ?? systemRuntime.createCore(options, log),
+      createCore: (options, log) => {
+        referee.watchLog(volume, log);
+        // The replica is being constructed, so the node does not list it yet.
+        void Promise.resolve().then(() => {
+          const replica = this.#node?.replicas.findLast((each) => each.log === log);
+          if (replica !== undefined) referee.watchReplica(replica);
+        });
+        const watch = log.topic === this.#options.topics?.[0]?.name ? this.#watches[log.partition] : undefined;
+        const maxAppendBytes = this.maxAppendBytes ?? options.maxAppendBytes;
+        return (watch ?? systemRuntime).createCore({ ...options, maxAppendBytes }, log);
+      },
       codecFor: simulatedCodecs(environment),
       featureLevel: this.featureLevel ?? systemRuntime.featureLevel,
       createLoad: () => ({ start: () => {}, stop: () => {}, take: () => NO_LOAD }),
@@ -135,6 +152,7 @@ export class SimNode {
     ).then((node) => {
       if (process.isDead) return;
       this.#node = node;
+      for (const replica of node.replicas) referee.watchReplica(replica);
       this.exitError = undefined;
       this.directory = node.status().directoryId;
       this.#watcher.onStart?.(this, node);
@@ -181,7 +199,7 @@ export class SimNode {
     this.#network.powerOff(this.machine);
     this.wasKilled = false;
     this.machine.killProcess();
-    if (this.#disk === undefined) this.machine.fileSystem = this.machine.fileSystem.afterPowerCut(choose, { torn });
+    if (this.#disk === undefined) this.#keepVolume(this.machine.fileSystem.afterPowerCut(choose, { torn }));
     this.#leave({ kind: 'power', choose, torn });
   }
 
@@ -193,7 +211,7 @@ export class SimNode {
     this.kill();
     this.wasKilled = false;
     const { volatileFile } = this.machine.fileSystem;
-    this.machine.fileSystem = this.machine.fileSystem.afterPowerCut(choose, { torn });
+    this.#keepVolume(this.machine.fileSystem.afterPowerCut(choose, { torn }));
     if (keepsMemory) this.machine.fileSystem.volatileFile = volatileFile;
     for (const watch of this.#watches) watch.lostTail();
   }
@@ -201,6 +219,11 @@ export class SimNode {
   /** A fault has destroyed the last file of a partition from this offset on. */
   lostTail(partition: number, from: number): void {
     this.#watches[partition]!.lostTail(from);
+  }
+
+  /** Tells the referee that a fault has corrupted records of a partition, which is named as "topic-0". */
+  damaged(partition: string, damage: Omit<Damage, 'at'>): void {
+    this.#watcher.referee.damaged(this.#volume(), partition, damage);
   }
 
   /** Whether every partition can survive the loss of this disk. */
@@ -222,13 +245,30 @@ export class SimNode {
     this.#network.powerOn(this.machine);
   }
 
+  #volume(): Volume {
+    const volume: Volume = this.#volumes.get(this.machine.fileSystem) ?? {
+      nodeId: this.id,
+      isMounted: () => this.#volumes.get(this.machine.fileSystem) === volume,
+      usedUntil: 0,
+    };
+    this.#volumes.set(this.machine.fileSystem, volume);
+    return volume;
+  }
+
+  /** Continues with what a crash has left of the same volume. */
+  #keepVolume(fileSystem: TwinFileSystem): void {
+    this.#volumes.set(fileSystem, this.#volume());
+    this.machine.fileSystem = fileSystem;
+  }
+
   #leave(how: Parameters<TwinDisk['crash']>[0], isClosed = false): void {
     this.#node = undefined;
     this.#isStopping = false;
     const end = isClosed ? 'closed' : how.kind === 'power' ? 'power' : this.#hasDisk ? 'killed' : 'disk-failed';
     for (const watch of this.#watches) watch.ended(end);
     if (this.#disk === undefined) return;
-    this.machine.fileSystem = this.#disk.crash(how);
+    this.#keepVolume(this.#disk.crash(how));
+    this.#watcher.referee.ended(this.#volume());
     this.#disk = undefined;
   }
 }

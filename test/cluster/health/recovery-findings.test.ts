@@ -42,6 +42,8 @@ test('a replica that has committed more than its leader names the setting that f
     await write(cluster, 't', 'only on node 3');
     await cluster.until(() => cluster.sim(3).node.replica('t', 0).log.highWatermark >= 3);
     cluster.isolate(3);
+    // The test itself discards two of the copies.
+    cluster.referee.expectReplicas('t', 1);
     for (const node of [cluster.sim(1), cluster.sim(2)]) {
       const replica = node.node.replica('t', 0);
       replica.leave(replica.membership.configuration.voters);

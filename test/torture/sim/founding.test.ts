@@ -4,6 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
+import { CopyReferee } from '../../../torture/sim/copy-referee.js';
 import { EventLoop } from '../../../torture/sim/event-loop.js';
 import { runToEnd } from '../../../torture/sim/microtasks.js';
 import { SimMachine } from '../../../torture/sim/sim-machine.js';
@@ -24,6 +25,7 @@ function loneNode() {
     network,
     { ...options, allowPlaintext: true },
     {
+      referee: new CopyReferee(loop, (error) => events.push(error.message)),
       onEvent: (_, { event }) => void events.push(event),
       onEnd: (_, error) => void events.push(error.message),
     },
