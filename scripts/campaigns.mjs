@@ -80,6 +80,10 @@ const CAMPAIGNS = {
     about: '2,000 simulated clusters for each broker and for the clients',
     commands: Object.keys(WORKLOADS).map((name) => `${torture} sim --workload ${name} --seeds 1..2000`),
   },
+  'second-faults': {
+    about: 'every second fault at every step of a recovery, a move and a refill',
+    commands: [`${vitest} test/cluster/second-faults`],
+  },
   extremes: {
     about: 'requests with extreme values for every listener, 200 seeds',
     commands: [`VARVE_EXTREME_SEEDS=200 ${vitest} test/brokers -t seed`],

@@ -5,7 +5,7 @@ import { readdirSync } from 'node:fs';
 const FOLDER = new URL('../test/mutants/', import.meta.url);
 
 /** The tables for the code that keeps acknowledged records: the store, Raft, replication, recovery and deletion. */
-const SAFETY_TABLES = ['store', 'raft', 'cluster', 'rollback', 'outage', 'deletion'];
+const SAFETY_TABLES = ['store', 'raft', 'cluster', 'rollback', 'outage', 'deletion', 'copy'];
 
 /** Tests that take seconds, need neither root nor another program, and have the same outcome on a busy machine. */
 const QUICK_TESTS = [

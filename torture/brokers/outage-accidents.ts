@@ -18,6 +18,8 @@ export class Site {
   spareDisks = 0;
   /** The last disk that was taken out of a node. */
   removed: { readonly node: SimNode; readonly disk: TwinFileSystem } | undefined;
+  /** The nodes that cannot be started until they get a new machine. */
+  readonly destroyed = new Set<SimNode>();
   readonly #unmounted = new Map<SimNode, TwinFileSystem>();
 
   constructor(nodes: readonly SimNode[], bucket: Bucket) {
@@ -33,6 +35,11 @@ export class Site {
     if (!node.machine.isPowered) node.powerOn();
     node.start();
     return before;
+  }
+
+  destroy(node: SimNode): void {
+    node.loseDisk();
+    this.destroyed.add(node);
   }
 
   unmount(node: SimNode): void {

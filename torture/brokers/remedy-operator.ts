@@ -11,29 +11,47 @@ import { brokersOf, type ModelClient } from './model-client.js';
 import type { Site } from './outage-accidents.js';
 import type { World } from './workloads.js';
 
-const LOOK_MS = 2000;
 /** The cluster counts as healthy after this many looks in a row without a finding. */
 const CALM_LOOKS = 4;
-const LIMIT_MS = 150_000;
+/** A careful operator tries each harmless remedy this often before one that may lose records. */
+const HARMLESS_TRIES = 3;
+const CONSENT_MS = 5000;
+
+export interface OperatorHabits {
+  /** Whether remedies that may lose records come last. Otherwise the order is random. */
+  readonly isCareful: boolean;
+  readonly lookMs: number;
+  /** The time within which all findings must end. */
+  readonly limitMs: number;
+}
+
+const HASTY: OperatorHabits = { isCareful: false, lookMs: 2000, limitMs: 150_000 };
+
+type OperatorWorld = Pick<World, 'now' | 'nodeIds' | 'simNode' | 'referee' | 'count' | 'note' | 'fail'>;
+type Task = readonly [reporter: SimNode, finding: Finding];
 
 export class RemedyOperator {
   /** For each partition, the offset from which a command has said beforehand that it may lose records. */
   readonly announcedLosses = new Map<string, number>();
-  readonly #world: World;
+  readonly #world: OperatorWorld;
   readonly #site: Site;
   readonly #client: ModelClient;
+  readonly #habits: OperatorHabits;
+  /** How often each remedy was followed, by its JSON. */
+  readonly #tries = new Map<string, number>();
 
-  constructor(world: World, site: Site, client: ModelClient) {
+  constructor(world: OperatorWorld, site: Site, client: ModelClient, habits = HASTY) {
+    this.#habits = habits;
     this.#world = world;
     this.#site = site;
     this.#client = client;
   }
 
-  /** Follows one remedy at a time, in random order, until no node has a finding. */
+  /** Follows one remedy at a time, until no node has a finding. */
   async restoreHealth(): Promise<void> {
-    const deadline = this.#world.now + LIMIT_MS;
+    const deadline = this.#world.now + this.#habits.limitMs;
     for (let calm = 0; calm < CALM_LOOKS; ) {
-      await this.#client.sleep(LOOK_MS);
+      await this.#client.sleep(this.#habits.lookMs);
       const open = this.#site.nodes.flatMap((node) =>
         (node.node?.status().health?.findings ?? []).map((finding) => [node, finding] as const),
       );
@@ -45,8 +63,25 @@ export class RemedyOperator {
         throw new RunError('liveness', `the remedies do not end these findings: ${left.join('; ')}`);
       }
       const tasks = open.filter(([, { remedy }]) => remedy.action !== 'wait' && remedy.action !== 'inspect');
-      if (tasks.length > 0) await this.#follow(...this.#client.random.pick(tasks));
+      if (tasks.length > 0) await this.#follow(...this.#choose(tasks));
     }
+  }
+
+  #choose(tasks: readonly Task[]): Task {
+    if (!this.#habits.isCareful) return this.#client.random.pick(tasks);
+    const triesOf = (remedy: Remedy): number => this.#tries.get(JSON.stringify(remedy)) ?? 0;
+    const rankOf = ([, { remedy }]: Task): number => triesOf(remedy) + (remedy.mayLose ? HARMLESS_TRIES : 0);
+    const task = tasks.toSorted((a, b) => rankOf(a) - rankOf(b))[0]!;
+    const { remedy } = task[1];
+    this.#tries.set(JSON.stringify(remedy), triesOf(remedy) + 1);
+    return task;
+  }
+
+  /** Does what the manual says of a node that cannot be started: recovers without it. A new machine is there at the next try. */
+  async #replaceMachine(node: SimNode): Promise<void> {
+    const command = ['partition', 'recover', '--all', '--without', `${node.id}`, '--allow', 'no-loss'];
+    await this.#run({ action: 'run', command });
+    this.#site.destroyed.delete(node);
   }
 
   async #follow(reporter: SimNode, { code, remedy }: Finding): Promise<void> {
@@ -63,6 +98,10 @@ export class RemedyOperator {
       for (const node of nodes) site.restart(node, new TwinFileSystem());
     }
     for (const node of nodes) {
+      if (site.destroyed.has(node)) {
+        await this.#replaceMachine(node);
+        continue;
+      }
       if (remedy.action === 'repair-store') site.bucket.repairFor(node.id);
       // A node that does not start has no findings, so its error gives the remedy.
       if (
@@ -87,17 +126,32 @@ export class RemedyOperator {
       new Admin(options, this.#client),
       new ClusterClient(resolveClientOptions(options), this.#client),
     ];
+    const flagValue = (flag: string): string | undefined => command.find((_, i) => command[i - 1] === flag);
+    const without = flagValue('--without')?.split(',').map(Number) ?? [];
     const commands: Record<string, () => Promise<unknown>> = {
       'cluster found': () => foundCluster(cluster),
       'cluster accept-clock': () => acceptClock(cluster),
       'node replace': () => admin.replaceNode(Number(command[2])),
+      'topic alter': async () => {
+        const [topic, setting, value] = command[2]!.split(/[:=]/);
+        await admin.alterTopic(topic!, { [setting!]: value });
+        // The findings that ask for a setting also say to undo it afterwards.
+        await this.#client.sleep(CONSENT_MS);
+        return admin.alterTopic(topic!, { [setting!]: null });
+      },
       'partition recover': async () => {
-        for (const plan of mayLose === undefined ? [] : await admin.recoverPartitions()) {
+        const allow = flagValue('--allow') as 'longest-log' | 'no-loss' | 'one-copy';
+        if (allow === 'one-copy') {
+          const [, topic, partition] = /^(.*)-(\d+)$/.exec(command[2]!)!;
+          this.#world.referee.expectReplicas(topic!, 1);
+          return admin.recoverUnclean(topic!, Number(partition), { allow });
+        }
+        for (const plan of mayLose === undefined ? [] : await admin.recoverPartitions({ without })) {
           const name = `${plan.topic}-${plan.partition}`;
           if (plan.outcome === 'planned' && !plan.isLossless && !this.announcedLosses.has(name))
             this.announcedLosses.set(name, plan.lostFrom);
         }
-        return admin.recoverPartitions({ allow: command.at(-1) as 'longest-log' | 'no-loss' });
+        return admin.recoverPartitions({ allow, without });
       },
     };
     const run = commands[command.slice(0, 2).join(' ')];

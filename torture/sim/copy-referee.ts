@@ -114,7 +114,10 @@ export class CopyReferee {
   }
 
   #watchAppend(replica: Replica, request: ProduceRequest, part: number, append: () => void): void {
-    if (request.acks !== -1 || !replica.isLeader) return append();
+    if (request.acks !== -1 || !replica.isLeader) {
+      append();
+      return;
+    }
     const { log } = replica;
     const promisedAtFirst = this.#promisedBy(replica);
     const from = log.end;
