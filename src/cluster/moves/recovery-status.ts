@@ -40,6 +40,6 @@ function recoveringOf(recoverer: Recoverer, replica: Replica): PartitionStatus['
   if (replica.isLeader && replica.awaitsCopies)
     return { survivor: self.id, obstacle: moves.requestOf(log)!.obstacle ?? '', mayLose: false };
   const wasInterrupted = log.lastEpoch < epoch && !isSuperseded(log, recoverer.fenceOf(replica));
-  const obstacle = `it was interrupted: "varve partition recover ${replica.name}" with --allow begins it again`;
+  const obstacle = `it was interrupted. One of two replicas goes on by itself at feature level 9, which needs all nodes to run. Otherwise "varve partition recover ${log.topic} --dry-run" shows how to begin it again`;
   return wasInterrupted ? { survivor: self.id, obstacle, mayLose: false } : undefined;
 }

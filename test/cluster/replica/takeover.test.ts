@@ -278,6 +278,7 @@ test("one copy is an operator's choice, and still does not satisfy minInSyncRepl
     const release = holdCopies(cluster, 1, 2);
     cluster.sim(3).kill();
     await cluster.until(() => isCopying(cluster, 1));
+    cluster.referee.expectReplicas('t', 1);
     await admin.recoverUnclean('t', 0, { allow: 'one-copy' });
     expect(await isWritable(cluster)).toBe(true);
     await admin.alterTopic('t', { minInSyncReplicas: 2 });
@@ -293,6 +294,7 @@ async function swapSurvivors(cluster: SimulatedCluster) {
   holdCopies(cluster, 4, 1, 2, 3);
   cluster.sim(5).kill();
   await cluster.until(() => isCopying(cluster, 4));
+  cluster.referee.expectReplicas('t', 1);
   await cluster.admin().recoverUnclean('t', 0, { allow: 'one-copy' });
   await write(cluster, 't', 'b');
   cluster.sim(4).kill();
