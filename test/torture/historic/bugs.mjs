@@ -22,7 +22,7 @@ export const BUGS = {
   'write-file-atomic': {
     language: 'javascript',
     library: 'write-file-atomic',
-    buggy: '2.1.0',
+    buggy: '1.3.1',
     fixed: '2.3.0',
     promises: FILE_PER_KEY,
   },
