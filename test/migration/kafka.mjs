@@ -14,7 +14,7 @@ import { tlsOf } from '../../dist/src/cli/tls-flags.js';
 import { ClusterClient } from '../../dist/src/client/cluster-client.js';
 import { resolveClientOptions } from '../../dist/src/client/resolved-options.js';
 import { BatchBuilder } from '../../dist/src/main.js';
-import { copyBounds, openWriter, targetTopic } from '../../dist/src/migration/target.js';
+import { alterCopy, copyBounds, openWriter, SUSPECT, targetTopic } from '../../dist/src/migration/target.js';
 import { stampBatch } from '../../dist/src/record/record-batch.js';
 import { eventually } from '../deploy/tools.mjs';
 import { addresses, major, PLAIN, SASL, server, startBrokers } from './kafka-brokers.mjs';
@@ -349,6 +349,8 @@ export async function migrate(given) {
     await compare(context, await switchOver(context));
     assert.ok(await copy.endsWithin(60_000), 'the copy ends when no topic is left');
     await expect(1, `varve migrate copy unclean ${FROM}`, /other records at offset 19/);
+    // The proof must lapse by itself, also if no copy has seen the election.
+    await alterCopy(target, await targetTopic(target, 'unclean'), { properties: { [SUSPECT]: null } });
     await expect(1, blocks.rehearse.replace('orders', 'unclean'), /changed since it was verified/, /offset 10 differs/);
     await expect(1, blocks.switch.replace('orders', 'unclean'), /lost records that were copied/);
     await forge(context);
