@@ -1,5 +1,7 @@
 // What many watches cost, and that none waits for another.
 import { expect, test, vi } from 'vitest';
+import { Prng } from '../../harness/prng.js';
+import { PrefixMap } from '../../src/table/machine/prefix-map.js';
 import { eventually, sleep } from '../cluster/harness.js';
 import { codeOf, keysOf, localTable, MIB, machineOf, put, simulateTable } from './tables.js';
 
@@ -33,6 +35,24 @@ test('each of nested and equal prefixes gets exactly its keys', async () => {
   expect((await Promise.all(watches)).map(({ value }) => value.changes.map(({ key }) => key))).toEqual(
     prefixes.map((prefix) => keys.filter((key) => key.startsWith(prefix))),
   );
+});
+
+test('the map of prefixes agrees with a search through all of them', () => {
+  const random = new Prng(1);
+  const anyKey = () => Array.from({ length: random.below(5) }, () => random.pick(['a', 'b', 'abb'])).join('');
+  const map = new PrefixMap<string>();
+  const model = new Set<string>();
+  for (let i = 0; i < 5000; i++) {
+    const [prefix, key] = [anyKey(), anyKey()];
+    if (random.chance(0.3)) {
+      map.ensure(prefix, () => prefix);
+      model.add(prefix);
+    } else {
+      map.delete(prefix, prefix);
+      model.delete(prefix);
+    }
+    expect(map.matching(key)).toEqual([...model].filter((each) => key.startsWith(each)).sort());
+  }
 });
 
 test('an idle watch that is older than the history continues on the next leader', async () => {

@@ -14,19 +14,3 @@ export const compareKeys = (a: string, b: string): number => (a < b ? -1 : a ===
 export function keyMap<Value>(entries?: [string, Value][]): KeyMap<Value> {
   return new BTree<string, Value>(entries, compareKeys);
 }
-
-/**
- * The values of all prefixes of a key, without a look at each entry. Whatever sorts between a prefix and the key begins with that
- * prefix too. So the nearest entry before the key is either a prefix, or shows how long one can be at most.
- */
-export function atPrefixesOf<Value>(map: KeyMap<Value>, key: string): Value[] {
-  const found: Value[] = [];
-  for (let pair = map.getPairOrNextLower(key); pair !== undefined; ) {
-    const [nearest, value] = pair;
-    let shared = 0;
-    while (shared < nearest.length && nearest[shared] === key[shared]) shared++;
-    if (shared === nearest.length) found.push(value);
-    pair = shared === nearest.length ? map.nextLowerPair(nearest) : map.getPairOrNextLower(key.slice(0, shared));
-  }
-  return found;
-}

@@ -11,7 +11,8 @@
 import type { Environment } from '../../environment.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { Change } from './change-history.js';
-import { atPrefixesOf, keyMap, keyOf } from './key-map.js';
+import { keyOf } from './key-map.js';
+import { PrefixMap } from './prefix-map.js';
 import type { Cursor, Delivery, Location, PollReply, PollRequest, Refusal, Result } from './table-calls.js';
 import { WORK } from './table-reads.js';
 import type { TableState } from './table-state.js';
@@ -61,7 +62,7 @@ export class WatchGroups {
   readonly #state: TableState;
   readonly #host: WatchHost;
   readonly #groups = new Map<number, WatchGroup>();
-  readonly #idle = keyMap<Set<Watch>>();
+  readonly #idle = new PrefixMap<Set<Watch>>();
   /** The revision at which all polls were last made due, and the changes since. */
   #reported = { revision: 0, changes: 0 };
   /** The last group of `pollAlone`. Those of handles have no negative ids. */
@@ -115,7 +116,7 @@ export class WatchGroups {
     if (this.#groups.size === 0) return;
     const cursor: Cursor = [changes[0]![1] - 1, 0];
     for (const [key] of changes) {
-      for (const watches of atPrefixesOf(this.#idle, key)) for (const watch of watches) this.#setBehind(watch, cursor);
+      for (const watches of this.#idle.matching(key)) for (const watch of watches) this.#setBehind(watch, cursor);
     }
     const { revision } = this.#state;
     this.#reported.changes += changes.length;
@@ -211,18 +212,20 @@ export class WatchGroups {
       deliveries.push([this.#outOfRange(after), 0, [[this.#answer([...watches]), []]]]);
       return 0;
     }
-    const prefixes = keyMap<{ watches: Watch[]; items: number[] }>();
+    const byPrefix = new PrefixMap<{ watches: Watch[]; items: number[] }>();
+    const prefixes = [];
     for (const watch of watches) {
-      prefixes.setIfNotPresent(watch.prefix, { watches: [], items: [] });
-      prefixes.get(watch.prefix)!.watches.push(watch);
+      const prefix = byPrefix.ensure(watch.prefix, () => ({ watches: [], items: [] }));
+      if (prefix.watches.length === 0) prefixes.push(prefix);
+      prefix.watches.push(watch);
     }
     const { items, next, work } = history.read(cursor, mayCut, (key, item) => {
-      const matches = atPrefixesOf(prefixes, key);
+      const matches = byPrefix.matching(key);
       for (const match of matches) match.items.push(item);
       return matches.length > 0;
     });
     const receivers: Delivery[2] = [];
-    for (const prefix of prefixes.values()) {
+    for (const prefix of prefixes) {
       // A watch within a bulk revision must learn that it is complete, even if the rest has nothing for it.
       if (prefix.items.length > 0 || next !== undefined || steps > 0)
         receivers.push([this.#answer(prefix.watches), prefix.items]);
@@ -274,8 +277,7 @@ export class WatchGroups {
 
   #setIdle(watch: Watch): void {
     this.#leavePeers(watch);
-    this.#idle.setIfNotPresent(watch.prefix, new Set());
-    watch.peers = this.#idle.get(watch.prefix)!.add(watch);
+    watch.peers = this.#idle.ensure(watch.prefix, () => new Set()).add(watch);
   }
 
   #setBehind(watch: Watch, cursor: Cursor): void {
@@ -289,6 +291,6 @@ export class WatchGroups {
 
   #leavePeers(watch: Watch): void {
     watch.peers?.delete(watch);
-    if (this.#idle.get(watch.prefix)?.size === 0) this.#idle.delete(watch.prefix);
+    if (watch.peers?.size === 0) this.#idle.delete(watch.prefix, watch.peers);
   }
 }
