@@ -4,6 +4,9 @@
  *
  * LevelDB runs concurrent calls in any order, and a table in the order in which they were made. So the reference awaits every call,
  * while the table gets most of them without a pause, and must still answer the same.
+ *
+ * The empty key is written first and never deleted, which avoids two bugs of classic-level 3.0.0: a `clear` that matches only that key
+ * leaves it, and a seek outside the range of an empty database aborts the process.
  */
 import { createHash } from 'node:crypto';
 import { Prng } from '../../harness/prng.js';
@@ -31,6 +34,7 @@ const STEPS = Object.entries(WEIGHTS).flatMap(([name, weight]) => Array(weight).
 export async function runProgram(db, seed: number, { steps, awaitsEachCall }): Promise<string[]> {
   const program = new Program(db, seed);
   await program.open();
+  await db.put('', '');
   for (let i = 0; i < steps; i++) {
     const reopening = program[program.random.pick(STEPS)]();
     if (reopening !== undefined) await reopening;
@@ -88,7 +92,8 @@ class Program {
 
   del() {
     const options = this.#encodings();
-    this.#call('del', this.#key(options), options);
+    const key = this.#key(options);
+    if (key.length !== 0) this.#call('del', key, options);
   }
 
   batch() {
@@ -97,11 +102,14 @@ class Program {
   }
 
   chainedBatch() {
-    const batch = this.random.pick(this.#levels).batch();
+    const level = this.random.pick(this.#levels);
+    const batch = level.batch();
     for (const { type, key, value, ...options } of this.#some(12, () => this.#operation())) {
       if (this.random.chance(0.05)) batch.clear();
       if (type === 'put') batch.put(key, value, options);
       else batch.del(key, options);
+      // A sublevel's batch keeps the buffers until it is written.
+      if (level === this.#db) scribble([key, value]);
     }
     this.#record(`chained batch of ${batch.length}`, this.random.chance(0.9) ? batch.write() : batch.close());
   }
@@ -128,7 +136,9 @@ class Program {
   }
 
   clear() {
-    this.#call('clear', this.#range(0.8));
+    const range = this.#range(0.8);
+    if (range.gte?.length === 0) delete range.gte;
+    this.#call('clear', { gt: encoded(Buffer.alloc(0), range.keyEncoding), ...range });
   }
 
   get() {
@@ -181,9 +191,9 @@ class Program {
       const target = this.#key(cursor.options);
       this.#use(cursor, `seek ${show(target)}`, (iterator) => iterator.seek(target));
     }
-    const count = this.random.pick([1, 1, 1, 2, 5, 40, 5000, Infinity]);
+    const count = this.random.pick([1, 1, 1, 2, 5, 40, 5000, 'all', 'in a loop']);
     this.#use(cursor, `read ${count}`, (iterator) => read(iterator, count));
-    if (count === Infinity) this.#close(cursor);
+    if (typeof count === 'string') this.#close(cursor);
   }
 
   #close(cursor) {
@@ -226,7 +236,7 @@ class Program {
   #operation() {
     const options = this.#encodings();
     const key = this.#key(options);
-    if (this.random.chance(0.25)) return { type: 'del', key, ...options };
+    if (this.random.chance(0.25) && key.length !== 0) return { type: 'del', key, ...options };
     return { type: 'put', key, value: this.#value(options), ...options };
   }
 
@@ -271,10 +281,14 @@ class Program {
 }
 
 /** `nextv` may return fewer entries than it was asked for. */
-async function read(iterator, count: number) {
+async function read(iterator, count) {
   if (count === 1) return iterator.next();
-  if (count === Infinity) return iterator.all();
+  if (count === 'all') return iterator.all();
   const entries = [];
+  if (count === 'in a loop') {
+    for await (const entry of iterator) entries.push(entry);
+    return entries;
+  }
   while (entries.length < count) {
     const page = await iterator.nextv(count - entries.length);
     if (page.length === 0) break;

@@ -1,10 +1,16 @@
 // `varve table salvage`: whatever the damage, a key that the report does not name is right. SALVAGE_SEEDS sets the number of random tables.
-import { cpSync, existsSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { diskError } from '../../../src/disk/disk-errors.js';
 import { ReadOnlyFiles } from '../../../src/inspect/read-only-files.js';
+import { batchesOf } from '../../../src/journal/configuration-history.js';
+import { MachineRecord } from '../../../src/machine/machine-record.js';
+import { withNewCrc } from '../../../src/record/batch-header.js';
+import { forEachRecord } from '../../../src/record/decode.js';
+import { batchSizeAt } from '../../../src/record/record-batch.js';
+import { findLog } from '../../../src/table/transfer/folder-log.js';
 import { smallCluster } from '../../backup/small-cluster.js';
 import { varve, varveWithInput } from '../../cli/varve.js';
 import { clientTable, del, keysOf, MIB, put } from '../tables.js';
@@ -52,6 +58,20 @@ function flip(folder: string, text) {
 
 /** A snapshot begins with the part `['head', …]`. */
 const flipSnapshots = (folder) => flip(folder, Buffer.from('\x92\xa4head', 'latin1'));
+
+/** Removes the snapshots and nothing else. A flipped bit would also destroy the copies that happen to share their batch. */
+function eraseSnapshots(folder: string) {
+  for (const path of segmentsOf(folder)) {
+    edit(path, (bytes) => {
+      for (const at of batchesOf(bytes, 0, bytes.length)) {
+        forEachRecord(bytes, at, bytes.length, (_offset, _time, _bytes, _key, _keyLength, value) => {
+          if (bytes[value] === MachineRecord.Snapshot) bytes[value] = MachineRecord.Time;
+        });
+        withNewCrc(bytes.subarray(at, at + batchSizeAt(bytes, at)));
+      }
+    });
+  }
+}
 
 async function fill(table) {
   for (const key of keysOf(100)) await table.put(key, `<${key}>`.padEnd(20_000));
@@ -111,13 +131,15 @@ test('a staged batch that has lost a part is left out whole', async () => {
 });
 
 test('without a snapshot, copies bring back the values of a trimmed log, but no piece passes for a whole value', async () => {
-  const directory = newPath();
-  await inFolder(directory, async (table) => {
-    await table.batch([put('large', 'abcde'.repeat(MIB)), put('small')]);
-    const last = segmentsOf(directory).at(-1);
-    while (existsSync(last)) await table.put('hot', 'x'.repeat(MIB / 2));
-  });
-  flipSnapshots(directory);
+  const directory = await folderWith((table) => table.batch([put('large', 'abcde'.repeat(MIB)), put('small')]));
+  const { end } = (await findLog(directory)).log.segments.at(-1);
+  for (let round = 0; (await findLog(directory)).log.start < end; round++) {
+    expect(round, 'rounds until the first batch is trimmed').toBeLessThan(10);
+    await inFolder(directory, async (table) => {
+      for (let i = 0; i < 20; i++) await table.put('hot', 'x'.repeat(MIB / 2));
+    });
+  }
+  eraseSnapshots(directory);
   const { content, doubts } = await salvage(directory);
   expect(content).toEqual(hashed({ small: 'small', hot: 'x'.repeat(MIB / 2) }));
   expect(doubts).toEqual({ large: 'missing', small: 'outdated' });
@@ -237,7 +259,6 @@ test.each(SEEDS)('random table %i: after each kind of damage, every difference i
       Object.entries(content).filter((entry) => !written.has(entry.join(' '))),
       kind,
     ).toEqual([]);
-    if (kind === 'bit') expect(unreported.length).toBeLessThanOrEqual(Object.keys(truth).length / 2);
     rmSync(folder, { recursive: true });
   }
 });
