@@ -36,7 +36,8 @@ function findSites(disk: TracedDisk): Map<Operation, Site> {
   const latest = new Map<unknown, { readonly label: string; readonly before: string }>();
   let previous = 'start';
   for (const operation of disk.operations) {
-    const label = labelOf(operation);
+    // The names that mkstemp and its like choose have random letters, too.
+    const label = labelOf(operation).replace(/tmp[\w.]+/, 'tmp');
     const strand = disk.hasThreads ? fileOf(operation) : operation.call?.thread;
     // A new process, such as a command of a script, continues from whatever came last.
     const last = latest.get(strand) ?? { label: disk.hasThreads ? 'start' : previous, before: previous };
