@@ -27,7 +27,7 @@ const STEPS = {
   source: ['npm run lint', 'npm run typecheck', 'npm run docs:api -- --check'],
   install: [`PACKAGE=1 TARBALL=${CANDIDATE}/${tarball} npx vitest run test/package.test.ts`],
   compatibility: ['npx vitest run test/compatibility/'],
-  upgrade: ['UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade'],
+  upgrade: ['UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade test/adapters/deploy'],
   'full-size': ['FULL_SIZE=1 npx vitest run --testTimeout=1800000'],
   mutants: ['node scripts/mutants.mjs --safety'],
 };
