@@ -9,6 +9,7 @@ import type { Admin } from '../client/admin/admin.js';
 import { checkObjects } from '../client/admin/object-checks.js';
 import type { PartitionDescription } from '../client/admin/partition-description.js';
 import type { MoveProgress } from '../client/admin/replica-moves.js';
+import type { RecoveryResult } from '../client/admin/unclean-recovery.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { describeLoss } from '../cluster/replica/unclean-recovery.js';
@@ -31,9 +32,11 @@ import {
   withThrottle,
 } from './broker-command.js';
 import { ExitError } from './exit.js';
+import { askReaders } from './known-readers.js';
 import { plural } from './reports/plural.js';
 import { renderPartition, renderPartitions, renderRecoveries } from './reports/partition-report.js';
 import { catchingUp, ProgressLine } from './reports/progress-line.js';
+import { type KnownReaders, type Loss, readerLines, readersOf } from './reports/reader-report.js';
 import { statusesOf } from './status-command.js';
 import { tlsOf } from './tls-flags.js';
 
@@ -104,7 +107,10 @@ Example:
       'after',
       `
 --allow applies once, and only to partitions that are offline now. The result names the offset from which acknowledged records
-may be lost.
+may be lost, and the consumer groups and tables that this affects.
+
+Try this command first: the cluster keeps running. Only if the controller's majority is gone for good, see
+"varve cluster recover --help".
 
 Examples:
   $ varve partition recover --all --dry-run --broker 127.0.0.1:9101
@@ -264,30 +270,50 @@ async function recover(target: string | undefined, { allow, ...given }: RecoverF
     throw new VarveError('INVALID_ARGUMENT', 'specify exactly one of a partition, a topic and --all');
   }
   const flags = allow === undefined || given.dryRun === true ? given : { ...given, allow };
-  if (target !== undefined && PARTITION_NAME.test(target)) await recoverOne(partitionName(target), flags);
-  else await recoverMany(target ?? flags.topic, flags);
+  // Ask before the recovery, after which running consumers commit new offsets.
+  const known = await askReaders(flags);
+  if (target !== undefined && PARTITION_NAME.test(target)) await recoverOne(partitionName(target), flags, known);
+  else await recoverMany(target ?? flags.topic, flags, known);
 }
 
-async function recoverMany(topic: string | undefined, flags: RecoverFlags): Promise<void> {
+function isLoss(result: RecoveryResult): result is RecoveryResult & Loss {
+  return result.outcome !== 'failed' && !result.isLossless;
+}
+
+function renderWithReaders(results: readonly RecoveryResult[], known: KnownReaders): string {
+  return [renderRecoveries(results), ...readerLines(results.filter(isLoss), known)].join('\n');
+}
+
+async function recoverMany(topic: string | undefined, flags: RecoverFlags, known: KnownReaders): Promise<void> {
   const { allow, without = [] } = flags;
   const options = { without, ...(topic !== undefined && { topic }), ...(allow !== undefined && { allow }) };
   const results = await withAdmin(flags, (admin) => admin.recoverPartitions(options));
-  print(flags.json === true ? results : withBrokerFlag(renderRecoveries(results), flags));
+  if (flags.json === true)
+    print(results.map((each) => (isLoss(each) ? { ...each, readers: readersOf(each, known) } : each)));
+  else print(withBrokerFlag(renderWithReaders(results, known), flags));
   if (results.some(({ outcome }) => outcome !== 'recovered')) process.exitCode = SOMETHING_WRONG;
 }
 
-async function recoverOne({ topic, partition }: PartitionName, flags: RecoverFlags): Promise<void> {
+async function recoverOne(
+  { topic, partition }: PartitionName,
+  flags: RecoverFlags,
+  known: KnownReaders,
+): Promise<void> {
   const { allow, without = [], json = false } = flags;
   if (allow === undefined) {
     await describe({ topic, partition }, flags);
-    if (without.length === 0 || json) return;
+    if (json) return;
     const planned = await withAdmin(flags, (admin) => admin.recoverPartitions({ topic, without }));
-    print(renderRecoveries(planned.filter((each) => each.partition === partition)));
+    const own = planned.filter((each) => each.partition === partition);
+    if (without.length > 0 || own.some(isLoss)) print(renderWithReaders(own, known));
     return;
   }
   const recovered = await withAdmin(flags, (admin) => admin.recoverUnclean(topic, partition, { allow, without }));
   const { leader, keptUntilMs } = recovered;
   const kept = keptUntilMs < 0 ? '' : `; the last batch kept was written at ${new Date(keptUntilMs).toISOString()}`;
   const text = `node ${leader} leads ${topic}-${partition}: ${describeLoss(recovered)}${kept}`;
-  print(json ? { topic, partition, ...recovered } : text);
+  const result = { topic, partition, ...recovered };
+  if (result.isLossless) print(json ? result : text);
+  else if (json) print({ ...result, readers: readersOf(result, known) });
+  else print([text, ...readerLines([result], known)].join('\n'));
 }

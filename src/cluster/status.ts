@@ -152,6 +152,8 @@ export interface PartitionStatus {
    * do not.
    */
   readonly hiddenBatches: number;
+  /** During a recovery: the log's end before it, as clients count offsets. @internal */
+  readonly keptEnd?: number;
   /** Truncation generation: how often this replica had to drop records that were not committed. */
   readonly generation: number;
   /** Producers are held back: the disk is behind. */

@@ -87,7 +87,7 @@ export class SimulatedCluster {
     if (node === undefined) return false;
     if (hasQueues(node)) return this.#engines.has(node);
     const { view } = node.cluster;
-    return view.featureLevel === FEATURE_LEVEL && view.nodes.every(({ isUp }) => isUp);
+    return view.featureLevel === (node.options.featureLevel ?? FEATURE_LEVEL) && view.nodes.every(({ isUp }) => isUp);
   }
 
   #fork(): Prng {

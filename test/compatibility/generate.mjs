@@ -12,6 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { readCluster, startCluster, writeCluster } from './cluster-data.mjs';
 import { openEmbedded, readEmbedded, writeEmbedded } from './embedded-data.mjs';
+import { interruptRecovery, startHealing } from './recovery-data.mjs';
 import { buildRelease, FIXTURES, loadPackage, RELEASE, ROOT } from './release.mjs';
 import { describeSurface, describeTypes } from './surface.mjs';
 import { openTables, readTables, writeTables } from './table-data.mjs';
@@ -25,6 +26,8 @@ const NAMES = [
   'tiered-killed',
   'tables-clean',
   'tables-killed',
+  'recovery-fenced-killed',
+  'recovery-refilling-killed',
   'surface',
 ];
 const release = buildRelease();
@@ -37,12 +40,17 @@ async function writeData(name, folder) {
   const [open, write, read] = {
     embedded: [() => openEmbedded(varve, join(folder, 'store'), true), writeEmbedded, readEmbedded],
     cluster: [() => startCluster(varve, folder, ports, true), writeCluster, readCluster],
+    recovery: [
+      () => startHealing(varve, folder, ports, [1, 2, 3], { repairBytesPerSecond: 2 ** 20 }),
+      (cluster) => interruptRecovery(cluster, name.split('-')[1]),
+    ],
     tables: [() => openTables(varve, folder, ports, true), writeTables, readTables],
     tiered: [() => startTiered(varve, folder, ports[0], { formatIfMissing: true }), writeTiered, readTiered],
   }[name.split('-')[0]];
   const opened = await open();
-  await write(opened);
-  writeFileSync(join(folder, 'expected.json'), JSON.stringify(await read(opened), null, 1));
+  // A partition without a leader cannot be read back, so its writer says what it holds.
+  const written = await write(opened);
+  writeFileSync(join(folder, 'expected.json'), JSON.stringify(read ? await read(opened) : written, null, 1));
   if (name.endsWith('killed')) process.kill(process.pid, 'SIGKILL');
   await opened.close();
 }

@@ -19,7 +19,7 @@ const session = (n: number) => ({
 });
 
 /** Joins the share group on the stream's topic. @returns a fetch function that resolves to the acquired ranges */
-async function joinShareGroup({ node, kafkaPort }: Brokers, n: number, configs = []) {
+export async function joinShareGroup({ node, kafkaPort }: Brokers, n: number, configs = []) {
   const client = await RawClient.connect(kafkaPort);
   onTestFinished(() => client.close());
   const { name, topicId } = node.cluster.view.topic(`stream-${n}`);

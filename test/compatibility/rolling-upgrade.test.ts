@@ -28,7 +28,7 @@ const EXPECTED_WARNINGS = ['peer-down', 'recovered', 'reset', 'founding-delayed'
 function nodeProcesses(folder: string, ports: number[]) {
   const children = new Map();
   const problems: string[] = [];
-  const peers = IDS.map((id) => `${id}@127.0.0.1:${ports[id - 1]}`).join(',');
+  const peers = ports.map((port, i) => `${i + 1}@127.0.0.1:${port}`).join(',');
 
   async function start(id: number, root: string, ...extra: string[]) {
     const flags = `node --id ${id} --cluster-id upgrade --listen 127.0.0.1:${ports[id - 1]} --peers ${peers}
@@ -292,3 +292,60 @@ test.runIf(process.env.UPGRADE)(
     );
   },
 );
+
+test.runIf(process.env.UPGRADE).each([
+  ['the survivor', [1, 3, 4, 2]],
+  ['the returning partner', [2, 1, 4, 3]],
+])('a recovery goes on through a rolling upgrade that begins with %s', { timeout: 600_000 }, async (_, order) => {
+  const [release, ports] = [buildRelease(), await freePorts(4)];
+  const nodes = nodeProcesses(temporaryDirectory(), ports);
+  const start = (id: number, root: string) =>
+    nodes.start(id, root, '--heal-after-ms', '10s', '--repair-bytes-per-second', '1MiB');
+  const [varve, brokers] = [loadPackage(release), ports.map((port) => `127.0.0.1:${port}`)];
+  const admin = new varve.Admin({ brokers });
+  onTestFinished(() => admin.close());
+  const old = { varve, brokers, admin };
+  const eventually = (check) => vi.waitFor(check, { timeout: 200_000, interval: 500 });
+  const replicas = async () => (await admin.describePartition('pair', 0)).replicas;
+  const roles = async () => (await replicas()).map(({ role }) => role);
+  await Promise.all(order.map((id) => start(id, release)));
+  await eventually(() => admin.createTopic('pair', { assignments: [[1, 2]] }));
+  const acknowledged = [];
+  const write = async (count: number, bytes: number, options?) => {
+    const records = Array.from({ length: count }, (_, i) => ({
+      key: `${acknowledged.length + i}`,
+      value: 'x'.repeat(bytes),
+    }));
+    acknowledged.push(
+      ...(await produce(old, 'pair', records, options)).map((offset, i) => `${offset} ${records[i].key}`),
+    );
+  };
+  // The refill lasts until the first node is restarted. stored-recoveries.test.ts has those that outlast the whole upgrade.
+  for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
+
+  await nodes.stop(2, 'SIGKILL');
+  await eventually(async () => expect(await roles()).toEqual(['voter', 'learner']));
+  // The release acknowledges these on one copy.
+  await write(5, 100);
+  const partnersEnd = async () => (await admin.status(2)).partitions.find(({ topic }) => topic === 'pair')?.logEnd ?? 0;
+  expect(await roles(), 'the refill is under way').toEqual(['voter', 'learner']);
+  for (const id of order) {
+    if (id !== 2) await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
+    await start(id, ROOT);
+    await write(5, 100, { acks: 1, idempotence: false });
+  }
+  await eventually(async () =>
+    expect((await admin.describeCluster()).featureLevel).toBeGreaterThan(RELEASE_FEATURE_LEVEL),
+  );
+
+  await eventually(async () => expect(await roles()).toEqual(['voter', 'voter']));
+  await write(5, 100);
+  for (const { node } of await replicas()) {
+    await lead(admin, 'pair', 0, node);
+    expect((await readPartition(old, 'pair', 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(
+      acknowledged,
+    );
+  }
+  await eventually(async () => expect(await partnersEnd()).toBe(0));
+  expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal/.test(line))).toEqual([]);
+});

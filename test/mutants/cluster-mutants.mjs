@@ -9,6 +9,13 @@ const machines = { files: ['test/machine/replicas.test.ts'] };
 
 export const clusterMutants = [
   {
+    name: 'lost-offsets-used-again',
+    says: 'new records get the offsets of those that a recovery gave up',
+    file: 'src/cluster/replica/log-writes.ts',
+    changes: [['log.end < lostFrom + LOSS_GAP', 'log.end < lostFrom']],
+    killer: { files: ['test/cluster/replica/loss-gap.test.ts'] },
+  },
+  {
     name: 'leader-alone',
     says: 'one node is a majority',
     file: 'src/raft/quorum.ts',

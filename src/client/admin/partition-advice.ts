@@ -153,7 +153,7 @@ export function whyLost(
   if (source.isLossless)
     return `${cause}. ${recover('no-loss')}, which has every committed record. Self-healing does that by itself`;
   if (topic === CONTROLLER_LOG.name) return `${restore}; if they are gone, see "varve cluster recover --help"`;
-  const lastResort = `${recover('longest-log')}: ${describeLoss({ lostFrom: logEnd })}`;
+  const lastResort = `${recover('longest-log')}: ${describeLoss({ lostFrom: source.replica.lostFrom ?? logEnd })}`;
   if (!isSuperseded) return `${restore}; if they are gone, ${lastResort}`;
   return `the running replicas are from before a recovery: start the other nodes. If that recovery was interrupted, ${lastResort}`;
 }
@@ -195,7 +195,7 @@ function whyOffline(description: Omit<PartitionDescription, 'advice'>): string {
   const more = learners.map(
     ({ node, logEnd }) => `; node ${node} has a longer log, up to offset ${logEnd}, but a learner cannot lead`,
   );
-  return `OFFLINE: ${nodes(forgetful)} may have lost unflushed data in a crash (flush=async or none), or more with an older copy of the disk, and the other replicas are not a majority.${others} ${recover} continues with the log of node ${best.node}: ${describeLoss({ lostFrom: best.logEnd })}${more.join('')}`;
+  return `OFFLINE: ${nodes(forgetful)} may have lost unflushed data in a crash (flush=async or none), or more with an older copy of the disk, and the other replicas are not a majority.${others} ${recover} continues with the log of node ${best.node}: ${describeLoss({ lostFrom: best.lostFrom ?? best.logEnd })}${more.join('')}`;
 }
 
 function isLonger(log: ReplicaDescription, other: ReplicaDescription): boolean {

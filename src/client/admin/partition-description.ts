@@ -47,6 +47,8 @@ export interface ReplicaDescription {
   readonly flush: FlushMode | undefined;
   /** The offset after the replica's last record; −1 if unknown. */
   readonly logEnd: number;
+  /** The first offset that a recovery from this replica would lose, as clients count; absent if that is `logEnd`. @internal */
+  readonly lostFrom?: number;
   /** The leader epoch of the replica's last record; −1 if unknown, or there is none. */
   readonly lastEpoch: number;
   /** How many records this replica is behind the leader; −1 if unknown. */
@@ -236,10 +238,12 @@ function stateOf(directory: string, answer: Answer | undefined, leader: Partitio
     return { ...unknown, state: 'replaced', problem: `the node now has data directory ${answer.directory}` };
   }
   if (answer.status === null) return { ...unknown, state: 'unconfigured', problem: 'the replica is not open' };
-  const { flush, logEnd, lastEpoch, stopped } = answer.status;
+  const { flush, logEnd, lastEpoch, stopped, keptEnd, hiddenBatches = 0 } = answer.status;
+  const lostFrom = keptEnd ?? logEnd - hiddenBatches;
   return {
     flush,
     logEnd,
+    ...(leader === undefined && lostFrom !== logEnd && { lostFrom }),
     lastEpoch,
     behind: leader === undefined ? -1 : Math.max(0, leader.logEnd - logEnd),
     state: stateIn(answer.status, leader),

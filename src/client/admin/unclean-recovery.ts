@@ -87,13 +87,13 @@ export async function recoverPartitions(
     if (reason !== undefined) return { topic, partition, outcome: 'failed', reason };
     if (dryRun) {
       const source = isTakeover ? sourceOf(description) : undefined;
-      const { node, logEnd } = source?.replica ?? longestLog(description.replicas);
+      const { node, logEnd, lostFrom = logEnd } = source?.replica ?? longestLog(description.replicas);
       return {
         topic,
         partition,
         outcome: 'planned',
         leader: node,
-        lostFrom: logEnd,
+        lostFrom,
         ...(source?.isLossless && { isLossless: true }),
       };
     }

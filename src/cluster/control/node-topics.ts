@@ -27,6 +27,7 @@ import { membersOf, votersOf } from './left-replica.js';
 import { handOver } from '../replica/leadership-handover.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
+import { skipsLostOffsets } from '../offsets-after-loss.js';
 import { MIGRATION, RESTORED, RESTORING } from '../partition-settings.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
@@ -359,6 +360,8 @@ export class NodeTopics {
       recoveringReplicas: () => state.moves.recoveringReplicasOf(place),
       owedReplicas: () => (state.fences.of(place)?.confirmed ? 0 : state.moves.recoveringReplicasOf(place)),
       allowsUncleanRecovery: () => settings()?.uncleanRecovery === 'longest-log',
+      skipsLostOffsets: () => skipsLostOffsets(state, topicId),
+      keptEnd: () => state.fences.of(place)?.attempt?.kept?.end,
       isRestoring: () => state.topicOf(topicId)?.properties?.[RESTORING] !== undefined,
       wasRestored: () => state.topicOf(topicId)?.properties?.[RESTORED] !== undefined,
       migration: () => state.topicOf(topicId)?.properties?.[MIGRATION],

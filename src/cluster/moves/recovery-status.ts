@@ -1,7 +1,7 @@
 /** Describes a replica to the administrator's client, which compares logs to choose the survivor of a recovery. */
 import { includes } from '../../raft/membership.js';
 import type { Replica } from '../replica/replica.js';
-import { historyOf, isSuperseded } from '../replica/takeover.js';
+import { historyOf, holdsEverything, isSuperseded } from '../replica/takeover.js';
 import type { PartitionStatus } from '../status.js';
 import { describeObstacle } from './obstacle.js';
 import type { Recoverer } from './recoverer.js';
@@ -27,7 +27,7 @@ export function statusInRecovery(recoverer: Recoverer, replica: Replica): Partit
 }
 
 function recoveringOf(recoverer: Recoverer, replica: Replica): PartitionStatus['recovering'] {
-  const { controller, self } = recoverer.parts;
+  const { controller, links, self } = recoverer.parts;
   const { fences, moves } = controller.state;
   const { log } = replica;
   const { attempt, epoch } = fences.of(log)!;
@@ -40,6 +40,13 @@ function recoveringOf(recoverer: Recoverer, replica: Replica): PartitionStatus['
   if (replica.isLeader && replica.awaitsCopies)
     return { survivor: self.id, obstacle: moves.requestOf(log)!.obstacle ?? '', mayLose: false };
   const wasInterrupted = log.lastEpoch < epoch && !isSuperseded(log, recoverer.fenceOf(replica));
-  const obstacle = `it was interrupted. One of two replicas goes on by itself at feature level 9, which needs all nodes to run. Otherwise "varve partition recover ${log.topic} --dry-run" shows how to begin it again`;
-  return wasInterrupted ? { survivor: self.id, obstacle, mayLose: false } : undefined;
+  if (!wasInterrupted) return undefined;
+  const isLossless = holdsEverything(replica, recoverer.fenceOf(replica));
+  const absent = replica.membership.configuration.voters
+    .map(({ id }) => id)
+    .filter((id) => id !== self.id && !links.get(id)?.isUp('control'));
+  const start = absent.length > 0 ? `Start node ${absent.join(', ')} if you can. ` : '';
+  const without = absent.length > 0 ? ` --without ${absent.join()}` : '';
+  const command = `varve partition recover ${replica.name}${without} --allow ${isLossless ? 'no-loss' : 'longest-log'}`;
+  return { survivor: self.id, obstacle: `it was interrupted. ${start}"${command}" begins it again`, mayLose: false };
 }

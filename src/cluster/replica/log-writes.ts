@@ -4,6 +4,7 @@ import { invariant, VarveError } from '../../errors.js';
 import { ControlKind, type Log } from '../../log/log.js';
 import type { LogWrite } from '../../raft/types.js';
 import { encodeEmptyBatch, hasRemovedMarkersAt } from '../../record/empty-batch.js';
+import { LOSS_GAP } from '../../record/loss-gap.js';
 import { encodeConfiguration } from '../wire/control-batches.js';
 import type { ReceivedAppend } from '../wire/raft-codec.js';
 import type { MissedDeletions } from './missed-deletions.js';
@@ -15,6 +16,7 @@ const NO_VALUE = Buffer.alloc(0);
 
 /**
  * Stores a leader's batches, or this leader's own control batches.
+ * @param lostFrom for an own batch that follows an accepted loss: the end of the kept log
  * @throws VarveError as the log does, except for a refused append, which counts as a lost message
  */
 export function storeWrite(
@@ -22,8 +24,11 @@ export function storeWrite(
   deletion: ReplicaDeletion,
   missed: MissedDeletions,
   write: LogWrite,
+  lostFrom?: number,
 ): void {
   const { log, host, policy } = replica;
+  // An earlier step or attempt of the same recovery may have left the gap already.
+  const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets?.() === true;
   switch (write.type) {
     case 'truncate':
       host.onDeleted(replica, 'truncation', replica.describeCut(write.to));
@@ -57,7 +62,14 @@ export function storeWrite(
       break;
     }
     case 'leader-change':
-      log.appendControl(ControlKind.LeaderChange, NO_VALUE, write.epoch, policy.hidesControlBatches());
+      log.appendControl(
+        ControlKind.LeaderChange,
+        NO_VALUE,
+        write.epoch,
+        policy.hidesControlBatches(),
+        undefined,
+        needsGap,
+      );
       break;
     case 'configuration':
       log.appendControl(
@@ -65,6 +77,8 @@ export function storeWrite(
         encodeConfiguration(write.configuration),
         write.epoch,
         policy.hidesControlBatches(),
+        undefined,
+        needsGap,
       );
       crashPoint('membership');
       break;

@@ -14,6 +14,10 @@ export interface ReplicaPolicy {
   /** Whether every node supports feature level 5. Default: false. */
   isAtLevel5?(): boolean;
   minInSyncReplicas(): number;
+  /** Whether an accepted loss leaves a gap in the offsets (record/loss-gap.ts). Default: false. */
+  skipsLostOffsets?(): boolean;
+  /** The end of the kept log, while a recovery with an accepted loss is unconfirmed. */
+  keptEnd?(): number | undefined;
   /** @see Moves.recoveringReplicasOf */
   recoveringReplicas?(): number;
   /** The same after a direct takeover, whose writes wait for those replicas; otherwise 0. */

@@ -1,6 +1,7 @@
 /** Describes a replica for the node's status, by which stops and recoveries are judged. */
 import type { PartitionStatus } from '../status.js';
 import type { Replica } from './replica.js';
+import { historyOf } from './takeover.js';
 
 /** @param inner the fields that only the replica itself can read */
 export function statusOf(
@@ -23,6 +24,9 @@ export function statusOf(
     logStart: log.start,
     ...(replica.remote !== undefined && { remoteStart: replica.remote.start }),
     logEnd: log.end,
+    ...(replica.membership.configuration.isProvisional && {
+      keptEnd: log.hidden.toDense(historyOf(replica, undefined).end),
+    }),
     sizeBytes: log.sizeBytes,
     written: log.written,
     durable: log.durable,

@@ -515,7 +515,7 @@ export class Replica {
     try {
       await new Promise<void>((resolve) => this.#restartWith(state, resolve));
       if (this.#stopped !== undefined) throw this.#stopped;
-      storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration });
+      storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration }, lostFrom);
       await log.flush();
     } finally {
       this.#unsaved--;
@@ -717,7 +717,8 @@ export class Replica {
         return;
       }
       for (const write of ready.writes) {
-        storeWrite(this, this.#deletion, this.#missed, write);
+        const lostFrom = write.type === 'leader-change' ? this.#lossOfElection(ready) : undefined;
+        storeWrite(this, this.#deletion, this.#missed, write, lostFrom);
         if (write.type === 'leader-change') this.#leaderChangeEnd = this.log.end;
       }
       if (ready.hardState !== undefined) this.#save(ready.hardState);
@@ -742,6 +743,15 @@ export class Replica {
         this.#reportProgress();
       }
     }
+  }
+
+  /**
+   * The offset from which the election that this replica has just won gives up records. A survivor leaves its gap in the provisional
+   * term, so that every receiver has it before anything commits.
+   */
+  #lossOfElection({ unclean }: Ready): number | undefined {
+    if (this.#raft.term === this.#provisionalTerm) return this.policy.keptEnd?.();
+    return unclean?.isAlone === false ? unclean.end : undefined;
   }
 
   #save(state: HardState, onSaved?: () => void): void {

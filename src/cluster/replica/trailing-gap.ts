@@ -9,6 +9,7 @@
 import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
 import { decodeControlBatch, decodeLogStart, int64Header, int64Of, isRaftBatchAt } from '../../record/control-batch.js';
+import { isLossGapAt, LOSS_GAP } from '../../record/loss-gap.js';
 import {
   BATCH_HEADER_BYTES,
   baseOffsetAt,
@@ -22,7 +23,7 @@ import { validateStoredBatch } from '../../record/validate-batch.js';
 /** A kind of offset gap: which batches it consists of, and the header that carries its size. */
 interface GapKind {
   readonly key: string;
-  /** Whether every batch of this kind takes exactly one offset, so that longer batches can be ruled out without reading them. */
+  /** Whether every batch of this kind takes one offset or is the gap of a loss, so that longer batches can be ruled out without reading them. */
   readonly isSingle: boolean;
   includes(batch: Buffer): boolean;
 }
@@ -32,7 +33,12 @@ const NO_RECORDS: GapKind = {
   isSingle: false,
   includes: (batch) => isControlAt(batch, 0) || recordCountAt(batch, 0) === 0,
 };
-const RAFT_BATCHES: GapKind = { key: 'varve.raft', isSingle: true, includes: (batch) => isRaftBatchAt(batch, 0) };
+/** The gap of a loss counts too: kafkajs would fetch it in a busy loop until a record follows it. */
+const RAFT_BATCHES: GapKind = {
+  key: 'varve.raft',
+  isSingle: true,
+  includes: (batch) => isRaftBatchAt(batch, 0) || isLossGapAt(batch, 0),
+};
 
 const MAX_GAP_BATCHES = 1000;
 /** How far from the log start to search for the control batch that set it. */
@@ -56,7 +62,7 @@ function measure(log: Log, offset: number, kind: GapKind): number {
         end--;
         continue;
       }
-      if (kind.isSingle && log.baseOf(end - 1) !== end - 1) return gap;
+      if (kind.isSingle && ![end - 1, end - LOSS_GAP].includes(log.baseOf(end - 1) ?? end)) return gap;
       const [batch] = log.viewsFrom(end - 1, 1, 'end').views;
       if (batch === undefined || batches++ === MAX_GAP_BATCHES || !kind.includes(batch)) return gap;
       validateStoredBatch(batch, 0, batch.length, batch.length);

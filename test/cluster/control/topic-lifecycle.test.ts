@@ -124,6 +124,7 @@ describe('topic created before a crash', () => {
       known,
       partitions,
       onOpened: () => {},
+      onPlacement: () => {},
       onTopics: () => {},
       onFatal: (error: unknown) => {
         throw error;
