@@ -143,7 +143,8 @@ export class Roles {
    * An early election starts with a pre-vote, which nodes that still hear the leader refuse. The election timer keeps running.
    */
   #askEarly(): void {
-    const { abstention } = this.#host;
+    const { abstention, configurations } = this.#host;
+    if (configurations.current.isProvisional) return;
     if (this.#early?.isDue && abstention.mayLead && !abstention.isUncleanAllowed) this.#askForPreVotes();
   }
 

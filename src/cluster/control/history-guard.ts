@@ -2,6 +2,7 @@
  * Keeps the history that a recovery gave up apart from the one that it began, by dropping Raft messages (docs/internals/recovery.md,
  * "The fence"). Dropping a message is always safe.
  */
+import { termOfAttempt } from '../../controller/fences.js';
 import { VarveError } from '../../errors.js';
 import { includes, isJoint, membersOf, sameMember, sameMembers } from '../../raft/membership.js';
 import type { Configuration, LogEnd, Member, Message } from '../../raft/types.js';
@@ -32,7 +33,7 @@ export class HistoryGuard {
 
   /**
    * The voters that must answer before this replica may be elected. A node that has just started may have missed a fence. The controller
-   * can rule that out, and so can all the voters together, because the survivor would be among them.
+   * can rule that out, and so can all the voters together, unless an operator has given up every one of them.
    */
   awaitedBy(replica: Replica): Member[] {
     const controller = this.#controller;
@@ -70,8 +71,7 @@ export class HistoryGuard {
     const controller = this.#controller;
     if (this.protects(replica)) return false;
     if (log.end === log.start || isInternalTopic(log.topic) || this.#cannotLearn) return true;
-    const lastEpoch = Math.max(log.lastEpoch, controller.state.fences.epochOf(log));
-    if (!isOfLaterHistory(term, { lastEpoch })) return true;
+    if (!this.#mayFollowUnknownFence(replica, term)) return true;
     const known = this.#inquiries.get(replica);
     if (known?.term === term) return known.isAnswered;
     const inquiry = { term, isAnswered: false };
@@ -85,6 +85,17 @@ export class HistoryGuard {
         else replica.host.onFatal(error);
       });
     return false;
+  }
+
+  #mayFollowUnknownFence(replica: Replica, term: number): boolean {
+    const { fences } = this.#controller.state;
+    const { log, membership } = replica;
+    const fence = fences.of(log);
+    // Attempts follow each other closely, so any term after that of an unconfirmed one may belong to the next.
+    const own = membership.configuration.isProvisional ? replica.provisionalEpoch : undefined;
+    const begun = fence?.attempt?.epoch ?? own;
+    if (begun !== undefined && begun > (fence?.epoch ?? 0)) return term > termOfAttempt(begun);
+    return isOfLaterHistory(term, { lastEpoch: Math.max(log.lastEpoch, fences.epochOf(log)) });
   }
 }
 

@@ -270,8 +270,7 @@ export class Recoverer {
     const { fences, moves } = this.parts.controller.state;
     const fence = fences.of(replica.log);
     if (fence?.attempt !== undefined) return { former: fence.attempt.former, replicas: fence.attempt.replicas };
-    const { configuration } = historyOf(replica, fence);
-    const voters = configuration.isProvisional ? fence!.confirmed!.voters : configuration.voters;
+    const { voters } = historyOf(replica, fence).configuration;
     const former = voters.map(({ id, directory }) => ({ id, directory }));
     return { former, replicas: Math.max(former.length, moves.recoveringReplicasOf(replica.log)) };
   }

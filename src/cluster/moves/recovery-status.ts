@@ -13,7 +13,7 @@ export function statusInRecovery(recoverer: Recoverer, replica: Replica): Partit
   if (fence === undefined) return status;
   const history = historyOf(replica, fence);
   const before = history.configuration;
-  const voters = before.isProvisional ? fence.confirmed!.voters : before.voters;
+  const { voters } = before;
   const learners = (fence.attempt?.receivers ?? before.learners).filter((member) => !includes(voters, member));
   const recovering = recoveringOf(recoverer, replica);
   return {

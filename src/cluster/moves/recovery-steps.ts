@@ -112,8 +112,10 @@ function stepOfSurvivor(facts: RecoveryFacts, attempt: Attempt): RecoveryStep {
 /** The stored attempt is another node's, or has ended here. */
 function stepWithoutGrant(facts: RecoveryFacts, attempt: Attempt): RecoveryStep {
   const wasSurvivor = sameMember(attempt.survivor, facts.self);
-  if (mayReplace(attempt, facts))
-    return { state: wasSurvivor || facts.isSurvivorOverdue || keepsMore(facts, attempt) ? 'planning' : 'following' };
+  // A longer log that is corrupted might never be copied, and would then have displaced one that can.
+  const isBetter = keepsMore(facts, attempt) && !facts.isCorrupted;
+  const isOrphaned = facts.isSurvivorOverdue && !(facts.isCorrupted && facts.isSurvivorConnected);
+  if (mayReplace(attempt, facts)) return { state: wasSurvivor || isOrphaned || isBetter ? 'planning' : 'following' };
   if (!facts.isSurvivorOverdue || facts.isSurvivorConnected) return { state: 'following' };
   return { state: 'blocked', obstacle: { kind: 'no-source', node: attempt.survivor.id } };
 }

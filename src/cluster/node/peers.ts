@@ -71,7 +71,9 @@ export class Peers {
 
   constructor(parts: PeersParts) {
     this.#parts = parts;
-    this.#terms = new TermRecovery(parts.partitions);
+    this.#terms = new TermRecovery(parts.partitions, ({ log }) =>
+      parts.plane().controller.query(({ fences }) => fences.epochOf(log)),
+    );
     const { nodeId, directoryId, incarnation } = parts.self;
     this.#self = { id: nodeId, directory: directoryId, incarnation };
   }

@@ -516,11 +516,11 @@ export class Replica {
       await new Promise<void>((resolve) => this.#restartWith(state, resolve));
       if (this.#stopped !== undefined) throw this.#stopped;
       storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration }, lostFrom);
+      this.#provisionalTerm = configuration.isProvisional ? termOfAttempt(epoch) : undefined;
       await log.flush();
     } finally {
       this.#unsaved--;
     }
-    this.#provisionalTerm = configuration.isProvisional ? termOfAttempt(epoch) : undefined;
     if (lostFrom !== undefined)
       this.#uncleanRecovery = uncleanRecoveryOf(log, { end: lostFrom, isAlone: false }, state.term + 1);
   }

@@ -46,7 +46,11 @@ export function historyOf({ log, loggedConfigurations: all }: StoredReplica, fen
     ({ offset, configuration }) => !configuration.isProvisional || termOfAttempt(log.epochAt(offset)) === fence?.epoch,
   );
   invariant(last >= 0, 'the initial configuration is not provisional');
-  const { configuration } = all[last]!;
+  const logged = all[last]!.configuration;
+  // The final configuration of a confirmed attempt is decided, although this log lacks it yet.
+  const configuration = logged.isProvisional
+    ? { voters: fence!.confirmed!.voters, outgoing: [], learners: [] }
+    : logged;
   const end = all[last + 1]?.offset;
   if (end === undefined) return { configuration, end: log.end, lastEpoch: log.lastEpoch };
   return { configuration, end, lastEpoch: log.epochAt(end - 1) };
@@ -75,7 +79,7 @@ export function holdsEverything(replica: StoredReplica, fence: Fence | undefined
   if (mayHaveLostData || log.health !== 'sound' || history.lastEpoch < 0) return false;
   // An attempt with an accepted loss ends the abstention of those that take part, although their records stay lost.
   if (fence?.attempt?.kept !== undefined) return false;
-  if (isSuperseded(history, fence) || history.configuration.isProvisional) return false;
+  if (isSuperseded(history, fence)) return false;
   return votingSets(history.configuration).every((voters) => voters.length <= 2 && includes(voters, host.self));
 }
 

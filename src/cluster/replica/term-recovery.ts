@@ -18,11 +18,16 @@ const TIMEOUT_MS = 5000;
 /** The most requests of a node that wait for an answer. Other replicas ask at their leader's next heartbeat. */
 const MAX_REQUESTS = 256;
 
+type ReadFence = (replica: Replica) => Promise<number>;
+
 export class TermRecovery {
   readonly #partitions: Partitions;
+  readonly #readFence: ReadFence;
   readonly #asking = new Set<Replica>();
 
-  constructor(partitions: Partitions) {
+  /** @param readFence reads a partition's fence from the controller, linearizably */
+  constructor(partitions: Partitions, readFence: ReadFence) {
+    this.#readFence = readFence;
     this.#partitions = partitions;
   }
 
@@ -44,7 +49,7 @@ export class TermRecovery {
   /** Answers a follower's request. @returns false for a frame of another type */
   onFrame({ type, header, correlationId }: Frame, connection: Connection): boolean {
     if (type !== FrameType.ConfirmTerm) return false;
-    confirmedTerm(this.#partitions.find(...confirmTermHeader(header))).then(
+    confirmedTerm(this.#partitions.find(...confirmTermHeader(header)), this.#readFence).then(
       (term) => connection.reply(FrameType.ConfirmTermReply, correlationId, [term]),
       (error: VarveError) => connection.replyError(correlationId, error),
     );
@@ -52,9 +57,12 @@ export class TermRecovery {
   }
 }
 
-async function confirmedTerm(replica: Replica | undefined): Promise<number> {
+async function confirmedTerm(replica: Replica | undefined, readFence: ReadFence): Promise<number> {
   if (replica === undefined) throw new VarveError('NOT_LEADER', 'this node has no replica of that partition');
   const { term } = replica;
-  await replica.readIndex();
+  const attempt = replica.isLeader ? replica.provisionalEpoch : undefined;
+  if (attempt === undefined) await replica.readIndex();
+  // A recovery has no majority to ask. No later term has had a leader while its attempt is the fence.
+  else if ((await readFence(replica)) !== attempt) throw replica.notLeader();
   return term;
 }

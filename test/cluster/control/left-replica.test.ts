@@ -2,7 +2,9 @@
 import { expect, test } from 'vitest';
 import { type LeftReplica, mayGo } from '../../../src/cluster/control/left-replica.js';
 import type { Configuration, Member } from '../../../src/raft/types.js';
+import { write } from '../accidents.js';
 import { batchOf, simulateCluster, until, withNewNode } from '../harness.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const member = (id: number): Member => ({ id, directory: `d${id}` });
 const of = (...ids: number[]): Configuration => ({ voters: ids.map(member), outgoing: [], learners: [] });
@@ -58,3 +60,24 @@ test('a node deletes its replica of a partition that was moved away, and can hos
   const reader = await cluster.client(left);
   expect(await reader.readAll()).toEqual(['a', 'b', 'c']);
 });
+
+test('a replica that was moved away keeps its log, and says why, until every new replica has shown its copy', () =>
+  SimulatedCluster.run(
+    1,
+    async (cluster) => {
+      const admin = cluster.admin();
+      await admin.createTopic('t', { assignments: [[1, 2, 3]] });
+      await write(cluster, 't', 'a');
+      await cluster.sleep(2000);
+      cluster.sim(2).kill();
+      await admin.moveReplicas('t', 0, [1, 2, 4]);
+      await cluster.sleep(20_000);
+      const { node } = cluster.sim(3);
+      expect(node.replica('t', 0).log.end).toBeGreaterThan(0);
+      expect(node.status().health.findings.find(({ code }) => code === 'replicas-kept').detail).toContain('node 2');
+      cluster.sim(2).start();
+      await cluster.until(() => node.replica('t', 0).log.end === 0);
+    },
+    NO_QUEUES,
+    { size: 4 },
+  ));

@@ -367,3 +367,27 @@ test('replicas that were given up elect nobody without the controller, although 
     await cluster.sleep(15_000);
     expect([4, 5].map((id) => replicaOn(cluster, id).leader)).toEqual([0, 0]);
   }));
+
+test('a former survivor does not elect itself when the leader that it has just heard is gone', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    const replica = replicaOn(cluster, 1);
+    const from = cluster.sim(2).node.replica('events', 0).host.self;
+    const term = replica.term + 10;
+    replica.step({ type: 'heartbeat', from, to: replica.host.self, term, highWatermark: 0, round: 0, counted: 0 });
+    replica.peerGone(2);
+    expect([replica.role, replica.term]).toEqual(['follower', term]);
+  }));
+
+test('a receiver whose disk went back in time learns its term from the recovery', () =>
+  withTopic([1, 3], HEALING, async (cluster) => {
+    const release = holdCopies(cluster, 1, 2);
+    cluster.sim(3).kill();
+    await cluster.until(() => isCopying(cluster, 1));
+    await cluster.sleep(1000);
+    replicaOn(cluster, 2).loseTerms();
+    release();
+    expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
+  }));
