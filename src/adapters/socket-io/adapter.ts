@@ -54,8 +54,9 @@ class Router {
     );
     this.#adapters.set(nsp.name, adapter);
     this.#link.greetLegacyPeers(nsp.name);
-    // A client that connected before this server reads the topic would miss broadcasts.
-    nsp.use((_, next) => void this.#link.ready.then(() => next()));
+    // A client that connected before this server reads the topic would miss broadcasts. The middleware is added a moment later, since
+    // Socket.IO 4.7 replaces that of a dynamic namespace just after creating it.
+    queueMicrotask(() => nsp.use((_, next) => void this.#link.ready.then(() => next())));
     return adapter;
   }
 
