@@ -60,6 +60,8 @@ export class Mover {
   readonly #stepping = new Set<Replica>();
   /** The moves that this node has ended, and that its copy of the table may still list. */
   readonly #ended = new WeakSet<Move>();
+  /** Each replica's last finished request of an operator. Growth may change the voters again before the command's next poll. */
+  readonly #finished = new WeakMap<Replica, Move>();
 
   constructor(parts: MoveParts) {
     this.parts = parts;
@@ -116,7 +118,10 @@ export class Mover {
     if (!replica.mayRead) throw replica.notLeader();
     const facts = this.factsOf(replica);
     const { request, voters } = facts;
-    const isStated = request?.directories?.join() === wanted.map(({ directory }) => directory).join();
+    const directories = wanted.map(({ directory }) => directory).join();
+    if (!isWaiting) this.#finished.delete(replica);
+    const isStated = request?.directories?.join() === directories;
+    if (!isStated && this.#finished.get(replica)?.directories?.join() === directories) return { state: 'done' };
     if (assignment.has(wanted) && (request === undefined || (isStated ? !isCurrent : isWaiting)))
       return { state: 'done' };
     const isStored = this.#unstored.requestOf(log) === undefined;
@@ -419,6 +424,7 @@ export class Mover {
     const { request, healing } = this.factsOf(replica);
     // The partition's other move may need the partial copy, and drops it if not.
     if (failure !== undefined && !(request && healing) && !this.#withdraw(replica)) return;
+    if (failure === undefined && move.reason === 'operator') this.#finished.set(replica, move);
     if (this.#unstored.requestOf(move) === move) this.#forget(move);
     else await controller.submit(endOf(move));
     this.#ended.add(move);
