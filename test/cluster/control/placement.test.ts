@@ -45,7 +45,7 @@ describe('a large partition that moves back to a former node', () => {
  * During a disk replacement, a partition has two replicas on one node: the old voter and the new learner. Regression: a returning
  * node whose replica had been moved away treated both as voters, and stopped on that invalid configuration.
  */
-test('a node drops a replica that was moved away, even while another member is replacing its disk', async () => {
+test('a node keeps a replica that was moved away while another member is replacing its disk, and drops it afterwards', async () => {
   const cluster = await simulateCluster(3);
   await cluster.leader();
   const admin = await withNewNode(cluster, 4);
@@ -57,6 +57,11 @@ test('a node drops a replica that was moved away, even while another member is r
 
   const node = await cluster.startNode(1);
   const isStopped = (): boolean => cluster.events.some(({ event }) => event === 'fatal');
+  await until(
+    'it is kept',
+    () => isStopped() || node.status().health.findings?.some(({ code }) => code === 'replicas-kept'),
+  );
+  await leader.changeMembership({ voters, learners: [] });
   await until('it holds nothing', () => node.replica('events', 0).isAbstaining || isStopped());
   expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
 });
