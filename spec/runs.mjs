@@ -16,6 +16,9 @@ const control = (name, says, flags, terms, entries, more = {}) => {
 const big = { big: true };
 const flush = { model: 'flush.pml', reaches: [] };
 const takeover = { model: 'takeover.pml', reaches: [] };
+const RECOVERED = ['receiver-final', 'recovered-commit', 'truncation', 'deletion'];
+const recovery = { model: 'recovery.pml', reaches: [...RECOVERED, 'partner-attempt', 'refill'] };
+const recoveryBug = (name, says, bug) => control(name, says, [bug, 'ATTEMPTS=2', 'FAULTS=1'], 1, 1, recovery);
 const tier = { model: 'tier.pml', reaches: [] };
 
 /** @type {readonly { name: string, says: string, flags: string[], terms: number, entries: number, refuted: boolean, big: boolean, reaches: string[], model?: string }[]} */
@@ -84,12 +87,31 @@ export const runs = [
     flush,
   ),
 
+  claim('recovery', 'a pair replaces a voter: one history, on two copies', ['ATTEMPTS=2', 'FAULTS=1'], 1, 1, recovery),
+  claim('recovery-2-terms', 'one attempt, with two elections before and after it', ['ATTEMPTS=1', 'FAULTS=1'], 2, 1, {
+    ...recovery,
+    reaches: RECOVERED,
+  }),
+  claim('recovery-2-faults', 'the same with two faults', ['ATTEMPTS=2', 'FAULTS=2'], 1, 1, { ...recovery, ...big }),
+  recoveryBug('commit-alone', 'the survivor commits before its refill, as in 0.4.0', 'BUG_COMMIT_ALONE'),
+  recoveryBug('delete-on-placement', 'a placement is reason enough to delete, as in 0.4.0', 'BUG_DELETE_ON_PLACEMENT'),
+  recoveryBug('fence-supersedes', 'an unused fence strands intact logs, as in 0.4.0', 'BUG_FENCE_SUPERSEDES'),
+  recoveryBug('provisional-commits', 'a copy commits before it is confirmed', 'BUG_PROVISIONAL_COMMITS'),
+  recoveryBug('confirm-early', 'an attempt is confirmed before its copy ends', 'BUG_CONFIRM_EARLY'),
+  recoveryBug('confirm-overtaken', 'a replaced attempt is confirmed', 'BUG_CONFIRM_OVERTAKEN'),
+  recoveryBug('superseded-survivor', 'the former partner recovers after a confirmation', 'BUG_SUPERSEDED_SURVIVOR'),
+  recoveryBug('proof-unread', 'a member vouches for a copy that it has not read', 'BUG_PROOF_UNREAD'),
+
   claim('takeover-pair', 'one of two voters continues alone: nothing committed is lost', ['PAIR'], 3, 3, takeover),
   claim('takeover', 'one of three does: the other two never commit again', [], 2, 2, takeover),
   control('survivor-abstains', 'one of two that has lost data', ['PAIR', 'BUG_ABSTAINING_SURVIVOR'], 1, 1, takeover),
   control('pair-unfenced', 'each of two continues alone', ['PAIR', 'BUG_PAIR_UNFENCED'], 1, 1, takeover),
   control('no-fence', 'one of three continues without a fence', ['BUG_NO_FENCE'], 1, 1, takeover),
   control('no-wait', 'returning replicas elect before they read the controller', ['BUG_NO_WAIT'], 1, 1, takeover),
+  control('majority-witnesses', 'answers of a majority end that wait', ['BUG_MAJORITY_WITNESSES'], 1, 1, takeover),
+  control('any-witness', 'an answer from the new history counts', ['BUG_ANY_WITNESS'], 1, 1, takeover),
+  control('needs-controller', 'voters that are all up need no controller', ['NEEDS_CONTROLLER'], 1, 1, takeover),
+  control('fence-resumed', 'a survivor that has forgotten its fence answers the others', ['RESUMED'], 1, 1, takeover),
   control('fence-by-term', "the fence checks a candidate's term, not its log", ['BUG_FENCE_BY_TERM'], 1, 1, takeover),
   control('fence-running', 'replicas that are cut off and still run are not fenced', ['RUNNING'], 1, 1, takeover),
   control('takeover-loses', 'one of three may lack committed records', ['LOSSLESS'], 1, 1, takeover),

@@ -1,13 +1,15 @@
 /*
- * Recovery of one partition from a survivor (docs/internals/raft.md, "Recovery from a survivor").
+ * The direct takeover, the fence, and elections without the controller (docs/internals/recovery.md). recovery.pml has the attempts.
  *
  * Replica 0 survives. In a takeover it appends an entry of a much later term, which makes it the only voter. The other replicas stop
  * and return at any time, with their disks.
  *
  *   PAIR      Two voters. The survivor takes over whenever it likes, even while the other one leads, unless it has lost data.
  *             The other one may try the same; the controller grants only the first fence.
- *   default   Three voters. The controller first commits a fence, while the other two are down. A replica takes no part in elections
- *             from its start until it has read the controller's state.
+ *   default   Three voters. The controller first commits a fence, while the other two are down. A replica that has started is not
+ *             elected until it has read the controller's state, or every other voter has answered it from the old history.
+ *   RESUMED   The survivor may restart between the fence and its takeover, and go on under that fence. This is refuted: meanwhile
+ *             it can answer the other two, which then run cut off from the controller.
  *
  * Checked: whatever is committed after the takeover is in the survivor's log, so there is no second history. With PAIR, so is
  * everything that was committed before.
@@ -34,11 +36,14 @@ typedef Replica {
   bool isDown;
   bool isCurrent;
   bool knowsFence;
+  byte witnesses;
   bool abstains
 };
 Replica r[N];
 byte committed[SLOTS];
 bool isFenced;
+/* Whether the process that asked for the fence still runs. */
+bool isGranted;
 bool isTakenOver;
 bool hasRival;
 byte k;
@@ -51,13 +56,20 @@ byte k;
 
 #if defined(PAIR) || defined(BUG_NO_WAIT)
 #define hasWaited(i) true
+#elif defined(BUG_MAJORITY_WITNESSES)
+#define hasWaited(i) (r[i].isCurrent || r[i].witnesses != 0)
 #else
-#define hasWaited(i) r[i].isCurrent
+#define hasWaited(i) (r[i].isCurrent || (r[i].witnesses | (1 << i)) == (1 << N) - 1)
+#endif
+#ifdef BUG_ANY_WITNESS
+#define isOfOldHistory(j) true
+#else
+#define isOfOldHistory(j) (r[j].term < FENCE)
 #endif
 #ifdef BUG_FENCE_BY_TERM
-#define admits(i, c) (hasWaited(i) && (!r[i].knowsFence || r[c].term + 1 >= FENCE))
+#define admits(i, c) (!r[i].knowsFence || r[c].term + 1 >= FENCE)
 #else
-#define admits(i, c) (hasWaited(i) && (!r[i].knowsFence || lastEpoch(c) >= FENCE))
+#define admits(i, c) (!r[i].knowsFence || lastEpoch(c) >= FENCE)
 #endif
 
 #ifdef BUG_NO_FENCE
@@ -66,8 +78,10 @@ byte k;
 #define mayTakeOver mayRaiseFence
 #elif defined(PAIR)
 #define mayTakeOver (!r[0].abstains && mayRaiseFence)
-#else
+#elif defined(RESUMED)
 #define mayTakeOver r[0].knowsFence
+#else
+#define mayTakeOver isGranted
 #endif
 #ifdef BUG_PAIR_UNFENCED
 #define mayRaiseFence true
@@ -84,9 +98,18 @@ byte k;
 
 inline alone(i) {
   if
-  :: d_step { !r[i].isDown -> follow(i, r[i].term); r[i].isDown = true; r[i].isCurrent = false; printf("%d stops\n", i) }
+  :: d_step {
+       !r[i].isDown ->
+       follow(i, r[i].term);
+       r[i].isDown = true;
+       r[i].isCurrent = false;
+       r[i].knowsFence = false;
+       r[i].witnesses = 0;
+       isGranted = isGranted && i != 0;
+       printf("%d stops\n", i)
+     }
   :: d_step { r[i].isDown -> r[i].isDown = false; printf("%d starts\n", i) }
-  :: d_step { !r[i].isDown -> r[i].isCurrent = true; r[i].knowsFence = isFenced; printf("%d reads the controller\n", i) }
+  :: d_step { !r[i].isDown -> r[i].isCurrent = true; r[i].witnesses = 0; r[i].knowsFence = isFenced; printf("%d reads the controller\n", i) }
   :: d_step { r[i].leads && r[i].end < ENTRIES -> r[i].log[r[i].end] = r[i].term; r[i].end++; printf("%d appends\n", i) }
   :: d_step {
        r[i].acknowledged > 0 && r[i].log[r[i].acknowledged - 1] == r[i].term ->
@@ -105,11 +128,19 @@ inline between(i, j) {
   if
   :: d_step {
        areUp(i, j) && hasOldVoters(i) && r[i].term < LAST_TERM && r[j].term <= r[i].term && r[i].term + 1 != FENCE &&
-       admits(i, i) && admits(j, i) && upToDate(i, j) && !r[i].abstains && !r[j].abstains ->
+       hasWaited(i) && admits(i, i) && admits(j, i) && upToDate(i, j) && !r[i].abstains && !r[j].abstains ->
        follow(i, r[i].term + 1);
        follow(j, r[i].term);
        r[i].leads = true;
-       printf("%d elects %d in term %d\n", j, i, r[i].term)
+       printf("%d elects %d in term %d\n", j, i, r[i].term);
+#ifdef NEEDS_CONTROLLER
+       assert(r[0].isCurrent || r[1].isCurrent || r[2].isCurrent)
+#endif
+     }
+  :: d_step {
+       areUp(i, j) && !hasWaited(i) && admits(j, i) && isOfOldHistory(j) ->
+       r[i].witnesses = r[i].witnesses | (1 << j);
+       printf("%d answers a pre-vote of %d\n", j, i)
      }
   :: d_step { areUp(i, j) && r[i].term > r[j].term -> follow(j, r[i].term); printf("%d hears the term of %d\n", j, i) }
   :: d_step {
@@ -154,7 +185,13 @@ active proctype group() {
   :: between(2, 0)
   :: between(1, 2)
   :: between(2, 1)
-  :: d_step { mayFence -> isFenced = true; printf("the controller commits the fence\n") }
+  :: d_step {
+       mayFence && !r[0].isDown && !isTakenOver ->
+       isFenced = true;
+       isGranted = true;
+       r[0].knowsFence = true;
+       printf("the controller commits the fence\n")
+     }
 #endif
   :: d_step {
        !isTakenOver && !r[0].isDown && mayTakeOver ->
