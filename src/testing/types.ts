@@ -205,5 +205,5 @@ export interface TestBroker extends BrokerControls {
   /** The parts of `definitions` that were not applied, one sentence for each. */
   readonly skipped: string[];
   /** The settings of `definitions` that were accepted, but do not work as in RabbitMQ. */
-  readonly warnings: string[];
+  readonly warnings?: string[];
 }
