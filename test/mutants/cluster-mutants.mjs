@@ -393,12 +393,7 @@ export const clusterMutants = [
     name: 'other-history-kept',
     says: 'after an unclean recovery a replica that knew more keeps its log, although an operator has allowed it to give that up',
     file: 'src/cluster/replica/replica.ts',
-    changes: [
-      [
-        "if (isLeaderAlone || this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery()) {",
-        'if (isLeaderAlone) {',
-      ],
-    ],
+    changes: [['if (isLeaderAlone || this.mayDiscardRecords) {', 'if (isLeaderAlone) {']],
     killer: { files: ['test/cluster/replica/unclean-recovery.test.ts'] },
   },
   {

@@ -45,4 +45,25 @@ export const outageMutants = [
     changes: [['if (controller.wasCurrent || ', 'if (replica.term >= 0 || ']],
     killer: takeover,
   },
+  {
+    name: 'recovery-commits-alone',
+    says: 'a provisional configuration commits',
+    file: 'src/raft/replication.ts',
+    changes: [['if (configurations.current.isProvisional) return highWatermark;', '']],
+    killer: { ...takeover, test: 'acknowledges nothing until' },
+  },
+  {
+    name: 'recovery-elects-itself',
+    says: 'a former survivor wins an early election alone',
+    file: 'src/raft/roles.ts',
+    changes: [['    if (configurations.current.isProvisional) return;\n', '']],
+    killer: { ...takeover, test: 'does not elect itself' },
+  },
+  {
+    name: 'recovery-truncates-given-up',
+    says: 'a leader truncates the records that a recovery gave up',
+    file: 'src/cluster/control/history-guard.ts',
+    changes: [['if (this.protects(replica)) return false;', '']],
+    killer: { ...takeover, test: 'mistaken' },
+  },
 ];

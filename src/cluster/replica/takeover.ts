@@ -1,6 +1,6 @@
 /**
  * What a replica's log is worth after its partition has lost its majority. docs/internals/recovery.md has the safety argument, and
- * spec/takeover.pml the model. Pure.
+ * spec/recovery.pml and spec/takeover.pml the models. Pure.
  */
 import { type Fence, termOfAttempt } from '../../controller/fences.js';
 import { invariant } from '../../errors.js';
