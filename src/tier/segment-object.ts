@@ -71,6 +71,8 @@ export interface BlockData {
 export interface SegmentObject {
   readonly body: ObjectBody;
   readonly hasRecords: boolean;
+  /** Whether some batch of records has no timestamp, so that the summary's says nothing about it. */
+  readonly hasUndatedRecords: boolean;
   readonly summary: Omit<RemoteObject, 'term' | 'nonce' | 'owner' | 'place' | 'writtenAt'>;
 }
 
@@ -105,12 +107,14 @@ export async function segmentObjectOf(
   if (base > 0 && log.epochAt(base - 1) >= 0) epochs.append(log.epochAt(base - 1), base - 1);
   const blocks: BlockEntry[] = [];
   let position = 0;
+  let hasUndatedRecords = false;
   for (let offset = base; offset < end; offset = blocks.at(-1)!.end) {
     const block = { base: offset, recordsEnd: offset, position, maxTimestamp: -1 };
     const read = await readBlock(log, offset, end, environment, (view, at) => {
       epochs.append(epochAt(view, at), Math.max(base, baseOffsetAt(view, at)));
       if (!isRaftBatchAt(view, at) && recordCountAt(view, at) > 0) block.recordsEnd = lastOffsetAt(view, at) + 1;
       if (!isControlAt(view, at)) block.maxTimestamp = Math.max(block.maxTimestamp, maxTimestampAt(view, at));
+      hasUndatedRecords ||= !isControlAt(view, at) && recordCountAt(view, at) > 0 && maxTimestampAt(view, at) < 0;
     });
     const bytes = read.batchBytes + read.parts.at(-1)!.length;
     blocks.push({ ...block, end: read.end, batchBytes: read.batchBytes, bytes, crc: read.crc });
@@ -121,6 +125,7 @@ export async function segmentObjectOf(
   return {
     body: bodyOf(log, blocks, index, environment),
     hasRecords: blocks.some((block) => block.recordsEnd > block.base),
+    hasUndatedRecords,
     summary: {
       ...{ level: 0, base, end, denseBase, denseEnd, firstEpoch: epochs.epochAt(base), lastEpoch: epochs.lastEpoch },
       ...{ indexAt: position, indexBytes: index.length, indexCrc: crc32c(index, 0, index.length) },

@@ -56,9 +56,12 @@ test.each([
   expect(partition.start).toBe(3);
 });
 
-test('a segment without records holds nothing up, and one with an undated record stays', async () => {
-  expect((await imported([[], [3], [3, null]])).partition.start).toBe(1);
-});
+test.each([{}, { localRetentionBytes: 0 }])(
+  'a segment without records holds nothing up, and one with an undated record stays (%j)',
+  async (settings) => {
+    expect((await imported([[], [3], [3, null]], settings)).partition.start).toBe(1);
+  },
+);
 
 test('the active segment expires too, and the emptied log comes to rest', async () => {
   const { partition, replica } = await imported([[3, 3]], { segmentMs: DAY_MS });

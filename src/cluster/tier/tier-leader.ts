@@ -138,7 +138,12 @@ export class TierLeader {
     const { segments, isFull } = this.#nextSegments();
     if (segments.length === 0 || log.health !== 'sound') return false;
     const { end } = segments.at(-1)!;
-    const { body, summary, hasRecords } = await segmentObjectOf(log, endOf(remote), end, store.environment);
+    const { body, summary, hasRecords, hasUndatedRecords } = await segmentObjectOf(
+      log,
+      endOf(remote),
+      end,
+      store.environment,
+    );
     // Skip segments without records. Recording an upload appends a control batch, so an idle log would otherwise upload for ever.
     if (!hasRecords && !isFull) {
       this.#emptyTo = end;
@@ -159,7 +164,8 @@ export class TierLeader {
     };
     try {
       // The summary's timestamp leaves out control batches, which in an imported log are younger than its records.
-      const newest = this.#isImported && summary.maxTimestamp >= 0 ? summary.maxTimestamp : undefined;
+      const newest =
+        this.#isImported && !hasUndatedRecords && summary.maxTimestamp >= 0 ? summary.maxTimestamp : undefined;
       const times = segments.map((segment) => finalWrittenAt(segment, store.environment.testClock?.advancedMs, newest));
       const fields = { ...summary, place: endPlaceOf(remote.objects), writtenAt: Math.max(...times) };
       const objects = [...remote.objects, await put(fields, body)];
