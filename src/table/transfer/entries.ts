@@ -19,6 +19,10 @@ export interface Page {
 
 export type ByteTable = Table<Buffer, Buffer>;
 
+export interface BatchTarget {
+  batch(operations: TableOperation<Buffer, Buffer>[]): Promise<void>;
+}
+
 export const ALL_KEYS: Range = [Buffer.alloc(0), null, false, Number.MAX_SAFE_INTEGER];
 /** A batch is the unit that a read checks, and that corruption destroys, so batches are small and several are in flight. */
 const BATCH = { keys: 2048, bytes: 128 * 1024 };
@@ -51,11 +55,11 @@ export class EntryWriter {
   written = 0;
   /** The keys that were left out, since their time had passed. */
   expired = 0;
-  readonly #table: ByteTable;
+  readonly #table: BatchTarget;
   #waiting: KeyEntry[] = [];
   #waitingBytes = 0;
 
-  constructor(table: ByteTable) {
+  constructor(table: BatchTarget) {
     this.#table = table;
   }
 

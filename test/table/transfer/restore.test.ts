@@ -1,11 +1,12 @@
 // One table is restored from a backup into a running cluster.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { backedUpTopics } from '../../../src/backup/backed-up-topics.js';
 import { fileOf } from '../../../src/backup/manifest.js';
 import { openBackup } from '../../../src/backup/verify-backup.js';
-import { createBackup } from '../../../src/main.js';
+import { Admin, createBackup } from '../../../src/main.js';
+import { EntryWriter } from '../../../src/table/transfer/entries.js';
 import { restoreTable } from '../../../src/table/transfer/restore-table.js';
 import { smallCluster } from '../../backup/small-cluster.js';
 import { varve } from '../../cli/varve.js';
@@ -77,4 +78,40 @@ test('nobody can open a table until its interrupted restore is finished, and a c
   writeFileSync(path, readFileSync(path).fill(0, 4.5 * MIB, 4.5 * MIB + 10));
   expect((await restore('--topic', 'kv=other')).stderr).toContain('INVALID_BACKUP');
   expect(await codeOf(clientTable(cluster, { name: 'other', createIfMissing: false }).open())).toBe('UNKNOWN_TOPIC');
+});
+
+async function smallBackup() {
+  const directory = newPath('backup');
+  const { cluster } = await backedUp(1, directory, (table) => table.batch([put('a', 'old'), put('b', 'old')]));
+  const source = (await backedUpTopics(await openBackup(directory))).get('kv');
+  const backup = { readBatches: (_, each) => source.backup.readBatches(source.log, each) };
+  const restore = (bytes = source.log.bytes) =>
+    restoreTable('copy', { ...source, backup, log: { ...source.log, bytes } }, { brokers: cluster.brokers }, () => {});
+  return { restore, open: () => clientTable(cluster, { name: 'copy' }) };
+}
+
+test.each([
+  ['before its fence', Admin, 'describeTopics', undefined, 'restored already'],
+  ['before a write', EntryWriter, 'flush', undefined, 'taken over'],
+  ['and finds no room', Admin, 'describeTopics', 2 ** 52, 'another cluster'],
+])('a restore that is overtaken %s keeps what users wrote', async (_, { prototype }, method, bytes, outcome) => {
+  const { restore, open } = await smallBackup();
+  const spy = vi.spyOn(prototype, method).mockImplementationOnce(async function (...args) {
+    await restore();
+    await open().batch([put('a', 'new'), { type: 'del', key: 'b' }]);
+    return this[method](...args);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const result = await restore(bytes).then(({ keys }) => keys ?? 'restored already', String);
+  expect(await open().iterator().all()).toEqual([['a', 'new']]);
+  expect(result).toContain(outcome);
+});
+
+test('a resumed restore checks for room again', async () => {
+  const { restore } = await smallBackup();
+  const spy = vi.spyOn(EntryWriter.prototype, 'flush').mockRejectedValueOnce(new Error('interrupted'));
+  onTestFinished(() => spy.mockRestore());
+  await expect(restore()).rejects.toThrow('interrupted');
+  await expect(restore(2 ** 52)).rejects.toThrow('another cluster');
+  expect(await restore()).toMatchObject({ keys: 2 });
 });
