@@ -1,7 +1,10 @@
 /** Stored sessions on two brokers: races with publishes, outages, and the space that their messages take. */
 import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { VarveError } from '../../src/main.js';
+import { ROUTES } from '../../src/adapters/aedes/route.js';
+import { SessionQueues } from '../../src/adapters/aedes/session-queues.js';
+import { encode } from '../../src/adapters/host-values.js';
+import { Producer, VarveError } from '../../src/main.js';
 import { Table } from '../../src/table/main.js';
 import { eventually, sleep, startCluster, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
@@ -146,4 +149,107 @@ test('a broker outlives calls that time out, and bounds what waits', async () =>
   expect(new Set(a.errors.map(({ code }) => code))).toEqual(new Set(['TIMEOUT', 'OVERLOADED', 'BATCH_TOO_LARGE']));
   const { got } = await a.join('away');
   await eventually(() => expect(got()).toEqual(['before', 'during']));
+});
+
+test("a message sent with QoS 0 for an overlapping filter leaves the queue, as with Aedes' own persistence", async () => {
+  const { cluster, a } = await start();
+  const reference = await startBroker(
+    { brokers: cluster.brokers },
+    { persistence: undefined, mq: undefined },
+    { createEmitter() {}, createPersistence: () => ({ destroy() {} }) },
+  );
+  for (const { aedes, join, publish } of [reference, a]) {
+    const { client, packets } = await join('c', { qos: 1, withheld: ['puback'] });
+    await client.send({ cmd: 'subscribe', subscriptions: [{ topic: '#', qos: 0 }] });
+    await publish('x');
+    await eventually(async () =>
+      expect([packets, await aedes.persistence.outgoingStream({ id: 'c' }).toArray()]).toMatchObject([
+        [{ qos: 0 }],
+        [],
+      ]),
+    );
+  }
+});
+
+test.each([65_534, 65_535])(
+  'a connection that counts from %i leaves a stored message id to its packet',
+  async (nextId) => {
+    const { a } = await start();
+    const stored = () => a.persistence.outgoingStream({ id: 'c' }).toArray();
+    await (await a.join('c', { qos: 1 })).leave();
+    for (const text of ['earlier', 'repeated']) await a.publish(text);
+    await a.persistence.outgoingUpdate({ id: 'c' }, { ...(await stored())[1], messageId: 65_535 });
+    a.aedes.on('client', (client) => Object.assign(client, { _nextId: nextId }));
+    const { packets } = await a.join('c', { withheld: ['puback'] });
+    await a.publish('later');
+    await until('all have arrived', () => packets.length === 3);
+    expect(new Set(packets.map(({ messageId }) => messageId)).size).toBe(3);
+    await a.persistence.outgoingClearMessageId(a.aedes.clients.c, { messageId: 65_535 });
+    expect(await stored()).toMatchObject([{ payload: 'earlier' }, { payload: 'later' }]);
+  },
+);
+
+async function startQueues() {
+  const { brokers } = await startCluster(1, { topics: [] });
+  const table = new Table({ brokers, name: 'queues', valueEncoding: 'json' });
+  onTestFinished(() => table.close());
+  await table.open();
+  return { table, queues: new SessionQueues(table), packet: { brokerId: 'a', brokerCounter: 1 } };
+}
+
+test('removing a copy leaves a shared packet of the same id', async () => {
+  const { queues, packet } = await startQueues();
+  await queues.add(['c', 'd'], { ...packet, payload: 'shared' }, queues.nextOrder(0));
+  await queues.add(['c'], { ...packet, payload: 'copy' }, queues.nextOrder(0));
+  for (const payload of ['copy', 'shared', undefined]) {
+    expect((await queues.read('c', 'a/1'))?.payload).toBe(payload);
+    await queues.remove('c', 'a/1');
+  }
+});
+
+test('a repeated write queues a packet once, though sharing has become possible', async () => {
+  const { table, queues, packet } = await startQueues();
+  const order = queues.nextOrder(0);
+  for (const canShare of [false, true]) {
+    queues.canShare = () => canShare;
+    await queues.add(['c', 'd'], packet, order);
+  }
+  for (const clientId of ['c', 'd']) await queues.remove(clientId, 'a/1');
+  expect(await table.keys().all()).toEqual([]);
+});
+
+test('an outage does not count as the silence of a broker of 0.4.0', async () => {
+  const { cluster, a, b } = await start();
+  const heartbeatMs = 60_000;
+  const hasLegacyBrokers = ROUTES.get(a.aedes.mq).watchLegacyBrokers(2 * heartbeatMs);
+  await until('the topic has been searched', () => !hasLegacyBrokers());
+  await using producer = new Producer({ brokers: cluster.brokers });
+  await producer.send({ topic: 'aedes-messages', value: encode({ topic: 'legacy' }) });
+  await until('the old broker is noticed', hasLegacyBrokers);
+  const now = performance.now.bind(performance);
+  let skippedMs = 3 * heartbeatMs;
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs);
+  onTestFinished(() => clock.mockRestore());
+  expect(hasLegacyBrokers()).toBe(true);
+  for (const [i, expected] of [true, true, false].entries()) {
+    const heard = new Promise((resolve) => a.aedes.mq.on(`${i}`, (_, done) => resolve(done())));
+    await Promise.all([heard, b.publish('', { topic: `${i}`, qos: 0 })]);
+    expect(hasLegacyBrokers()).toBe(expected);
+    skippedMs += heartbeatMs;
+  }
+});
+
+test('a broker that restarts with a fixed id reaches a client that has just had its backlog', async () => {
+  const { cluster, b, queued } = await start();
+  const publishOnce = async (text) => {
+    const broker = await startBroker({ brokers: cluster.brokers }, { id: 'fixed' });
+    await broker.publish(text);
+    await broker.close();
+  };
+  await (await b.join('c', { qos: 1 })).leave();
+  await publishOnce('before');
+  const { got } = await b.join('c');
+  await eventually(async () => expect(await queued()).toBe(0));
+  await publishOnce('after');
+  await eventually(() => expect(got()).toEqual(['before', 'after']));
 });

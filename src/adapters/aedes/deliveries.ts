@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises';
 import type { Report } from '../error-reports.js';
 import { inRounds } from '../rounds.js';
 import { type Connection, idOf, type Packet } from './host.js';
-import type { SessionQueues } from './session-queues.js';
+import type { Delivery, SessionQueues } from './session-queues.js';
 
 interface Sent {
   /** The ids of unacknowledged packets, by message id. */
@@ -24,6 +24,7 @@ interface Sent {
 
 /** A stored packet reaches the other brokers within this time, or not at all. */
 const FORWARD_MS = 60_000;
+const MAX_MESSAGE_ID = 65_535;
 
 export class Deliveries {
   readonly #queues: SessionQueues;
@@ -62,6 +63,7 @@ export class Deliveries {
       await sent.connected;
       if (sent.backlog.has(id)) return new Promise(() => {});
     }
+    this.#avoidTakenMessageId(client, packet);
     const { messageId, qos } = packet;
     sent.byMessageId.set(messageId, id);
     // The callback of `client.publish` says that its packet is stored.
@@ -70,6 +72,13 @@ export class Deliveries {
       stored = stored!.then(() => this.#queues.update(client.id, id, ({ order }) => ({ order, messageId })));
     if (stored !== undefined) sent.lastWait = Promise.all([sent.lastWait, stored]).then(() => {});
     await sent.lastWait;
+  }
+
+  /** Keeps the stored message ids of a backlog from other packets, also from those that are sent earlier. */
+  reserve(client: Connection, backlog: ReadonlyMap<string, Delivery>): void {
+    for (const [id, { messageId }] of backlog) {
+      if (messageId !== undefined) this.#sentTo(client).byMessageId.set(messageId, id);
+    }
   }
 
   /** Notes a PUBREL of the backlog, which does not say which packet it belongs to. */
@@ -94,6 +103,7 @@ export class Deliveries {
   /**
    * Aedes has decided not to send a packet. If `authorizeForward` has refused it, it is removed. It stays if a later one has overtaken it,
    * or if it is being sent for another of the client's subscriptions, which Aedes reveals a turn later.
+   * One that Aedes has sent with QoS 0 for an overlapping filter is removed, as by Aedes' own persistence: no acknowledgement will come.
    */
   async skip(client: Connection, packet: Packet): Promise<void> {
     if (client.duplicates[packet.brokerId!] !== packet.brokerCounter) return;
@@ -105,6 +115,16 @@ export class Deliveries {
     if (client.clean || !this.#sent.get(client)?.byMessageId.size) return;
     this.#disconnected.push(client);
     this.#lastRound = this.#nextRound();
+  }
+
+  /** Aedes does not check that a message id is free, and one packet's acknowledgement would remove the other. */
+  #avoidTakenMessageId(client: Connection, packet: Packet): void {
+    const { byMessageId } = this.#sentTo(client);
+    if (byMessageId.size >= MAX_MESSAGE_ID) return;
+    while (byMessageId.has(packet.messageId) && byMessageId.get(packet.messageId) !== idOf(packet)) {
+      packet.messageId = client._nextId;
+      client._nextId = (client._nextId % MAX_MESSAGE_ID) + 1;
+    }
   }
 
   #remove(client: Connection, id: string): void {

@@ -9,7 +9,7 @@ export interface Packet {
   readonly topic?: string;
   readonly payload?: Buffer | string;
   readonly retain?: boolean;
-  readonly messageId?: number | undefined;
+  messageId?: number | undefined;
   readonly length?: number;
   /** Present, if only as undefined, on a packet that has come through a subscription. */
   readonly nl?: boolean | undefined;
@@ -34,6 +34,8 @@ export interface Connection extends Client, EventEmitter {
   readonly will: Packet | null;
   /** The last `brokerCounter` of each broker. */
   readonly duplicates: Readonly<Record<string, number>>;
+  /** The message id of the next packet that has none. It starts at random on each connection. */
+  _nextId: number;
 }
 
 export interface Broker extends EventEmitter {

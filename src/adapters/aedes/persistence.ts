@@ -71,8 +71,9 @@ class TablePersistence implements Persistence {
     await this.#table.open().catch((error: Error) => Promise.reject(error.cause ?? error));
     await this.#subscriptions.sync();
     // A broker with a fixed id counts from 0 after a restart, so its new packets would replace those that still wait.
+    // Other brokers also remember ids that have just left the table. The time in microseconds is above those.
     if (broker.opts?.id !== undefined)
-      broker.counter = Math.max(await this.#queues.lastCounterOf(broker.id), broker.counter);
+      broker.counter = Math.max(await this.#queues.lastCounterOf(broker.id), broker.counter, Date.now() * 1000);
     if (broker.opts !== undefined) this.#attach(broker, broker.opts.heartbeatInterval);
   }
 
@@ -292,7 +293,9 @@ class TablePersistence implements Persistence {
 
   async *#backlog(client: Client): AsyncGenerator<Packet> {
     await Promise.all([this.#published(), this.#deliveries.settled()]);
-    const ids = [...(await this.#queues.list(client.id)).keys()];
+    const backlog = await this.#queues.list(client.id);
+    if (isConnection(client)) this.#deliveries.reserve(client, backlog);
+    const ids = [...backlog.keys()];
     for (let start = 0; start < ids.length; start += PAGE) {
       const page = ids.slice(start, start + PAGE);
       const packets = await Promise.all(page.map((id) => this.#queues.read(client.id, id)));

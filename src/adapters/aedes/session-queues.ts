@@ -42,6 +42,8 @@ export class SessionQueues {
   /** The ids of clients, by the id of the packet that is to leave their queues. */
   readonly #removals = new Map<string, Set<string>>();
   readonly #nextRemoval = inRounds(() => this.#removeAll());
+  /** What the first attempt of an `add` has decided. A repeat in the other form would queue the packet twice. */
+  readonly #isShared = new WeakMap<Order, boolean>();
   #added = 0;
 
   constructor(table: Table<string, unknown>) {
@@ -52,9 +54,11 @@ export class SessionQueues {
     return [revision, this.#added++];
   }
 
-  /** May be repeated after a failure. */
+  /** May be repeated after a failure, with the same `order`. */
   async add(clientIds: readonly string[], packet: Packet, order: Order): Promise<void> {
-    if (clientIds.length > 1 && this.canShare(packet)) {
+    const isShared = this.#isShared.get(order) ?? (clientIds.length > 1 && this.canShare(packet));
+    this.#isShared.set(order, isShared);
+    if (isShared) {
       for (const some of batchesOf(clientIds)) await this.#addHolders(some, packet, { order });
       return;
     }
@@ -147,11 +151,16 @@ export class SessionQueues {
 
   async #removeHolders(clientIds: readonly string[], id: string): Promise<void> {
     const keys = clientIds.map((clientId) => keyOf('o', clientId, id));
+    const copies = clientIds.map((clientId) => keyOf('q', clientId, id));
     for (;;) {
-      const { count, revision, holds } = await this.#holders(id, keys);
-      // A client that is no holder may have a copy under the same id, from `client.publish`.
-      const removed = clientIds.flatMap((clientId, i) => (holds[i] ? keys[i]! : copyKeys(clientId, id)));
-      const left = count - holds.filter(Boolean).length;
+      const [{ count, revision, holds }, hasCopy] = await Promise.all([
+        this.#holders(id, keys),
+        this.#table.hasMany(copies),
+      ]);
+      // A client may have a copy under the same id, from `client.publish` or version 0.4.0. `read` prefers it, so only it was sent.
+      const leaves = holds.map((isHolder, i) => isHolder && !hasCopy[i]);
+      const removed = clientIds.flatMap((clientId, i) => (leaves[i] ? keys[i]! : copyKeys(clientId, id)));
+      const left = count - leaves.filter(Boolean).length;
       const rest = left === 0 ? [del(`n${id}`), del(`m${id}`)] : [put(`n${id}`, left)];
       if (!(await this.#table.batchIf([{ key: `n${id}`, revision }], [...removed.map(del), ...rest]))) continue;
       assert(left >= 0, 'a shared packet has more holders than its count says');
