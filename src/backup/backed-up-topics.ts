@@ -33,7 +33,7 @@ export async function backedUpTopics(backup: OpenBackup): Promise<Map<string, To
     const source = {
       origin: `topic ${name} in the backup of cluster ${clusterId} as of ${startedAt}`,
       settings,
-      replicas: new Set(replicas.map(([id]) => id)).size,
+      replicas: state.moves.recoveringReplicasOf({ topicId, partition: 0 }) || new Set(replicas.map(([id]) => id)).size,
     };
     const own = partitions.map((_, partition) => saved.get(fileOf({ topicId, partition })));
     if (settings['machine'] === TABLE_MACHINE && own[0] !== undefined)

@@ -12,18 +12,14 @@ import { describeLoss } from '../replica/unclean-recovery.js';
 import type { CopyRoom } from './copy-room.js';
 import type { Obstacle } from './obstacle.js';
 import { catchUp, isBug, type MoveParts, Rounds } from './parts.js';
+import { type RecoveryGoal, RecoveryReceivers } from './recovery-receivers.js';
 import { mayReplace, nextRecoveryStep, type RecoveryFacts, type RecoveryStep } from './recovery-steps.js';
-import { chooseSuccessors } from './successors.js';
 
 const ROUND_MS = 100;
 /** The wait after a failed step, and the least time between two attempts. */
 const RETRY_MS = 1000;
-const ROOM_CHECK_MS = 5000;
-/** How long a node is passed over after it lacked room or stored nothing. */
-const UNABLE_MS = 30_000;
-/** Election timeouts after which a silent survivor is replaced, and a receiver that stores nothing. */
+/** Election timeouts after which a silent survivor is replaced. */
 const SURVIVOR_ELECTIONS = 10;
-const RECEIVER_ELECTIONS = 20;
 /** An unconfirmed attempt uses two epochs, so the next one needs no EPOCH_GAP. A crash loop would otherwise use up all epochs. */
 const ATTEMPT_EPOCHS = 10;
 
@@ -37,14 +33,11 @@ interface Memory {
   work: Promise<unknown> | undefined;
   retryAt: number;
   plannedAt: number;
-  roomCheckedAt: number;
   grantedEpoch: number;
   mayContinueAlone: boolean;
   /** The fence's epoch, and when it was first seen here. */
   seen: { readonly epoch: number; readonly at: number };
-  /** The furthest offset that each receiver has reported. */
-  readonly reached: Map<NodeId, number>;
-  readonly unable: Map<NodeId, { readonly directory: string; readonly obstacle: Obstacle; readonly until: number }>;
+  readonly receivers: RecoveryReceivers;
 }
 
 /** An unfinished recovery, as one replica sees it. */
@@ -71,7 +64,7 @@ export class Recoverer {
   readonly rounds: Rounds;
   readonly #room: CopyRoom;
   readonly #memories = new Map<Replica, Memory>();
-  /** When each node last stored a part of any copy. Copies share a link, so one of thousands may stand still for long. */
+  /** When each node last stored a part of any copy. */
   readonly #storedAt = new Map<NodeId, number>();
 
   constructor(parts: MoveParts, room: CopyRoom) {
@@ -161,9 +154,11 @@ export class Recoverer {
     // The local state may lack this process's own grant.
     if (memory.work !== undefined || now < memory.retryAt || epoch < memory.grantedEpoch) return memory.step;
     if (memory.seen.epoch !== epoch) memory.seen = { epoch, at: now };
-    this.#watchReceivers(replica, memory, now);
-    memory.step = nextRecoveryStep(this.#factsOf(replica, fence, memory, now));
-    this.#occupy(memory, this.#take(memory.step, replica, memory)).then(
+    memory.receivers.watch(memory.seen.at);
+    const step = nextRecoveryStep(this.#factsOf(replica, fence, memory, now));
+    // An obstacle is reported until a new attempt is granted, since the planning may only find it again.
+    if (step.state !== 'planning' || memory.step.state !== 'blocked') memory.step = step;
+    this.#occupy(memory, this.#take(step, replica, memory)).then(
       () => {
         memory.failure = undefined;
       },
@@ -193,16 +188,12 @@ export class Recoverer {
         if (now - memory.plannedAt >= RETRY_MS) await this.#plan(replica, memory, NO_CONSENT);
         return;
       case 'fenced':
-        await replica.takeOver(step.takeover);
-        return;
-      case 'copying':
-        if (now - memory.roomCheckedAt >= ROOM_CHECK_MS)
-          await this.#checkRoom(replica, memory, replica.membership.configuration.learners);
-        return;
-      case 'copied':
-        return this.#confirm(replica, memory, step.voters);
       case 'confirmed':
         return replica.takeOver(step.takeover);
+      case 'copying':
+        return memory.receivers.recheckRoom();
+      case 'copied':
+        return this.#confirm(replica, memory, step.voters);
       case 'overtaken':
         return replica.endAttempt();
       case 'blocked':
@@ -215,8 +206,7 @@ export class Recoverer {
     const { controller, environment, event, self } = this.parts;
     const { log, name } = replica;
     const previous = controller.state.fences.epochOf(log);
-    let receivers = this.#choose(replica, memory, proposed);
-    while (!(await this.#checkRoom(replica, memory, receivers))) receivers = this.#choose(replica, memory, proposed);
+    const receivers = await memory.receivers.chooseWithRoom(this.goalOf(replica), proposed);
     check();
     const isRunning = this.attemptOf(replica) !== undefined && replica.isLeader;
     const { learners } = replica.membership.configuration;
@@ -243,7 +233,7 @@ export class Recoverer {
     memory.grantedEpoch = epoch;
     memory.step = { state: 'planning' };
     memory.plannedAt = environment.monotonic();
-    memory.reached.clear();
+    memory.receivers.onAttempt();
     event('warn', 'survivor-continued', {
       partition: name,
       lost: recovery.former.filter((voter) => !includes([self, ...receivers], voter)).map(({ id }) => id),
@@ -266,69 +256,13 @@ export class Recoverer {
   }
 
   /** The voters that a recovery from this replica replaces, and how many there are to be. An unfinished recovery's goal still holds. */
-  goalOf(replica: Replica): Pick<RecoveryPlan, 'former' | 'replicas'> {
+  goalOf(replica: Replica): RecoveryGoal {
     const { fences, moves } = this.parts.controller.state;
     const fence = fences.of(replica.log);
     if (fence?.attempt !== undefined) return { former: fence.attempt.former, replicas: fence.attempt.replicas };
     const { voters } = historyOf(replica, fence).configuration;
     const former = voters.map(({ id, directory }) => ({ id, directory }));
     return { former, replicas: Math.max(former.length, moves.recoveringReplicasOf(replica.log)) };
-  }
-
-  /** Prefers complete copies, then former voters that have returned, then copies that have begun, and then nodes with new disks. */
-  #choose(replica: Replica, { unable }: Memory, proposed: readonly NodeId[] = []): Member[] {
-    const { controller, self } = this.parts;
-    const { log, host } = replica;
-    const { former, replicas } = this.goalOf(replica);
-    const begun = controller.state.fences.of(log)?.attempt?.receivers ?? [];
-    const holders = [...copiedOf(replica), ...former.filter(host.isConnected), ...begun];
-    return chooseSuccessors(controller.state, {
-      partition: log.partition,
-      present: [self.id],
-      replicas,
-      preferred: [...holders.map(({ id }) => id), ...proposed, ...former.map(({ id }) => id)],
-      // A receiver keeps its place while it restarts.
-      isAble: (member) => !unable.has(member.id) && (host.isConnected(member) || includes(begun, member)),
-    });
-  }
-
-  /** Passes over the first of these members that lacks room. @returns whether all have room */
-  async #checkRoom({ log }: Replica, memory: Memory, members: readonly Member[]): Promise<boolean> {
-    const obstacle = await this.#room.obstacleOn(
-      members.map(({ id }) => id),
-      log,
-    );
-    memory.roomCheckedAt = this.parts.environment.monotonic();
-    if (obstacle === undefined) return true;
-    const { id, directory } = members.find((member) => member.id === obstacle.node)!;
-    memory.unable.set(id, { directory, obstacle, until: memory.roomCheckedAt + UNABLE_MS });
-    return false;
-  }
-
-  /** Notes which receivers make no progress, and gives nodes another chance. */
-  #watchReceivers(replica: Replica, { reached, unable, seen }: Memory, now: number): void {
-    const { controller, options, self } = this.parts;
-    for (const [id, { directory, obstacle, until }] of unable) {
-      const hasReturned = obstacle.kind === 'absent' && replica.host.isConnected({ id, directory });
-      if (hasReturned) this.#storedAt.set(id, now);
-      if (hasReturned || now >= until || !includes(controller.state.nodes, { id, directory })) unable.delete(id);
-    }
-    const copied = copiedOf(replica);
-    for (const { id, directory, written } of replica.isLeader ? replica.status().followers : []) {
-      if (unable.get(id)?.obstacle.kind === 'no-room' || !includes(controller.state.nodes, { id, directory })) continue;
-      if (written > (reached.get(id) ?? 0)) {
-        reached.set(id, written);
-        this.#storedAt.set(id, now);
-      }
-      const stillMs = now - Math.max(seen.at, this.#storedAt.get(id) ?? 0);
-      const isConnected = replica.host.isConnected({ id, directory });
-      const isExcused = includes(copied, { id, directory }) || replica.log.health !== 'sound';
-      const obstacle: Obstacle = isConnected
-        ? { kind: 'stalled', node: id }
-        : { kind: 'absent', node: id, leader: self.id };
-      if (isExcused || stillMs < RECEIVER_ELECTIONS * options.electionMs) unable.delete(id);
-      else unable.set(id, { directory, obstacle, until: now + UNABLE_MS });
-    }
   }
 
   #factsOf(replica: Replica, fence: Fence, memory: Memory, now: number): RecoveryFacts {
@@ -350,9 +284,10 @@ export class Recoverer {
       isSurvivorOverdue:
         !includes(controller.state.nodes, survivor) || leaderlessMs >= SURVIVOR_ELECTIONS * options.electionMs,
       isSurvivorConnected: !sameMember(survivor, self) && host.isConnected(survivor),
-      choice: replica.isLeader && membership.configuration.isProvisional ? this.#choose(replica, memory) : [],
-      copied: copiedOf(replica),
-      unable: new Map(Array.from(memory.unable, ([id, { obstacle }]) => [id, obstacle])),
+      choice:
+        replica.isLeader && membership.configuration.isProvisional ? memory.receivers.choose(this.goalOf(replica)) : [],
+      copied: memory.receivers.copied,
+      unable: memory.receivers.unable,
     };
   }
 
@@ -364,23 +299,12 @@ export class Recoverer {
       work: undefined,
       retryAt: never,
       plannedAt: never,
-      roomCheckedAt: never,
       grantedEpoch: 0,
       mayContinueAlone: false,
       seen: { epoch: 0, at: never },
-      reached: new Map(),
-      unable: new Map(),
+      receivers: new RecoveryReceivers(this.parts, this.#room, replica, this.#storedAt),
     };
     this.#memories.set(replica, memory);
     return memory;
   }
-}
-
-/** @see RecoveryFacts.copied */
-function copiedOf(replica: Replica): Member[] {
-  const { log, host, membership, isLeader } = replica;
-  if (!isLeader || !membership.configuration.isProvisional) return [];
-  return replica.status().followers.filter((peer) => {
-    return host.isConnected(peer) && !peer.forgetful && peer.written >= log.end && peer.durable > membership.offset;
-  });
 }
