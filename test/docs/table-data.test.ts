@@ -19,6 +19,8 @@ test("the commands of the guide to a table's data carry its sample dump into eac
     if (file !== undefined) writeFileSync(file, result.stdout);
   }
   const withoutTime = (dump) => dump.replace(/\d{13}/, '');
-  for (const table of ['logins-monday', './sessions-new'])
-    expect(withoutTime((await varve('table', 'dump', table)).stdout)).toBe(withoutTime(sample));
+  const dumpOf = async (table) => withoutTime((await varve('table', 'dump', table)).stdout);
+  expect(await dumpOf('./sessions-new')).toBe(withoutTime(sample));
+  // A restore also writes its fence, and deletes it.
+  expect(await dumpOf('logins-monday')).toBe(withoutTime(sample).replace('"revision":1', '"revision":3'));
 });
