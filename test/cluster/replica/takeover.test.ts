@@ -71,10 +71,10 @@ test('a replica refuses to take over from one that is connected', () =>
   }));
 
 /** Stops nodes 4 and 5 after they have committed a record that node 3 lacks. @returns its offset */
-async function loseMajority(cluster: SimulatedCluster) {
+async function loseMajority(cluster: SimulatedCluster, end = 'stop') {
   cluster.sim(3).kill();
   const offset = await write(cluster, 't', 'b');
-  await Promise.all([4, 5].map((id) => cluster.sim(id).stop()));
+  await Promise.all([4, 5].map((id) => cluster.sim(id)[end]()));
   cluster.sim(3).start();
   await cluster.sleep(6000);
   return offset;
@@ -253,12 +253,13 @@ test('a longer log that returns during the copy takes the place of the survivor'
 
 test('a replica with records that a mistaken --without gave up keeps them until an operator discards them', () =>
   withTopic([4, 5, 3], {}, async (cluster) => {
-    const lostFrom = await loseMajority(cluster);
+    const lostFrom = await loseMajority(cluster, 'kill');
     const admin = cluster.admin();
     await admin.recoverUnclean('t', 0, { allow: 'longest-log', without: [4, 5] });
     for (const id of [4, 5]) cluster.sim(id).start();
     await cluster.sleep(5000);
-    // Node 5 stays out, and node 4 is taken in again.
+    // Node 5 stays out. Node 4 is taken in again, and does not know that its last record was committed.
+    expect(replicaOn(cluster, 4).highWatermark).toBeLessThanOrEqual(lostFrom);
     await expect(admin.moveReplicas('t', 0, [2, 3, 4])).rejects.toThrow('no progress');
     await cluster.sleep(15_000);
     for (const id of [4, 5]) {
