@@ -51,7 +51,7 @@ const INVISIBLE: ReadonlySet<Call[0]> = new Set(['get', 'scan', 'stage', 'piece'
 
 /** A call that no longer depends on its caller's buffers. */
 export interface Prepared {
-  /** Of a write, only the lengths still count. */
+  /** The call. If it is a write, only its lengths still count. */
   readonly call: Call;
   readonly kind: Kind;
   readonly size: number;

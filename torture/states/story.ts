@@ -7,7 +7,7 @@ import type { Recording } from './subject.js';
 
 const LOSSES_MAX = 5;
 const AROUND = { before: 6, after: 3 };
-/** Of a sync, its own line and its caller suffice. */
+/** A sync's stack needs only its own line and its caller. */
 const SYNC_FRAMES = 2;
 const PROMISE_LENGTH_MAX = 60;
 

@@ -14,7 +14,7 @@ import type { Command } from './socket-server.js';
 
 export interface RecoveryCost {
   readonly sockets: number;
-  /** Of the Socket.IO server and the node together. */
+  /** The CPU time of the Socket.IO server and the node together. */
   readonly cpuMs: number;
   readonly elapsedMs: number;
 }

@@ -17,7 +17,8 @@ import type { AnyStateMachine } from '../../machine/state-machine.js';
 import { pack, unpack } from '../../machine/values.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
-import { type Authorize, TableMachine } from '../../table/machine/table-machine.js';
+import type { Authorize } from '../../table/machine/authorize.js';
+import { TableMachine } from '../../table/machine/table-machine.js';
 
 export type MachineOperation =
   | readonly ['request', ...RequestTag]

@@ -14,6 +14,7 @@ import type { Entry, SessionInfo } from '../../machine/state-machine.js';
 import { pack, unpackCopy } from '../../machine/values.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import type { DiskLevel, DiskRoom } from '../../store/headroom.js';
+import type { Authorize } from './authorize.js';
 import type { Change } from './change-history.js';
 import { type PinHost, Pins } from './pins.js';
 import {
@@ -57,9 +58,6 @@ export interface TableHost extends PinHost, ReclaimerHost {
   /** Turns corruption into another error while an intact replica can take over. */
   readFailure?(error: VarveError): VarveError;
 }
-
-/** @throws VarveError NOT_AUTHORIZED unless the caller has this right on the table's topic */
-export type Authorize = (operation: 'produce' | 'consume') => void;
 
 /** `ValueReclaimer` decides when to take snapshots, since most bytes of the commands stay in the log anyway. */
 export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: Number.MAX_SAFE_INTEGER };
