@@ -2,18 +2,15 @@
  * Three `varve node` processes with one topic of many partitions. Elections are read from the nodes' logs, since polling would
  * add load.
  */
-import { readFileSync, statSync } from 'node:fs';
-import { setTimeout as delay } from 'node:timers/promises';
+import { readFileSync } from 'node:fs';
 import { type LaunchedCluster, launchCluster } from '../../harness/cluster/launcher.js';
 import { type ServerProcess, untilReady } from '../../harness/server-process.js';
+import { untilSilent } from '../cluster/silence.js';
 import type { Workspace } from '../machine/workspace.js';
 
 export const TOPIC = 'groups';
-const POLL_MS = 100;
 /** The leader balancing delay is short, so that leadership is balanced quickly. */
 const BALANCE_AFTER_MS = 2000;
-/** Nodes count as settled after this long without a log line. It exceeds the checkpoint interval. */
-const SETTLED_MS = 7000;
 const READY = '"msg":"ready"';
 
 export class GroupCluster {
@@ -52,15 +49,8 @@ export class GroupCluster {
   }
 
   /** Resolves when no node has logged anything for a while: elections, the spreading of leaders and checkpoints are over. */
-  async settled(): Promise<void> {
-    let bytes = -1;
-    let since = performance.now();
-    while (performance.now() - since < SETTLED_MS) {
-      const now = this.nodes.reduce((sum, { logFile }) => sum + statSync(logFile).size, 0);
-      if (now !== bytes) since = performance.now();
-      bytes = now;
-      await delay(POLL_MS);
-    }
+  settled(): Promise<void> {
+    return untilSilent(this.nodes);
   }
 
   /** Starts a node that was killed; resolves when it serves again. */

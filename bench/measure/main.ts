@@ -9,6 +9,7 @@ const PROGRAMS = {
   switch: 'time and reads of varve migrate switch for a verified topic of 5 GB, and for a tenth of it',
   risks: 'each risk that the survey names, shown by its fault on Kafka, with and without the printed fix',
   partitions: 'idle cost, CPU per record, producer pauses and restart time with many partitions',
+  cores: 'a node for each core: idle cost, CPU under the same load, and throughput on one core and on two',
   calm: 'false alarms and elections of three healthy nodes at full load',
   emulation: 'the emulated disk and link against arithmetic',
   hardware: 'a limiting volume or link, one slow disk, and CPU at a light load',

@@ -88,6 +88,8 @@ export interface PeerContext {
   readonly address?: string | undefined;
   /** One disk per node, if power cuts are to be simulated. */
   readonly disks?: readonly Disk[] | undefined;
+  /** Varve runs this many nodes in place of each of its three. Other systems use several cores in one process. */
+  readonly nodesPerHost?: number | undefined;
   /** Prints a progress message. */
   readonly say: (line: string) => void;
 }

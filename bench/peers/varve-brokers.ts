@@ -1,7 +1,8 @@
 /** Runs Varve through load drivers: each protocol listener with its usual client, and Varve's own client. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';
+import { HOSTS } from '../../harness/cluster/hosts.js';
+import { type LaunchedCluster, type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';
 import { compiled } from '../../harness/package-root.js';
 import { Admin } from '../../src/client/admin/admin.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
@@ -11,7 +12,7 @@ import type { Broker, Deployment, Row } from './broker.js';
 import { kafka } from './kafka.js';
 import { rabbitmq } from './rabbitmq.js';
 import { rocketmq } from './rocketmq.js';
-import { secureAddress, writeTlsFiles } from './tls-files.js';
+import { secureAddress, type TlsFiles, writeTlsFiles } from './tls-files.js';
 
 const GROWTH_MS = 100;
 /** V8 flags that make the young heap generation of Varve's client about as large as in the Java client's 512 MiB heap. */
@@ -57,20 +58,25 @@ export const varveKafka = varveBroker({
   reach: (listeners) => ({ address: listeners.join() }),
 });
 
+/** Starts nodes with a Kafka listener, and TLS on every connection. */
+export async function launchWithTls(options: LaunchOptions): Promise<LaunchedCluster & { readonly files: TlsFiles }> {
+  const files = await writeTlsFiles(options.folder, HOSTS * (options.nodesPerHost ?? 1));
+  const names = ['--tls-cert-file', '--tls-key-file', '--kafka-tls-cert-file', '--kafka-tls-key-file'];
+  const cluster = await launchCluster({
+    ...options,
+    listener: 'kafka',
+    flags: ['--tls-ca-file', files.ca, '--kafka-allow-anonymous', ...(options.flags ?? [])],
+    ownFlags: files.nodes.map((file) => names.flatMap((name) => [name, file])),
+    isGroup: true,
+  });
+  return { ...cluster, files };
+}
+
 export const varveKafkaWithTls: Broker = {
   ...varveKafka,
   name: 'varve-kafka with TLS',
   async start(program, context) {
-    const files = await writeTlsFiles(context.folder);
-    const names = ['--tls-cert-file', '--tls-key-file', '--kafka-tls-cert-file', '--kafka-tls-key-file'];
-    const { nodes, listeners } = await launchCluster({
-      ...context,
-      program,
-      listener: 'kafka',
-      flags: ['--tls-ca-file', files.ca, '--kafka-allow-anonymous'],
-      ownFlags: files.nodes.map((file) => names.flatMap((name) => [name, file])),
-      isGroup: true,
-    });
+    const { nodes, listeners, files } = await launchWithTls({ ...context, program });
     return [{ ...varveKafka.external(secureAddress(listeners.join(), files)), servers: nodes, version: VERSION }];
   },
 };

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Cleanup } from '../cleanup.js';
 import { freePorts } from '../free-ports.js';
 import type { ClusterNetwork, NodePlace } from './cluster-network.js';
+import { HOSTS, hostOf, rackOf } from './hosts.js';
 import { compiled } from '../package-root.js';
 import { type Machine, ServerProcess } from '../server-process.js';
 
@@ -20,6 +21,8 @@ export interface LaunchOptions {
   readonly cleanup: Cleanup;
   /** The number of nodes. Default: 3. */
   readonly nodes?: number;
+  /** In place of `nodes`: three hosts with this many nodes each, configured as by `varve cluster init` (hosts.ts). */
+  readonly nodesPerHost?: number | undefined;
   /** The cluster id. Default: `varve-bench`. */
   readonly clusterId?: string;
   /** The path of the `varve` program. Default: this package's. */
@@ -30,7 +33,7 @@ export interface LaunchOptions {
   readonly ownFlags?: readonly (readonly string[])[];
   /** A protocol listener to start on every node, named as in the node's flags. */
   readonly listener?: string | undefined;
-  /** One disk per node, indexed like `machines`. */
+  /** One disk per node, indexed like `machines`; with `nodesPerHost`, one per host. */
   readonly disks?: readonly Disk[] | undefined;
   /** Each node's command wrappers, innermost first: a preloaded module comes before a faked clock. */
   readonly machines?: readonly (readonly (Machine | undefined)[])[];
@@ -53,7 +56,9 @@ export interface LaunchedCluster {
 
 /** Starts the nodes of a cluster. They may not be ready yet when the promise resolves. */
 export async function launchCluster(options: LaunchOptions): Promise<LaunchedCluster> {
-  const { folder, cleanup, nodes: count = 3, clusterId = 'varve-bench', listener, disks = [], isGroup } = options;
+  const { folder, cleanup, nodesPerHost, clusterId = 'varve-bench', listener, isGroup } = options;
+  const count = nodesPerHost === undefined ? (options.nodes ?? 3) : HOSTS * nodesPerHost;
+  const disks = Array.from({ length: count }, (_, i) => options.disks?.[nodesPerHost ? hostOf(i + 1) - 1 : i]);
   mkdirSync(folder, { recursive: true });
   const ports = await freePorts(listener === undefined ? count : 2 * count);
   const listenerPorts = ports.splice(count);
@@ -70,6 +75,7 @@ export async function launchCluster(options: LaunchOptions): Promise<LaunchedClu
       ...['--peers', brokers.map((broker, j) => `${j + 1}@${broker}`).join()],
       ...(listener ? [`--${listener}-listen`, `${host}:${listenerPorts[i]}`] : []),
       ...(listener && network ? ['--advertise', `${listener}=${listeners[i]}`] : []),
+      ...(nodesPerHost ? ['--rack', rackOf(i + 1), '--heal-after-ms', '15m'] : []),
       ...(options.flags ?? []),
       ...(options.ownFlags?.[i] ?? []),
     ];
