@@ -174,7 +174,7 @@ export const BROKERS: readonly BrokerRow[] = [
       ['delayLevels', 'names', "the delay of each level, such as 1s,5m,2h (default: RocketMQ's 18 levels)"],
       ['transactionTimeoutMs', 'duration', 'time before an undecided half message is first checked (default: 6s)'],
       ['transactionCheckIntervalMs', 'duration', 'time between checks (default: 30s)'],
-      ['transactionCheckMax', 'integer', 'checks without a decision before a rollback (default: 15)'],
+      ['transactionCheckMax', 'integer', 'checks before an undecided message is set aside (default: 15)'],
     ],
     devFlags: ['--rocketmq-auto-create-topics'],
     load: async () => {

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { Admin, BatchBuilder, type CreateTopicOptions, decodeRead, type Node } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
+import { varve } from '../../cli/varve.js';
 import { type TestCluster, until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
 import { hurriedClock } from '../amqp/hurried.js';
@@ -239,7 +240,7 @@ test('the first commit or rollback of a half message is final, and only its own 
   expect(texts(await client.read(topic, 2))).toEqual(['done', 'last']);
 });
 
-test('an undecided half message is checked three times, and then rolled back', async () => {
+test('an undecided half message is checked three times, and then kept until an operator has it checked again', async () => {
   const { client, topic } = await setUp();
   const half = await client.prepare(topic, 'undecided', 'silent', { CHECK_IMMUNITY_TIME_IN_SECONDS: 0 });
   await until('it is gone', async () => (await waiting('@rocketmq:half:silent')) === 0);
@@ -249,6 +250,18 @@ test('an undecided half message is checked three times, and then rolled back', a
   );
   await client.call(37, { ...(await client.prepare(topic, 'next', 'silent')), commitOrRollback: COMMIT });
   expect(texts(await client.read(topic, 1))).toEqual(['next']);
+
+  const refused = '@rocketmq:half:silent/refused';
+  expect(await waiting(refused)).toBe(1);
+  const engine = await openQueues(node);
+  // Without a producer, the checks wait. The test decides in its place, since the next ones would follow within milliseconds.
+  await client.call(35, { clientID: 'silent', producerGroup: 'silent' });
+  expect(await varve('queue', 'redrive', refused, '--broker', cluster.brokers.join())).toMatchObject({ code: 0 });
+  const { delivery } = await engine.get(engine.topology.queue('@rocketmq:half:silent'));
+  expect(delivery.redeliveries).toBe(0);
+  await client.call(37, { ...half, commitLogOffset: `${delivery.ticket}`, commitOrRollback: COMMIT });
+  expect(texts(await client.read(topic, 2))).toEqual(['next', 'undecided']);
+  expect(await waiting(refused)).toBe(0);
 });
 
 test('members are notified of group changes, and a reconnected member survives the close of its old connection', async () => {

@@ -16,7 +16,7 @@ export interface RocketmqSettings {
   readonly transactionTimeoutMs?: number;
   /** The time between checks of an undecided half message. Default 30,000. */
   readonly transactionCheckIntervalMs?: number;
-  /** A half message is rolled back after this many checks without a decision. Default 15. */
+  /** A half message is set aside after this many checks without a decision. Default 15. */
   readonly transactionCheckMax?: number;
 }
 

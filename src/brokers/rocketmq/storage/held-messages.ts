@@ -6,7 +6,7 @@
 import { type Node, type Partition, type TopicView, VarveError } from '../../../main.js';
 import {
   type DeadLetter,
-  type DeadLetterRouter,
+  type DeadLetterRoute,
   halfMessageQueue,
   type Message as EngineMessage,
   outcomeOf,
@@ -100,10 +100,18 @@ export class HeldMessages {
     throw new Error(`its sender may no longer produce to topic "${partition.topic}"`);
   }
 
-  async #route(letter: DeadLetter): Promise<Awaited<ReturnType<DeadLetterRouter>>> {
+  /** The producer may have committed its own transaction. So, as in RocketMQ, an operator can have the message checked again. */
+  async #keepUndecided({ queue, message }: DeadLetter): Promise<DeadLetterRoute> {
+    const name = `${queue.name}/refused`;
+    const refused = this.engine.topology.queue(name) ?? (await this.engine.declare(name)).queue;
+    return { queues: [refused], message, atLeastOnce: true };
+  }
+
+  async #route(letter: DeadLetter): Promise<DeadLetterRoute> {
     const [stored, outcome] = [letter.message, outcomeOf(letter)];
     const dropped = { queues: [], message: stored };
-    if (outcome === 'abandoned' || stored.protocol !== ROUTER) return dropped;
+    if (stored.protocol !== ROUTER) return dropped;
+    if (outcome === 'abandoned') return this.#keepUndecided(letter);
     const held = unpack(stored);
     const { message, partition } = held;
     const find = (): TopicView | undefined => storedTopic(this.#node.cluster.view, partition);
