@@ -1,8 +1,9 @@
 /** Finds the consumer groups and tables that a recovery may affect. The cluster is broken at that time, so the answer may be partial. */
 import { listGroups, offsetsOf } from '../client/admin/group-offsets.js';
-import { listTopics } from '../client/admin/topics.js';
+import { describeCluster, listTopics } from '../client/admin/topics.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
+import { SAFE_RECOVERY_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
 import { TABLE_MACHINE } from '../topic-name.js';
@@ -25,6 +26,13 @@ export async function askReaders(flags: BrokerFlags): Promise<KnownReaders> {
     for (const { name, settings } of await listTopics(cluster))
       if (settings.machine === TABLE_MACHINE) known.tables.push(name);
   };
+  const findLevels = async (): Promise<void> => {
+    const { featureLevel, nodes } = await describeCluster(cluster);
+    known.skipsRevisions = featureLevel >= SAFE_RECOVERY_LEVEL;
+    known.hasOlderNode = nodes.some(
+      ({ isUp, supportedFeatureLevel = featureLevel }) => isUp && supportedFeatureLevel < SAFE_RECOVERY_LEVEL,
+    );
+  };
   const findGroups = async (): Promise<void> =>
     inParallel(await listGroups(cluster), PARALLEL_GROUPS, async (group) => {
       const offsets = await offsetsOf(cluster, group).catch(noteFailure);
@@ -32,7 +40,7 @@ export async function askReaders(flags: BrokerFlags): Promise<KnownReaders> {
     });
   const timer = cluster.environment.after(SEARCH_MS, () => void cluster.close());
   try {
-    await Promise.all([findTables().catch(noteFailure), findGroups().catch(noteFailure)]);
+    await Promise.all([findTables, findLevels, findGroups].map((find) => find().catch(noteFailure)));
   } finally {
     cluster.environment.cancel(timer);
     await cluster.close();

@@ -33,9 +33,10 @@ export async function storedReaders(dataDirectory: string): Promise<KnownReaders
   const store = await openOffline(dataDirectory);
   try {
     const node = new OfflineNode(store, dataDirectory);
-    const { topics } = await node.withLog(node.nameOf(CONTROLLER_LOG), {}, (log) => replay(log, new ControllerState()));
+    const state = await node.withLog(node.nameOf(CONTROLLER_LOG), {}, (log) => replay(log, new ControllerState()));
+    known.skipsRevisions = state.hasBegunLevel9;
     await node.withLog(node.nameOf(POSITIONS_LOG), {}, (log) => collect(log, nativeOffsets));
-    for (const { name, topicId, settings, partitions } of topics.values()) {
+    for (const { name, topicId, settings, partitions } of state.topics.values()) {
       if (settings['machine'] === TABLE_MACHINE) known.tables.push(name);
       const read = OFFSETS_BY_MACHINE.get(settings['machine']);
       if (read === undefined) continue;

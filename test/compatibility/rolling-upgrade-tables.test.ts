@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
+import { askReaders } from '../../src/cli/known-readers.js';
 import { SMALL_STORE } from '../store/small-store.js';
 import { codeOf, keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -68,11 +69,13 @@ test.runIf(process.env.UPGRADE)('a table works throughout a rolling upgrade', { 
   expect(await exercise(1)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
   await restart(2, ROOT);
   expect(await exercise(2)).toEqual(['ok', 'BATCH_TOO_LARGE']);
+  expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: false, hasOlderNode: true });
   // The release restores a snapshot of the new code.
   await restart(3, release);
   expect(await exercise(3)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
   for (const id of [1, 3]) await restart(id, ROOT);
   expect(await exercise(1)).toEqual(['ok', 'ok']);
+  expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: true, hasOlderNode: false });
   expect([(await current.get('large')) === LARGE, await codeOf(old.get('large'))]).toEqual([
     true,
     'UNSUPPORTED_VERSION',
