@@ -16,7 +16,7 @@ import { PositionState } from '../controller/position-state.js';
 import { reduceToOneNode } from '../controller/single-node.js';
 import { VarveError } from '../errors.js';
 import type { Log } from '../log/log.js';
-import { isMember, isSoleVoter, membersOf, NOBODY } from '../raft/membership.js';
+import { includes, isMember, isSoleVoter, membersOf, NOBODY } from '../raft/membership.js';
 import type { Configuration, Member } from '../raft/types.js';
 import type { LogName, Store } from '../store/store.js';
 import { OfflineNode, openOffline, replay } from './offline-node.js';
@@ -173,7 +173,9 @@ function describeLog(log: Log, configuration: Configuration, place: Partition, s
   const { topic, partition, replicas } = place;
   // Check the controller's placement too, since a replica that was moved away may never have received its own removal.
   const isPlaced = replicas.length === 0 || replicas.some(([, directory]) => directory === self.directory);
-  const isCurrent = isPlaced && isMember(configuration, self);
+  // A node that has left the log of committed offsets was last listed in it as a learner, or as an outgoing voter.
+  const isListed = topic === POSITIONS_LOG.name ? includes(configuration.voters, self) : isMember(configuration, self);
+  const isCurrent = isPlaced && isListed;
   return {
     topic,
     partition,

@@ -26,8 +26,14 @@ export interface MoveDescription {
   readonly to: readonly number[];
   /** The size of one replica; 0 if it is unknown. */
   readonly bytes: number;
-  /** Who wants the move: self-healing, `targetReplicas`, an administrator's command, or a Kafka reassignment. */
-  readonly reason: HealingMoveDescription['reason'] | 'recovery' | 'growth' | 'operator' | 'reassignment';
+  /** Who wants the move: self-healing, `targetReplicas`, an internal log with too many voters, an administrator's command, or a Kafka reassignment. */
+  readonly reason:
+    | HealingMoveDescription['reason']
+    | 'recovery'
+    | 'growth'
+    | 'spare-voters'
+    | 'operator'
+    | 'reassignment';
   /** What the move waits for; empty if it runs, or only waits for its turn. */
   readonly obstacle: string;
 }

@@ -20,6 +20,7 @@ import type { StateMachine } from '../machine/state-machine.js';
 import { type ConfirmCommand, type Fence, type FenceCommand, Fences, type RecoveryPlan } from './fences.js';
 import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
 import { shardCounts } from './internal-topics.js';
+import { Partners } from './partners.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
 import { type Quota, type QuotaChange, Quotas } from './quotas.js';
@@ -48,6 +49,9 @@ export const SAFE_RECOVERY_LEVEL = 9;
 
 /** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
 export const DEFAULT_REPLICAS = 3;
+
+/** An internal log with more voters gives some up: see cluster/moves/internal-voters.ts. */
+export const MAX_INTERNAL_VOTERS = 5;
 
 /** How many ids of deleted topics are remembered. A node that misses more deletions keeps the older topics' data. */
 const MAX_DELETED = 10_000;
@@ -340,6 +344,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #moves = new Moves();
   /** The number of replicas by node id, derived from the topics and their placements. */
   #replicaCounts = new Map<number, number>();
+  #partners = new Partners();
   #listeners = new Map<number, Listeners>();
   /** Ids of the topics whose replica growth is suspended. */
   #growthSuspended = new Set<string>();
@@ -447,6 +452,14 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** The number of topic replicas on each node, by node id. */
   replicaCounts(): Map<number, number> {
     return new Map(this.#replicaCounts);
+  }
+
+  /**
+   * The nodes that share a topic's partition with this one, if placement is to consider them. In a small cluster all nodes watch each
+   * other anyway, and below level 9 placement must agree with that of earlier releases.
+   */
+  partnersOf(node: number): Set<number> | undefined {
+    return this.#hasBegunLevel9 && this.#nodes.size > MAX_INTERNAL_VOTERS ? this.#partners.of(node) : undefined;
   }
 
   isGrowthSuspended(topicId: string): boolean {
@@ -572,6 +585,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#topicDefaults = topicDefaults;
     this.#moves = new Moves(moves);
     this.#replicaCounts = new Map();
+    this.#partners = new Partners();
     for (const topic of topics) this.#count(topic, 1);
     this.#onChange(undefined);
   }
@@ -962,14 +976,16 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const records = this.nodes.filter(({ id }) => nodes.all.includes(id));
     const load = this.replicaCounts();
     const add = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
+    const partners = new Map(records.map(({ id }) => [id, this.partnersOf(id)]));
     const placed: StoredMember[][] = [];
     for (let partition = from; partition < to; partition++) {
       const candidates = records.map(({ id, rack }): Candidate => {
-        return { id, rack, load: load.get(id) ?? 0, isUp: nodes.up.includes(id) };
+        return { id, rack, load: load.get(id) ?? 0, isUp: nodes.up.includes(id), partners: partners.get(id) };
       });
-      const chosen = replicas === 0 ? undefined : placeReplicas(candidates, replicas, partition);
+      const chosen = replicas === 0 ? undefined : placeReplicas(candidates, replicas, partition, this.#hasBegunLevel9);
       if (chosen === undefined) return notEnough(replicas, records.length, nodes);
       chosen.forEach(add);
+      for (const id of chosen) for (const other of chosen) partners.get(id)?.add(other);
       placed.push(chosen.map((id) => [id, this.#nodes.get(id)!.directory]));
     }
     return placed;
@@ -994,7 +1010,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** Adds the replicas of the partitions [from, to) to the counts, or subtracts them. */
   #count({ topicId, partitions }: TopicRecord, sign: 1 | -1, from = 0, to = partitions.length): void {
     for (let partition = from; partition < Math.min(to, partitions.length); partition++) {
-      for (const [id] of this.placementOf(topicId, partition)?.replicas ?? partitions[partition]!) {
+      const ids = (this.placementOf(topicId, partition)?.replicas ?? partitions[partition]!).map(([id]) => id);
+      this.#partners.count(ids, sign);
+      for (const id of ids) {
         const count = (this.#replicaCounts.get(id) ?? 0) + sign;
         if (count === 0) this.#replicaCounts.delete(id);
         else this.#replicaCounts.set(id, count);

@@ -9,7 +9,7 @@
 import { VarveError } from '../errors.js';
 
 export const HEALING_REASONS = ['empty-disk', 'node-gone', 'disk-filling', 'new-node'] as const;
-export const REQUEST_REASONS = ['recovery', 'growth', 'operator', 'reassignment'] as const;
+export const REQUEST_REASONS = ['recovery', 'growth', 'spare-voters', 'operator', 'reassignment'] as const;
 
 export type MoveReason = (typeof HEALING_REASONS | typeof REQUEST_REASONS)[number];
 
@@ -23,6 +23,7 @@ export const PRIORITIES: Readonly<Record<MoveReason, number>> = {
   operator: 3,
   reassignment: 3,
   'new-node': 4,
+  'spare-voters': 4,
 };
 
 export interface Place {
@@ -141,7 +142,8 @@ export class Moves {
       case 'reassign': {
         const { topicId, partition, to, details } = command;
         if (request === undefined && to === null) break;
-        if (details?.reason === 'growth' && (request ?? healing) !== undefined) return alreadyMoving();
+        if ((details?.reason === 'growth' || details?.reason === 'spare-voters') && (request ?? healing) !== undefined)
+          return alreadyMoving();
         const { from } = request ?? command;
         this.#requests.set(key, withDetails({ topicId, partition, from, to: to ?? from, ...details }));
         break;

@@ -1,6 +1,5 @@
 /**
- * The committed offsets of consumer groups: a state machine (docs/reference/machines.md) on `__positions`, which every node
- * holds.
+ * The committed offsets of consumer groups: a state machine (docs/reference/machines.md) on `__positions`.
  *
  * In a group, each partition has one offset and one owner. A consumer that takes a partition over raises its generation, which
  * fences the previous owner at its next commit.

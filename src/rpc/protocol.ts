@@ -488,6 +488,7 @@ export type HeartbeatHeader = [
   left?: [topicId: string, partition: number][],
   refused?: [topicId: string, partition: number, term: number][],
   read?: [topicId: string, partition: number][],
+  watch?: [isQuestion: boolean, doubted: readonly number[]],
 ];
 export type LeadershipsHeader = [
   topicId: string,
@@ -495,6 +496,7 @@ export type LeadershipsHeader = [
   term: number,
   replicas: number[],
   inSync?: readonly number[],
+  isCommitted?: boolean,
 ][];
 
 /** Requests the batches in [offset, end); both are batch boundaries. isAny: compacted batches are accepted too. */

@@ -190,3 +190,36 @@ test('per-node replica counts follow every change, and equal those of a restored
     expect(restored.replicaCounts()).toEqual(state.replicaCounts());
   }
 });
+
+test.each([
+  [12, 3, [3], 2],
+  [96, 3, [3], 2],
+  [96, 3, [3, 3, 1, 2], 6],
+  [100, 5, [3], 10],
+  [97, 97, [3], 10],
+])(
+  '%i nodes in %i racks, with topics of %j replicas, have even loads and at most %i partners',
+  (size, racks, factors, most) => {
+    const state = new ControllerState();
+    const all = Array.from({ length: size }, (_, i) => i + 1);
+    for (const id of all) {
+      const node = { id, directory: idOf(`${id}`), host: 'h', port: id, rack: `rack${id % racks}` };
+      state.apply({ type: 'register-node', node });
+    }
+    state.apply({ type: 'begin-level-9' });
+    const add = (to: ControllerState, i: number) => {
+      const shape = { partitions: 1 + ((7 * i) % 50), replicas: factors[i % factors.length] };
+      expect(create(to, `t${i}`, `t${i}`, { ...shape, nodes: { all, up: all } })).toBeNull();
+    };
+    for (let i = 0; i < 100; i++) add(state, i);
+    const loads = [...state.replicaCounts().values()];
+    expect(Math.max(...loads) - Math.min(...loads)).toBeLessThanOrEqual(3);
+    expect(Math.max(...all.map((id) => state.partnersOf(id).size))).toBeLessThanOrEqual(most);
+
+    state.apply({ type: 'delete-topic', topicId: idOf('t7') });
+    const restored = new ControllerState();
+    restored.restore(state.snapshot());
+    for (const each of [state, restored]) add(each, 107);
+    expect(restored.snapshot()).toEqual(state.snapshot());
+  },
+);

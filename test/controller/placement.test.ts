@@ -48,3 +48,11 @@ test('a node that is down gets a replica only if too few others exist, and such 
   expect(placeReplicas(nodes.slice(0, 2), 2, 0)).toBeUndefined();
   expect(placeReplicas(nodes, 5, 0)).toBeUndefined();
 });
+
+test('a host that is down gets its replica, unless the partition would then have no majority', () => {
+  const without = (down: string) =>
+    [...'aabbcc'].map((rack, i) => ({ id: i + 1, rack, load: 0, isUp: !down.includes(rack) }));
+  expect(placeReplicas(without('a'), 3, 0, true)).toEqual([3, 5, 1]);
+  expect(placeReplicas(without('a'), 2, 0, true)).toEqual([3, 5]);
+  expect(placeReplicas(without('ab'), 3, 0, true)).toEqual([5, 6, 1]);
+});

@@ -27,6 +27,8 @@ import type { PeerLink } from '../wire/peer-link.js';
 
 const TOLERANCE_MS = 1000;
 const ASK_EVERY_MS = 1000;
+/** A reading holds until a clock jumps, so the peers take turns. Any jump that this shows makes the node ask them all. */
+const ASKED_EACH_TIME = 2;
 const ANSWER_TIMEOUT_MS = 5000;
 /** How long state machines wait for a peer's clock. Only those with one replica can lead without a peer. */
 const FIRST_ANSWER_MS = 10_000;
@@ -52,6 +54,8 @@ export class ClusterClock {
   /** The peers whose clocks are compared; undefined while the node starts. */
   #peers: ReadonlyMap<NodeId, ClockPeer> | undefined;
   #timer: Timer | undefined;
+  #turn = 0;
+  #hasSeenJump = false;
   #own: number;
   #agreed: number;
   /** The latest that the agreed time can be, if `#agreed` came from a slow reply. It is used only for reports. */
@@ -85,7 +89,9 @@ export class ClusterClock {
     this.environment = Object.freeze({ ...machine, ...(machine.testClock === undefined && agreed) });
   }
 
-  start(peers: ReadonlyMap<NodeId, ClockPeer>): void {
+  /** @param self this node's id, which keeps nodes that start together from asking the same peers */
+  start(peers: ReadonlyMap<NodeId, ClockPeer>, self: NodeId = 0): void {
+    this.#turn = self;
     this.#peers = peers;
     this.#startedAt = this.#machine.monotonic();
     if (this.#machine.testClock !== undefined) return;
@@ -112,6 +118,8 @@ export class ClusterClock {
         if (!Number.isFinite(wall)) return;
         const now = this.#machine.monotonic();
         const reading = { low: wall - now, high: wall - askedAt };
+        const before = this.#readings.get(peer.id) ?? reading;
+        this.#hasSeenJump ||= Math.max(reading.low - before.high, before.low - reading.high) > TOLERANCE_MS;
         this.#readings.set(peer.id, { ...reading, agreed: Number.isFinite(agreed) ? agreed! - now : undefined });
         this.#agree();
       },
@@ -179,13 +187,21 @@ export class ClusterClock {
 
   #refresh(): void {
     this.#agree();
-    for (const peer of this.#peers?.values() ?? []) this.ask(peer);
+    const peers = [...(this.#peers?.values() ?? [])];
+    const asksAll = this.#hasSeenJump || !this.#isUndisputed;
+    this.#hasSeenJump = false;
+    for (const [index, peer] of peers.entries()) {
+      const hasTurn = (index + this.#turn) % peers.length < ASKED_EACH_TIME;
+      if (asksAll || hasTurn || !this.#readings.has(peer.id)) this.ask(peer);
+    }
+    this.#turn += ASKED_EACH_TIME;
   }
 
   #agree(): void {
     const own = this.#machine.now() - this.#machine.monotonic();
     const [before, beforeAtMost, wasConfirmed] = [this.#agreed, this.#agreedAtMost, this.#isConfirmed];
     const readings = [{ low: own, high: own, agreed: undefined }, ...this.#readings.values()];
+    this.#hasSeenJump ||= Math.abs(own - this.#own) > TOLERANCE_MS;
     this.#own = own;
     if (!wasConfirmed) {
       // Adopt a peer's agreed time if there is one. Otherwise use the earliest clock, so that nothing expires too soon.

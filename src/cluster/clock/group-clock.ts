@@ -16,6 +16,7 @@
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import { HeartbeatRoll } from './heartbeat-roll.js';
+import { PeerWatch, type PeerWatchHost } from './peer-watch.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { Replica } from '../replica/replica.js';
@@ -27,10 +28,10 @@ const FOLLOWER_READS_MS = 600_000;
 /** Builds that support this feature level defer commits, and accept the heartbeat's list of groups with readers. */
 const DEFERRING_LEVEL = 7;
 
-export interface GroupClockHost {
-  readonly electionTicks: number;
-  readonly links: ReadonlyMap<NodeId, PeerLink>;
+export interface GroupClockHost extends PeerWatchHost {
   readonly partitions: Pick<Partitions, 'replicas' | 'find'>;
+  /** @see ControlPlane.hasLeft */
+  hasLeft(replica: Replica): boolean;
 }
 
 export class GroupClock {
@@ -44,11 +45,13 @@ export class GroupClock {
   #deferred = new Set<Replica>();
   /** The groups that node-level heartbeats cover, for each connected peer. */
   readonly #rolls = new Map<NodeId, HeartbeatRoll>();
+  readonly #watch: PeerWatch;
   readonly #alarms = new Map<Replica, number>();
   #nextAlarm = Number.POSITIVE_INFINITY;
 
   constructor(host: GroupClockHost) {
     this.#host = host;
+    this.#watch = new PeerWatch(host, this.#rolls);
     this.#silenceTicks = Math.floor(host.electionTicks / 2);
   }
 
@@ -64,11 +67,8 @@ export class GroupClock {
   /** @param now the monotonic time in milliseconds */
   tick(now: number): void {
     this.#ticks++;
-    for (const [id, roll] of this.#rolls) {
-      this.#wakeIfSilent(roll);
-      // The peer's silence is counted in ticks, so that a stall of this process is not blamed on the peer.
-      if (roll.silentFor(this.#ticks) >= 2 * this.#host.electionTicks) this.#host.links.get(id)!.dropSilent();
-    }
+    this.#watch.check(this.#ticks);
+    for (const roll of this.#rolls.values()) this.#wakeIfSilent(roll);
     if (now >= this.#nextAlarm) this.#ring(now);
     if (this.#ticks % this.#host.electionTicks === 0) this.#announceDeferred();
     for (const replica of this.#awake) {
@@ -82,8 +82,12 @@ export class GroupClock {
         replica.tick();
       }
     }
-    if (this.#ticks % TICKS_PER_HEARTBEAT !== 0) return;
-    for (const [id, roll] of this.#rolls) this.#host.links.get(id)!.sendHeartbeat(roll.next());
+    this.#watch.send(this.#ticks, this.#ticks % TICKS_PER_HEARTBEAT === 0);
+  }
+
+  /** @see PeerWatch.doubt */
+  doubt(id: NodeId): void {
+    this.#watch.doubt(id, this.#ticks);
   }
 
   /** Makes the replica receive ticks until it is quiet again. */
@@ -152,6 +156,7 @@ export class GroupClock {
       replica.leaderHeard(silentFor);
     }
     this.#rolls.delete(id);
+    this.#watch.disconnected(id);
   }
 
   /** @throws VarveError PROTOCOL_ERROR */
@@ -167,10 +172,12 @@ export class GroupClock {
     // The peer does not follow this node in these groups, so they resume their own Raft heartbeats to find out why.
     for (const replica of refused) replica.peerUnreachable(id);
     for (const replica of read) if (replica.isLeader) this.expectFollowerReads(replica);
+    const [, doubted = []] = header[6] ?? [];
+    for (const node of doubted) this.doubt(node);
   }
 
   #wakeIfSilent(roll: HeartbeatRoll): void {
-    if (roll.silentFor(this.#ticks) === this.#silenceTicks) for (const replica of roll.followed) this.wake(replica);
+    if (roll.silentFor(this.#ticks) >= this.#silenceTicks) for (const replica of roll.followed) this.wake(replica);
     if (this.#isUnanswered(roll)) for (const replica of roll.led) this.wake(replica);
   }
 
@@ -190,6 +197,7 @@ export class GroupClock {
     if (replica.stopped !== undefined) return true;
     if (replica.ticksSinceFollowerReads < TICKS_PER_HEARTBEAT) return false;
     if (replica.isLeader) return this.#mayLeaderRest(replica);
+    if (replica.leader === 0) return this.#host.hasLeft(replica);
     const roll = this.#rolls.get(replica.leader);
     if (roll === undefined || !roll.covers(replica)) return false;
     return roll.silentFor(this.#ticks) < this.#silenceTicks;

@@ -4,7 +4,7 @@
  * for the life of a control connection. Changes to the roll arrive in order, and a new connection starts with an empty one.
  *
  *   [number, answered]                             nothing has changed
- *   [number, answered, joined, left, refused, read?]
+ *   [number, answered, joined, left, refused, read?, watch?]
  *
  *     number    of this heartbeat, from 1 on
  *     answered  number of the last one that the sender has received
@@ -12,6 +12,7 @@
  *     left      [topic id, partition] of groups that it removes
  *     refused   [topic id, partition, term] of groups in which the sender does not follow the receiver
  *     read      [topic id, partition] of groups in which the sender follows, and has a reader that waits for commits
+ *     watch     [whether the sender wants an answer, the nodes that it doubts]; default [true, []]. See peer-watch.ts
  *
  * Time is counted in ticks of the node.
  *
@@ -22,6 +23,7 @@
  * those followers act on commits.
  */
 import { VarveError } from '../../errors.js';
+import type { NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
@@ -38,6 +40,10 @@ interface Uncovered {
 }
 
 export class HeartbeatRoll {
+  /** Whether this node has yet to ask the peer for a heartbeat, or waits for one. */
+  question: 'none' | 'due' | 'asked' = 'none';
+  /** Whether the peer waits for a heartbeat. */
+  owesAnswer = false;
   readonly #partitions: Pick<Partitions, 'find'>;
   /** For each group that node-level heartbeats cover, the term in which this node leads it (`#led`) or follows the peer (`#followed`). */
   readonly #led = new Map<Replica, number>();
@@ -53,6 +59,8 @@ export class HeartbeatRoll {
   #answered = 0;
   #heardAt: number;
   #answeredAt: number;
+  /** The last time at which the peer was not expected to send anything. */
+  #excusedAt = Number.NEGATIVE_INFINITY;
 
   constructor(partitions: Pick<Partitions, 'find'>, now: number) {
     this.#partitions = partitions;
@@ -70,14 +78,34 @@ export class HeartbeatRoll {
     return this.#followed.keys();
   }
 
+  get isEmpty(): boolean {
+    return this.#led.size + this.#followed.size === 0;
+  }
+
+  /** Whether the next heartbeat has news of groups. */
+  get hasChanges(): boolean {
+    return this.#changed.size + this.#refused.length + this.#read.length > 0;
+  }
+
+  /** Keeps the time up to now from counting as the peer's silence. */
+  excuse(now: number): void {
+    this.#excusedAt = now;
+  }
+
+  /** Calls for a question, and counts the peer's silence from `since` at the latest. */
+  doubt(since: number): void {
+    if (this.question === 'none') this.question = 'due';
+    this.#excusedAt = Math.min(this.#excusedAt, since);
+  }
+
   /** Ticks since the peer's last heartbeat. */
   silentFor(now: number): number {
-    return now - this.#heardAt;
+    return now - Math.max(this.#heardAt, this.#excusedAt);
   }
 
   /** Ticks since the peer last acknowledged a heartbeat. */
   unansweredFor(now: number): number {
-    return now - this.#answeredAt;
+    return now - Math.max(this.#answeredAt, this.#excusedAt);
   }
 
   /** Lets node-level heartbeats cover a group that this node leads. @returns whether the peer has already been told */
@@ -115,9 +143,12 @@ export class HeartbeatRoll {
   }
 
   /** Builds the next heartbeat. */
-  next(): HeartbeatHeader {
+  next(isQuestion = true, doubted: readonly NodeId[] = []): HeartbeatHeader {
     this.#number++;
-    if (this.#changed.size + this.#refused.length + this.#read.length === 0) return [this.#number, this.#received];
+    this.owesAnswer = false;
+    if (isQuestion) this.question = 'asked';
+    const isPlain = isQuestion && doubted.length === 0;
+    if (isPlain && !this.hasChanges) return [this.#number, this.#received];
     const joined: [string, number, number][] = [];
     const left: [string, number][] = [];
     for (const replica of this.#changed) {
@@ -129,7 +160,8 @@ export class HeartbeatRoll {
       else joined.push([topicId, partition, term]);
     }
     const header: HeartbeatHeader = [this.#number, this.#received, joined, left, this.#refused.splice(0, MAX_CHANGES)];
-    if (this.#read.length > 0) header.push(this.#read.splice(0, MAX_CHANGES));
+    if (this.#read.length > 0 || !isPlain) header.push(this.#read.splice(0, MAX_CHANGES));
+    if (!isPlain) header.push([isQuestion, doubted]);
     return header;
   }
 
@@ -139,7 +171,7 @@ export class HeartbeatRoll {
    * @returns the groups no longer covered: those that the peer removed, and those that it refused; also those that it has readers of
    */
   take(header: HeartbeatHeader, now: number, follows: (replica: Replica, term: number) => boolean): Uncovered {
-    const [number, answered, joined = [], left = [], refused = [], read = []] = header;
+    const [number, answered, joined = [], left = [], refused = [], read = [], [isQuestion] = [true]] = header;
     if (number !== this.#received + 1 || answered < this.#answered || answered > this.#number) {
       throw new VarveError(
         'PROTOCOL_ERROR',
@@ -148,6 +180,8 @@ export class HeartbeatRoll {
     }
     this.#received = number;
     this.#heardAt = now;
+    this.question = 'none';
+    this.owesAnswer ||= isQuestion;
     if (answered > this.#answered) this.#answeredAt = now;
     this.#answered = answered;
     const uncovered: Uncovered = {

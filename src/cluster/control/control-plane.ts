@@ -263,6 +263,15 @@ export class ControlPlane {
     return leader === 0 && told !== undefined && !told.isMember && told.term >= term;
   }
 
+  /**
+   * Whether this is the log of committed offsets, and its removal from this node is committed. Every node keeps that log, and a
+   * voter that has missed its removal would ask all nodes for votes for ever.
+   */
+  hasLeft(replica: Replica): boolean {
+    if (replica !== this.positionsReplica || !this.isElsewhere(replica)) return false;
+    return this.#leaderships.of(replica.log.topicId, replica.log.partition)!.isCommitted;
+  }
+
   /** @see ReplicaHost.hasItsSettings */
   hasItsSettings(replica: Replica): boolean {
     // If the controller's machine has stopped here, continue with the last known settings.

@@ -15,6 +15,8 @@ import type { Replica } from '../replica/replica.js';
 export interface ToldLeadership extends Leadership {
   /** Whether this node is among the partition's replicas. */
   readonly isMember: boolean;
+  /** Whether the replicas are those of a committed configuration. Releases before feature level 9 do not say. */
+  readonly isCommitted: boolean;
 }
 
 export interface Leadership {
@@ -74,7 +76,9 @@ export class Leaderships {
    */
   heard(leader: NodeId, header: Buffer, onNews: (topicId: string, partition: number) => void): void {
     for (const entry of unpackHeader(header)) {
-      const [topicId, partition, term, replicas, inSync = [leader]] = Array.isArray(entry) ? (entry as unknown[]) : [];
+      const [topicId, partition, term, replicas, inSync = [leader], isCommitted] = Array.isArray(entry)
+        ? (entry as unknown[])
+        : [];
       if (typeof topicId !== 'string' || !isCount(partition) || !isCount(term) || !isIds(replicas) || !isIds(inSync)) {
         throw new VarveError('PROTOCOL_ERROR', 'malformed leadership announcement from a peer');
       }
@@ -85,14 +89,16 @@ export class Leaderships {
         this.#known.set(topicId, known);
       }
       if ((known[partition]?.term ?? 0) > term) continue;
-      known[partition] = { leader, term, replicas, inSync, isMember: replicas.includes(this.#self) };
+      const isMember = replicas.includes(this.#self);
+      known[partition] = { leader, term, replicas, inSync, isMember, isCommitted: isCommitted === true };
       onNews(topicId, partition);
     }
   }
 }
 
 function entryOf({ log, term, membership, inSyncReplicas }: Replica): LeadershipsHeader[number] {
-  return [log.topicId, log.partition, term, membersOf(membership.configuration).map(({ id }) => id), inSyncReplicas];
+  const replicas = membersOf(membership.configuration).map(({ id }) => id);
+  return [log.topicId, log.partition, term, replicas, inSyncReplicas, membership.committed];
 }
 
 function isCount(value: unknown): value is number {

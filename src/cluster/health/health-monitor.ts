@@ -22,7 +22,7 @@ import { ProgressWatch, SAMPLE_MS, STALL_MS } from './progress-watch.js';
 /** The least limits for access rules and commits without progress, in checks. They apply if the election timeout is long. */
 const ACCESS_CHECKS = 30;
 const COMMIT_CHECKS = 40;
-/** A disk is slow once its writes have waited `delayMs`, and `factor` times as long as on most other nodes, for `forMs`. */
+/** A disk is slow once its writes have waited `delayMs`, and `factor` times as long as on most close peers, for `forMs`. */
 const SLOW = { delayMs: 100, factor: 4, forMs: 3000, recoveryMs: 30_000 };
 /** The pause between handovers of a replica doubles, since each refuses producers for a moment, and all nodes may have the fault. */
 const PAUSE_MS = { min: 100, max: 10_000, forgotten: 60_000 };
@@ -149,10 +149,11 @@ export class HealthMonitor {
   }
 
   #checkSpeed(delayMs: number): void {
-    const [{ links, event }, disk] = [this.#parts, this.#disk];
-    // Most peers must be faster. Otherwise commits would wait for a slow disk under any leader.
-    const faster = this.nodes.where(({ writeDelayMs = delayMs }) => writeDelayMs * SLOW.factor <= delayMs);
-    disk.slowMs = delayMs >= SLOW.delayMs && faster.length > links.size / 2 ? disk.slowMs + this.#checkMs : 0;
+    const [{ event }, disk] = [this.#parts, this.#disk];
+    // Most close peers must be faster. Otherwise commits would wait for a slow disk under any leader.
+    const { close } = this.nodes;
+    const faster = close.filter((id) => (this.nodes.of(id)?.writeDelayMs ?? delayMs) * SLOW.factor <= delayMs);
+    disk.slowMs = delayMs >= SLOW.delayMs && faster.length > close.length / 2 ? disk.slowMs + this.#checkMs : 0;
     const isSlow = disk.slowMs >= Math.max(SLOW.forMs, 2 * this.#checkMs);
     disk.goodMs = isSlow ? 0 : disk.goodMs + this.#checkMs;
     if (this.#slow.length > 0 ? disk.goodMs < SLOW.recoveryMs : !isSlow) return;

@@ -1,14 +1,18 @@
-/** Exchanges the report that each node sends to its peers at every check, and answers what the others are good for. */
+/**
+ * Exchanges the nodes' reports, and answers what the others are good for. A close peer gets the report at every check, and any other
+ * for a few checks after a change.
+ */
 import { SAFE_DELETION_LEVEL, STORED_MOVES_LEVEL } from '../../controller/controller-state.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';
+import type { Neighbors } from '../clock/neighbors.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import type { LeaderBalance } from '../control/leader-balance.js';
 import { type Finding, found } from '../finding.js';
-import { DataProgress } from '../wire/data-progress.js';
+import { DataProgress, STUCK_CHECKS } from '../wire/data-progress.js';
 import type { PeerLink } from '../wire/peer-link.js';
 
 /** A field is missing before the first report, or if the sender's release lacks it. */
@@ -28,11 +32,17 @@ interface Peer extends Report {
   readonly data: DataProgress;
   /** The peer is working off a backlog of this node's data. */
   isDraining?: boolean;
+  /** What the peer was last sent, and on which data connection, apart from the write delay. */
+  told?: string;
+  /** The bytes that the peer was last told to expect, and the number of reports that it still needs to tell whether they are stuck. */
+  toldBytes?: number;
+  reportsOwed?: number;
 }
 
 export interface PeerReportsParts {
   readonly self: NodeId;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly neighbors: Neighbors;
   readonly balance: LeaderBalance;
   plane(): ControlPlane;
 }
@@ -69,6 +79,12 @@ export class PeerReports {
   /** The data directory with which a peer is connected. */
   directoryOf(id: NodeId): string | undefined {
     return this.#parts.links.get(id)?.connectedDirectory;
+  }
+
+  /** The peers, connected or not, that report their write delay at every check. */
+  get close(): NodeId[] {
+    const { links, neighbors } = this.#parts;
+    return [...links.values()].filter((link) => neighbors.of(link) === 'close').map(({ id }) => id);
   }
 
   get hasMajority(): boolean {
@@ -108,13 +124,16 @@ export class PeerReports {
     this.#own = own;
     this.#countFull();
     const hears = this.where();
+    const { works, accessChangedBefore, isFull, isSlow, writeDelayMs } = own;
+    const standing = [works, accessChangedBefore, isFull, isSlow, hears].join();
     for (const link of this.#parts.links.values()) {
-      const data = this.of(link.id)?.data;
-      if (!data || (link.featureLevel < SAFE_DELETION_LEVEL && link.supportedLevel < STORED_MOVES_LEVEL)) continue;
+      const peer = this.of(link.id);
+      if (!peer || (link.featureLevel < SAFE_DELETION_LEVEL && link.supportedLevel < STORED_MOVES_LEVEL)) continue;
+      const { data } = peer;
       const isStuck = data.check(link.dataBytesIn);
       if (isStuck) replaceData(link, data);
+      if (!takeNews(peer, link, standing) && !isStuck && this.#parts.neighbors.of(link) !== 'close') continue;
       // The peer is told, since the end of a stuck connection may not reach it either.
-      const { works, accessChangedBefore, isFull, isSlow, writeDelayMs } = own;
       link.sendFitness(works, [isStuck, data.isDraining, accessChangedBefore, isFull, isSlow, writeDelayMs, hears]);
     }
   }
@@ -148,6 +167,17 @@ export class PeerReports {
   #countFull(): void {
     this.fullNodes = new Set([this.#parts.self, ...this.where()].filter((id) => this.#reportOf(id)!.isFull));
   }
+}
+
+/** Whether a report would tell the peer anything. If so, it counts as sent. */
+function takeNews(peer: Peer, link: PeerLink, standing: string): boolean {
+  const told = `${standing} ${link.dataConnections} ${peer.data.isDraining}`;
+  const hasData = link.dataBytesOut !== peer.toldBytes || peer.isDraining === true || !link.isUp('data');
+  peer.reportsOwed = hasData ? 2 * STUCK_CHECKS : Math.max(0, (peer.reportsOwed ?? 0) - 1);
+  const isNews = told !== peer.told || peer.reportsOwed > 0;
+  peer.told = told;
+  peer.toldBytes = link.dataBytesOut;
+  return isNews;
 }
 
 function replaceData(link: PeerLink, data: DataProgress): void {

@@ -81,7 +81,10 @@ export class Channel<Request = unknown, Response = unknown> {
     ) as Response;
   }
 
-  /** Milliseconds since the last heartbeat or Raft message from a node, or since this node started. 0 for this node. */
+  /**
+   * Milliseconds since the last heartbeat or Raft message from a node, or since this node started. 0 for this node, and for a connected
+   * one that shares no partition with it and that no node has missed.
+   */
   silentMs(node: number): number {
     return this.#cluster.forwarder.silentMs(node);
   }

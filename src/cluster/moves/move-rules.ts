@@ -15,6 +15,8 @@ export interface MoveFacts {
   /** The number of voters that growth may reach. */
   readonly target: number;
   isConnected(member: Member): boolean;
+  /** Whether a voter is in sync, and its node could lead. */
+  isSound(member: Member): boolean;
 }
 
 /** The move to attend to, and either the voters to work towards, or why it is given up. */
@@ -30,6 +32,8 @@ export function judge(facts: MoveFacts): Verdict | undefined {
   // A recovery's move is never given up, since nothing else remembers its number of replicas. It gets another receiver instead.
   if (move.reason !== 'recovery' && added.some((member) => !includes(registered, member) && !isConnected(member)))
     return { move, failure: 'a target node has left the cluster, or has lost its disk' };
+  if (move.reason === 'spare-voters' && voters.length > members.length && !members.every(facts.isSound))
+    return { move, failure: 'a voter that was to stay has a fault' };
   if (!isHealing(move)) {
     const isOutdated = move.to.length > facts.target || voters.some((voter) => !includes(members, voter));
     return move.reason === 'growth' && isOutdated

@@ -5,6 +5,7 @@
  * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
  */
 import { admit, rateOf } from '../../controller/balance/throttle.js';
+import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
 import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';
@@ -91,7 +92,8 @@ export class Mover {
     return controller.state.topicOf(topicId)?.name ?? partitions.find(topicId, 0)?.log.topic ?? topicId;
   }
 
-  factsOf({ log, membership, host }: Replica): MoveFacts {
+  factsOf(replica: Replica): MoveFacts {
+    const { log, membership, host } = replica;
     const { state } = this.parts.controller;
     return {
       request: this.#unstored.requestOf(log) ?? state.moves.requestOf(log),
@@ -100,6 +102,7 @@ export class Mover {
       registered: state.nodes,
       target: targetOf(state, log),
       isConnected: (member) => sameMember(member, host.self) || host.isConnected(member),
+      isSound: ({ id }) => replica.inSyncReplicas.includes(id) && host.canServe(id),
     };
   }
 
@@ -169,7 +172,7 @@ export class Mover {
   async want(
     { log, membership }: Replica,
     wanted: readonly Member[],
-    reason: 'operator' | 'growth',
+    reason: 'operator' | 'growth' | 'spare-voters',
     bytesPerSecond = 0,
   ): Promise<boolean> {
     const { controller } = this.parts;
@@ -296,7 +299,9 @@ export class Mover {
     copy.checked = undefined;
     const obstacle = await this.room.obstacleOn(idsOf(wanted.filter((member) => !includes(voters, member))), log);
     // Without this, growth would undo the move, and a cluster could not shrink.
-    if (wanted.length < Math.min(target, voters.length))
+    const isResized = isManual(move) && wanted.length !== voters.length;
+    const wantsSpareVoters = isResized && isInternalTopic(log.topic) && wanted.length > MAX_INTERNAL_VOTERS;
+    if (wanted.length < Math.min(target, voters.length) || wantsSpareVoters)
       await controller.submit({ type: 'suspend-growth', topicId: log.topicId }).catch((error: VarveError) => {
         if (error.code !== 'UNSUPPORTED_VERSION') throw error;
       });

@@ -1,6 +1,6 @@
 /**
  * Asks the mover for more voters in the partitions that this node leads, until they have their target replication factor: 3 for the
- * internal logs, and the setting `targetReplicas` for a topic.
+ * internal logs, and the setting `targetReplicas` for a topic. It also asks it to take an internal log's spare voters away.
  *
  * An operator's move takes precedence. One that reduces the voters below the target suspends the growth of its topic, in the
  * controller's state, until a new node joins or the target is set again: a cluster could not shrink otherwise.
@@ -13,9 +13,10 @@ import type { Member, NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
+import { hasSpareVoters, votersToKeep } from './internal-voters.js';
 import { judge, targetOf } from './move-rules.js';
 import type { Mover } from './mover.js';
-import { type MoveParts, Rounds } from './parts.js';
+import { catchUp, type MoveParts, Rounds } from './parts.js';
 
 /** The feature level from which replicas are added automatically. Older nodes could not record that this growth is suspended. */
 const GROWTH_LEVEL = 4;
@@ -80,7 +81,9 @@ export class ReplicaGrowth {
   }
 
   async #round(): Promise<void> {
-    const { controller } = this.#parts;
+    const { controller, internal } = this.#parts;
+    for (const replica of internal)
+      if (replica.isLeader && hasSpareVoters(controller.state, replica)) await this.#trim(replica);
     for (const replica of this.#candidates)
       if (!replica.isLeader || this.#lackOf(replica, this.#available(replica)) <= 0) this.#candidates.delete(replica);
     if (this.#candidates.size === 0) return;
@@ -92,6 +95,18 @@ export class ReplicaGrowth {
     for (const id of this.#mover.moves.flatMap(({ receivers }) => receivers)) load.set(id, (load.get(id) ?? 0) + 1);
     const rank = ({ log }: Replica): number => (isInternalTopic(log.topic) ? 0 : 1);
     for (const replica of due.sort((a, b) => rank(a) - rank(b))) await this.#grow(replica, load);
+  }
+
+  /** Fewer voters outlast fewer faults, so this waits until none of them has one. */
+  async #trim(replica: Replica): Promise<void> {
+    const { controller } = this.#parts;
+    this.rounds.after(RETRY_MS);
+    const { isSound } = this.#mover.factsOf(replica);
+    const isDue = (): boolean => this.#mayGrow(replica) && replica.membership.configuration.voters.every(isSound);
+    if (!isDue() || !(await catchUp(this.#parts))) return;
+    if (!isDue() || !hasSpareVoters(controller.state, replica)) return;
+    const kept = votersToKeep(controller.state, replica.membership.configuration.voters);
+    if (kept !== undefined) await this.#mover.want(replica, kept, 'spare-voters');
   }
 
   #mayGrow(replica: Replica): boolean {
@@ -146,7 +161,7 @@ export class ReplicaGrowth {
     const { voters, learners } = replica.membership.configuration;
     const candidate = ({ id }: Member): Candidate => {
       const rack = controller.state.nodes.find((node) => node.id === id)?.rack ?? '';
-      return { id, rack, load: load.get(id) ?? 0, isUp: true };
+      return { id, rack, load: load.get(id) ?? 0, isUp: true, partners: controller.state.partnersOf(id) };
     };
     // Keep the learners that an earlier step chose. If there are more than needed (as in the controller's log), choose among them.
     const learning = others.filter((member) => includes(learners, member));

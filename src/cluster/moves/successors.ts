@@ -20,7 +20,8 @@ export function chooseSuccessors(state: ControllerState, choice: SuccessorChoice
   const able = nodes.filter((node) => !present.includes(node.id) && isAble(node)).map(({ id }) => id);
   const counts = state.replicaCounts();
   const candidate = (id: NodeId): Candidate => {
-    return { id, rack: nodes.find((node) => node.id === id)?.rack ?? '', load: counts.get(id) ?? 0, isUp: true };
+    const rack = nodes.find((node) => node.id === id)?.rack ?? '';
+    return { id, rack, load: counts.get(id) ?? 0, isUp: true, partners: state.partnersOf(id) };
   };
   const first = [...new Set([...present, ...preferred.filter((id) => able.includes(id))])].slice(0, replicas);
   const spare = able.filter((id) => !first.includes(id));

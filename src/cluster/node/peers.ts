@@ -101,7 +101,7 @@ export class Peers {
 
   start(): void {
     this.#isStarted = true;
-    this.#parts.wallClock.start(this.#parts.links);
+    this.#parts.wallClock.start(this.#parts.links, this.#self.id);
     for (const link of this.#parts.links.values()) link.start();
   }
 
@@ -172,6 +172,8 @@ export class Peers {
   #refuseTwin({ nodeId, incarnation }: Handshake): void {
     const link = this.#parts.links.get(nodeId)!;
     if (!link.isUp('control') || link.peer!.incarnation === incarnation) return;
+    // If nothing else makes this node ask the connected process, it would not notice that it has lost power.
+    this.#parts.clock.doubt(nodeId);
     const message = `another process with node id ${nodeId} is already connected. Was its data directory copied?`;
     const now = this.#parts.environment.monotonic();
     const refused = this.#refused.get(nodeId);

@@ -17,6 +17,7 @@ import { ControlPlane, type ControlPlaneParts } from '../control/control-plane.j
 import { decodeFounding, FIRST_START, Founding, FOUNDING_FILE, NON_MEMBER, NOT_FOUNDED } from '../wire/founding.js';
 import type { ClusterClock } from '../clock/cluster-clock.js';
 import { GroupClock, TICKS_PER_HEARTBEAT } from '../clock/group-clock.js';
+import { Neighbors } from '../clock/neighbors.js';
 import { HealthMonitor } from '../health/health-monitor.js';
 import { FeatureHold } from '../control/feature-hold.js';
 import { LeaderBalance } from '../control/leader-balance.js';
@@ -74,6 +75,7 @@ export class Replication {
   diskFailure: VarveError | undefined;
 
   readonly #parts: ReplicationParts;
+  readonly #neighbors: Neighbors;
   readonly #hold: FeatureHold;
   readonly #electionTicks: number;
   readonly #budgets: ReplicationBudgets;
@@ -142,7 +144,12 @@ export class Replication {
       event,
       onFatal,
     });
+    const neighbors = new Neighbors(nodeId, this.links, this.partitions);
+    this.#neighbors = neighbors;
     this.clock = new GroupClock({
+      tickMs,
+      neighbors,
+      hasLeft: (replica) => this.plane.hasLeft(replica),
       electionTicks: this.#electionTicks,
       links: this.links,
       partitions: this.partitions,
@@ -154,7 +161,7 @@ export class Replication {
       onBalanced: (peer, count) => event('info', 'leaders-handed-back', { peer, count }),
     });
     const { self, links, partitions } = this;
-    const watched = { store, links, partitions, plane: () => this.plane, event, onFatal };
+    const watched = { store, links, neighbors, partitions, plane: () => this.plane, event, onFatal };
     this.health = new HealthMonitor({
       ...watched,
       self: self.id,
@@ -290,6 +297,7 @@ export class Replication {
         if (founding.isNonMember) events.emit('warn', 'stranger', NON_MEMBER);
         for (const link of this.links.values()) link.sendFounding(founding.header);
         for (const replica of this.partitions.replicas) replica.founded();
+        this.#neighbors.changed();
         this.plane?.founded();
       },
       onFull: (error, again) => {
@@ -342,11 +350,13 @@ export class Replication {
       isUnfenced: (log) => this.plane?.isUnfenced(log) === true,
       mayCleanUp: (replica) => this.plane?.mayCleanUp(replica) === true,
       onLeadership: (replica) => {
+        this.#neighbors.changed();
         this.clock.onLeadership(replica);
         events.leadership(replica);
         this.plane?.groupChanged(replica);
       },
       onMembership: (replica) => {
+        this.#neighbors.changed();
         events.membership(replica);
         this.plane?.groupChanged(replica);
       },

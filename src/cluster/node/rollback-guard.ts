@@ -16,6 +16,7 @@ import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { unpackDiskVersion } from '../../rpc/handshake.js';
 import { type DiskVersion, FrameType } from '../../rpc/protocol.js';
 import type { Store } from '../../store/store.js';
+import type { Neighbors } from '../clock/neighbors.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { type Finding, found } from '../finding.js';
 import type { Partitions } from '../replica/partitions.js';
@@ -31,6 +32,7 @@ export interface RollbackGuardParts {
   readonly self: Member;
   readonly store: Store;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly neighbors: Neighbors;
   readonly partitions: Partitions;
   plane(): ControlPlane;
   event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
@@ -43,6 +45,7 @@ export class RollbackGuard {
   /** The version that each peer was last sent on its current connection. */
   readonly #announced = new WeakMap<PeerLink, string>();
   #announceAt = 0;
+  #announcements = 0;
   /** The last run of this process that is on disk; 0 if none. */
   #savedRun = 0;
   #hasNews = false;
@@ -129,12 +132,16 @@ export class RollbackGuard {
     await this.#save();
   }
 
+  /** Tells the neighbors and new connections. The other peers take turns, so that the cost does not grow with their number. */
   #announce(): void {
     if (this.#savedRun !== this.#lineage.run) return;
     const { version } = this.#lineage;
     const text = version.join();
-    for (const link of this.#parts.links.values()) {
+    const { links, neighbors } = this.#parts;
+    const turn = this.#announcements++ % links.size;
+    for (const [index, link] of [...links.values()].entries()) {
       if (link.featureLevel < SAFE_DELETION_LEVEL || this.#announced.get(link) === text) continue;
+      if (index !== turn && this.#announced.has(link) && neighbors.of(link) === 'distant') continue;
       if (link.sendDiskVersion(version)) this.#announced.set(link, text);
     }
   }
@@ -147,6 +154,7 @@ export class RollbackGuard {
     this.#hasNews = false;
     try {
       await store.sideFiles.replace(LINEAGE_FILE, this.#lineage.encode());
+      if (this.#savedRun !== run) for (const link of this.#parts.links.values()) this.#announced.delete(link);
       this.#savedRun = run;
       this.#announce();
     } catch (error) {

@@ -57,12 +57,17 @@ export class Forwarder {
       const message = `forwarding needs feature level ${PARTITION_API_LEVEL}: upgrade node ${node}`;
       throw new VarveError('UNSUPPORTED_VERSION', message);
     }
-    const connection = await (this.#routes.get(node) ?? this.#open(node)).opened;
-    return connection.request(type, header, body && [body], { timeoutMs });
+    link.forwardedRequests++;
+    try {
+      const connection = await (this.#routes.get(node) ?? this.#open(node)).opened;
+      return await connection.request(type, header, body && [body], { timeoutMs });
+    } finally {
+      link.forwardedRequests--;
+    }
   }
 
   silentMs(node: NodeId): number {
-    return this.#host.links.get(node)?.silentMs ?? 0;
+    return this.#host.links.get(node)?.overdueMs ?? 0;
   }
 
   isBlocked(node: NodeId): boolean {

@@ -6,7 +6,8 @@
  * Only the current step is remembered. Each call compares the target with the configuration in effect, so a caller can resume
  * later, or at the next leader.
  */
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
+import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
 import { VarveError } from '../../errors.js';
 import { includes, isJoint, sameMember } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
@@ -59,7 +60,10 @@ export class ReplicaAssignment {
     if (failure !== undefined && replica.host.now() - failure.atMs < TOLD_WITHIN_MS) throw failure.error;
     const { configuration, committed } = replica.membership;
     if (this.#isChanging || !committed || isJoint(configuration)) return false;
-    const next = nextMembership(configuration, wanted, replica.log.topic === CONTROLLER_TOPIC);
+    const { topic } = replica.log;
+    // The controller has no placement of an internal log, from which its spare voters could learn of their removal.
+    const demotes = isInternalTopic(topic) && configuration.voters.length > MAX_INTERNAL_VOTERS;
+    const next = nextMembership(configuration, wanted, topic === CONTROLLER_TOPIC, demotes);
     if (next === undefined) return true;
     const change = replica.changeMembership(next);
     this.#isChanging = true;
@@ -82,11 +86,13 @@ export class ReplicaAssignment {
 /**
  * The next membership on the way to the wanted voters; undefined if no change is needed.
  * @param keepsLearners true for the controller's log, which every node follows
+ * @param demotes whether leaving voters become learners first, and so store that they no longer vote
  */
 export function nextMembership(
   { voters, learners }: Pick<Configuration, 'voters' | 'learners'>,
   wanted: readonly Member[],
   keepsLearners = false,
+  demotes = false,
 ): ProposedMembership | undefined {
   const added = wanted.filter((member) => !includes(voters, member));
   // The new disk of a voter that is not being replaced stays a learner. The controller would add it again at once.
@@ -95,7 +101,9 @@ export function nextMembership(
     // The order of the voters matters, since the first is the preferred leader.
     const areVoters = voters.length === wanted.length && voters.every((voter, i) => sameMember(voter, wanted[i]!));
     const isDone = areVoters && learners.length === kept.length;
-    return isDone ? undefined : { voters: wanted, learners: kept };
+    const stays = ({ id }: Member): boolean => [...wanted, ...kept].some((member) => member.id === id);
+    const demoted = demotes ? voters.filter((voter) => !stays(voter)) : [];
+    return isDone ? undefined : { voters: wanted, learners: [...kept, ...demoted] };
   }
   return { voters, learners: [...kept, ...added] };
 }

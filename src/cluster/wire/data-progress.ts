@@ -7,7 +7,7 @@
  */
 
 /** The number of checks without progress after which the connection is replaced. */
-const STUCK_CHECKS = 5;
+export const STUCK_CHECKS = 5;
 /** If the next connection is also stuck within this many checks, the path is at fault. It then counts as broken for as long again. */
 const MEMORY_CHECKS = 60;
 /** The path also counts as broken while no data connection could be made for this many checks. */

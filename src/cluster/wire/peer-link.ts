@@ -6,8 +6,8 @@
  * message for a connection that is down or full is dropped: Raft tolerates loss. So is one that is addressed to another directory
  * than the one at the other end.
  *
- * The node with the higher id dials, with back-off and jitter; the other one accepts. The control connection carries a heartbeat
- * in every interval, so silence means that the peer or the path to it is gone: both connections are closed and dialled anew. A
+ * The node with the higher id dials, with back-off and jitter; the other one accepts. The control connection carries heartbeats
+ * while the peer is watched (clock/peer-watch.ts), so silence then means that the peer or the path to it is gone: both connections are closed and dialled anew. A
  * peer that comes back with another incarnation replaces the old connections.
  *
  * When the control connection ends, both sides probe the other's port. A refusal suggests that the process is gone, which is
@@ -89,6 +89,8 @@ const MAX_FRAME_MESSAGES = 4096;
 
 export class PeerLink {
   readonly id: number;
+  /** The number of requests that wait for the peer on its forwarding connection. */
+  forwardedRequests = 0;
   readonly #options: PeerLinkOptions;
   readonly #connections: { control: Connection | undefined; data: Connection | undefined } = {
     control: undefined,
@@ -113,6 +115,8 @@ export class PeerLink {
   /** The last handshake refusal that was reported; empty once connected. */
   #refusal = '';
   #heardAt: number;
+  /** Since when the peer has been expected to send something. */
+  #watchedSince = Number.NEGATIVE_INFINITY;
 
   constructor(options: PeerLinkOptions) {
     this.id = options.peer.id;
@@ -136,6 +140,26 @@ export class PeerLink {
   /** Time since the last frame from the peer, or since this link was made. */
   get silentMs(): number {
     return this.#options.environment.monotonic() - this.#heardAt;
+  }
+
+  /** `silentMs`, without the time in which the peer was connected and not expected to send anything. */
+  get overdueMs(): number {
+    return Math.max(0, this.#options.environment.monotonic() - Math.max(this.#heardAt, this.#watchedSince));
+  }
+
+  /** Counts the peer's silence as overdue, from this long ago at the latest. */
+  watch(agoMs: number): void {
+    if (agoMs === 0 && this.#watchedSince !== Number.POSITIVE_INFINITY) return;
+    this.#watchedSince = Math.min(this.#watchedSince, this.#options.environment.monotonic() - agoMs);
+  }
+
+  unwatch(): void {
+    this.#watchedSince = Number.POSITIVE_INFINITY;
+  }
+
+  get awaitsReply(): boolean {
+    const { control, data } = this.#connections;
+    return this.forwardedRequests + (control?.inFlight ?? 0) + (data?.inFlight ?? 0) > 0;
   }
 
   /** The identity of the peer's process, from its last handshake; undefined before the first one. */
@@ -194,6 +218,10 @@ export class PeerLink {
     return this.#connections.data?.bytesIn ?? 0;
   }
 
+  get dataBytesOut(): number {
+    return this.#connections.data?.bytesOut ?? 0;
+  }
+
   /** Queues a message until the end of the event-loop turn; `bodies` are the batches of an append. */
   send(topicId: string, partition: number, message: Message, bodies: readonly Buffer[], bytes: number): void {
     if (message.to.directory !== this.#peer?.directory) return;
@@ -245,8 +273,7 @@ export class PeerLink {
 
   /** Sends the node's report (health/peer-reports.ts). */
   sendFitness(isFit: boolean, rest: readonly unknown[]): void {
-    const { control, data } = this.#connections;
-    control?.send(FrameType.Fitness, [isFit, data?.bytesOut ?? 0, ...rest]);
+    this.#connections.control?.send(FrameType.Fitness, [isFit, this.dataBytesOut, ...rest]);
   }
 
   /** Takes over a connection, dialled by either side, whose handshake is complete. */
@@ -375,6 +402,7 @@ export class PeerLink {
     this.#options.onDown(this, channel, error);
     // Close the data connection too: without heartbeats, it could stay half open for minutes unnoticed.
     if (channel === 'control') {
+      this.watch(0);
       this.#connections.data?.destroy(error);
       void this.#probe();
     }

@@ -133,10 +133,15 @@ export function badBatchesHeader(bytes: Buffer): BadBatchesHeader {
 
 export function heartbeatHeader(bytes: Buffer): HeartbeatHeader {
   const header = unpackHeader(bytes);
-  const [number, answered, ...changes] = header;
-  const areGroups = changes.every((list) => Array.isArray(list) && list.every(isGroup));
-  if (!isCount(number) || !isCount(answered) || changes.length > 4 || !areGroups) throw wrongShape('heartbeat');
+  const [number, answered, ...rest] = header;
+  const areGroups = rest.slice(0, 4).every((list) => Array.isArray(list) && list.every(isGroup));
+  const isWhole = rest.length <= 4 || (rest.length === 5 && isWatch(rest[4]));
+  if (!isCount(number) || !isCount(answered) || !isWhole || !areGroups) throw wrongShape('heartbeat');
   return header as HeartbeatHeader;
+}
+
+function isWatch(value: unknown): boolean {
+  return Array.isArray(value) && typeof value[0] === 'boolean' && Array.isArray(value[1]) && value[1].every(isCount);
 }
 
 export function confirmTermHeader(bytes: Buffer): [topicId: string, partition: number] {

@@ -164,3 +164,38 @@ test.each([
   expect(events).toEqual(expected);
   if (aheadMs === 0) expect(clock.environment.now()).toBe(trueTime());
 });
+
+test('a node asks two of its 23 peers a second, and all of them once one has jumped', async () => {
+  let [monotonic, asked, refresh] = [0, 0, () => {}];
+  let aheadMs = (_id: number) => 0;
+  const every = (_ms, callback) => (refresh = callback);
+  const clock = new ClusterClock({ now: () => HOUR + monotonic, monotonic: () => monotonic, every }, () => {});
+  const peers = Array.from({ length: 23 }, (_, id) => {
+    const ask = async () => {
+      asked++;
+      return [HOUR + monotonic + aheadMs(id), null];
+    };
+    return [id, { id, featureLevel: 9, isUp: () => true, ask }];
+  });
+  const askedIn = async (seconds: number) => {
+    asked = 0;
+    for (let i = 0; i < seconds; i++) {
+      monotonic += 1000;
+      refresh();
+      await new Promise(setImmediate);
+    }
+    return asked;
+  };
+  clock.start(new Map(peers));
+  await new Promise(setImmediate);
+  expect(await askedIn(10)).toBe(20);
+  // The three hosts are wrong one after another, so old readings must not add up to a majority.
+  for (const host of [0, 1, 2, 0, 1]) {
+    aheadMs = (id) => (id % 3 === host ? HOUR : 0);
+    await askedIn(3);
+    expect(clock.environment.now()).toBe(HOUR + monotonic);
+  }
+  aheadMs = (id) => (id % 3 === 0 ? 0 : HOUR);
+  await askedIn(3);
+  expect(clock.environment.now()).toBe(2 * HOUR + monotonic);
+});

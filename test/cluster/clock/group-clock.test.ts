@@ -8,6 +8,8 @@ import { batchOf, simulateCluster, sleep, type TestCluster, until } from '../har
 
 const GROUPS = sized(9, 50);
 
+const ALL_CLOSE = { electionTicks: 10, neighbors: { of: () => 'close' } };
+
 const allRest = (cluster: TestCluster): Promise<void> =>
   until('all groups rest', () => cluster.nodes.every((node) => node.status().awakePartitions === 0));
 
@@ -30,9 +32,9 @@ function followerOf2(): { clock: GroupClock; link: PeerLink; ticks: number[]; el
     },
   };
   const replica = group as unknown as Replica;
-  const link = { id: 2, sendHeartbeat: () => {} } as unknown as PeerLink;
+  const link = { id: 2, watch: () => {}, sendHeartbeat: () => {} } as unknown as PeerLink;
   const links = new Map([[2, link]]);
-  const clock = new GroupClock({ electionTicks: 10, links, partitions: { replicas: [replica], find: () => replica } });
+  const clock = new GroupClock({ ...ALL_CLOSE, links, partitions: { replicas: [replica], find: () => replica } });
   clock.connected(link);
   return { clock, link, ticks, elapsed: () => elapsed };
 }
@@ -71,9 +73,9 @@ test('a leader whose heartbeat is refused for a group treats that peer as unreac
     peerUnreachable: (id: number) => lost.push(id),
   };
   const replica = group as unknown as Replica;
-  const link = { id: 2, peer: { directory: 'd' }, sendHeartbeat: () => {} } as unknown as PeerLink;
+  const link = { id: 2, watch: () => {}, peer: { directory: 'd' }, sendHeartbeat: () => {} } as unknown as PeerLink;
   const partitions = { replicas: [replica], find: () => replica };
-  const clock = new GroupClock({ electionTicks: 10, links: new Map([[2, link]]), partitions });
+  const clock = new GroupClock({ ...ALL_CLOSE, links: new Map([[2, link]]), partitions });
   clock.connected(link);
   clock.tick(0);
   clock.tick(0);
@@ -176,9 +178,14 @@ test.each([
       leader: 2,
       host: { now: () => now },
     } as unknown as Replica;
-    const link = { id: 2, supportedLevel, sendHeartbeat: (header) => named.push(header[5]) } as unknown as PeerLink;
+    const link = {
+      id: 2,
+      watch: () => {},
+      supportedLevel,
+      sendHeartbeat: (header) => named.push(header[5]),
+    } as unknown as PeerLink;
     const partitions = { replicas: [], find: () => replica };
-    const clock = new GroupClock({ electionTicks: 10, links: new Map([[2, link]]), partitions });
+    const clock = new GroupClock({ ...ALL_CLOSE, links: new Map([[2, link]]), partitions });
     clock.connected(link);
     for (now of [0, 59_000, 60_000]) {
       for (let i = 0; i < 2; i++) {

@@ -1,0 +1,124 @@
+import { expect, test } from 'vitest';
+import { votersToKeep } from '../../../src/cluster/moves/internal-voters.js';
+import { readinessOf } from '../../../src/metrics/readiness.js';
+import { hostOf, INTERNAL, isTrimmed, leaderOf, onHosts, settle, votersOf } from '../large-cluster.js';
+
+const countsOf = (cluster) => INTERNAL.map((log) => votersOf(cluster, log)?.length);
+const reasonsOf = (cluster) => cluster.nodes.flatMap(({ node }) => readinessOf(node.figures()).reasons);
+
+test('the internal logs of three hosts keep five voters that outlast any host, and the other nodes stay healthy and quiet, also after a restart', () =>
+  onHosts(9, async (cluster) => {
+    await settle(cluster);
+    for (const log of INTERNAL)
+      expect(votersOf(cluster, log).map(hostOf).sort()).toEqual(['host0', 'host1', 'host1', 'host2', 'host2']);
+    expect(INTERNAL.map((log) => leaderOf(cluster, log).membership.configuration.learners.length)).toEqual([4, 0]);
+    expect(cluster.sim(9).node.replica('__positions', 0).membership.configuration.outgoing).toEqual([]);
+    await cluster.sim(9).stop();
+    cluster.sim(9).start();
+    await cluster.sleep(5000);
+    for (const { node } of cluster.nodes) {
+      expect(node.figures().checked).toMatchObject({ reasons: [], warnings: [] });
+      expect(node.replica('__positions', 0).isAwake).toBe(false);
+    }
+  }));
+
+test.each([
+  [7, { rack: '' }, 5],
+  [5, {}, 5],
+  [4, {}, 4],
+  [6, { featureLevel: 8 }, 6],
+])('%i nodes with %j keep %i voters', (size, options, voters) =>
+  onHosts(
+    size,
+    async (cluster) => {
+      await cluster.sleep(6000);
+      expect(countsOf(cluster)).toEqual([voters, voters]);
+    },
+    options,
+  ),
+);
+
+test('the voters that an operator adds stay', () =>
+  onHosts(7, async (cluster) => {
+    await settle(cluster);
+    for (const log of INTERNAL) await cluster.admin().moveReplicas(log, 0, [1, 2, 3, 4, 5, 6, 7]);
+    await cluster.sleep(5000);
+    expect(countsOf(cluster)).toEqual([7, 7]);
+  }));
+
+test.each([
+  ['aaaabbbbcccc', 'abcab'],
+  ['aaaaaaaa', 'aaaaa'],
+  ['aaaaabbb', 'ababa'],
+  // All eight outlast host a, and three of five there would not.
+  ['aaabbbbb', undefined],
+])('nodes without racks on the hosts %s keep voters on %s', (hosts, expected) => {
+  const nodes = [...hosts].map((host, i) => ({ id: i + 1, directory: `d${i}`, host, rack: '' }));
+  const kept = votersToKeep({ nodes, partnersOf: () => new Set() }, nodes);
+  expect(kept?.map(({ host }) => host).join('')).toBe(expected);
+});
+
+const STEPS = {
+  'is wanted': (cluster, log) =>
+    leaderOf(cluster, '__controller') && movesOf(cluster).some(({ topic }) => topic === log),
+  'is joint': (cluster, log) => leaderOf(cluster, log)?.membership.configuration.outgoing.length > 0,
+  'is appended': (cluster, log) => {
+    const { voters, outgoing } = leaderOf(cluster, log)?.membership.configuration ?? {};
+    return voters?.length === 5 && outgoing.length === 0;
+  },
+};
+const movesOf = (cluster) => cluster.sim(leaderOf(cluster, '__controller').leader).node.moves;
+const CASES = INTERNAL.flatMap((log) => Object.keys(STEPS).flatMap((step) => [0, 1, 2].map((i) => [log, step, i])));
+
+test.each(CASES)('%s keeps its records and a leader if, when its change %s, host %i loses power', (log, step, host) =>
+  onHosts(
+    6,
+    async (cluster) => {
+      await cluster.until(() => INTERNAL.every((each) => votersOf(cluster, each)));
+      const { highWatermark } = leaderOf(cluster, log);
+      const victims = cluster.nodes.filter(({ id }) => hostOf(id) === `host${host}`);
+      cluster.onStep = () => {
+        if (!STEPS[step](cluster, log)) return;
+        cluster.onStep = undefined;
+        for (const node of victims) node.cutPower(() => 0, false);
+      };
+      void cluster
+        .admin()
+        .raiseFeatureLevel()
+        .catch(() => {});
+      await cluster.until(() => cluster.onStep === undefined);
+      await cluster.sleep(8000);
+      expect(leaderOf(cluster, log).highWatermark).toBeGreaterThanOrEqual(highWatermark);
+      await cluster.admin().createTopic('during', { replicas: 3 });
+      for (const node of victims) {
+        node.powerOn();
+        node.start();
+      }
+      await cluster.until(() => victims.every(({ node }) => node) && isTrimmed(cluster));
+      await cluster.until(() => reasonsOf(cluster).length === 0 && leaderOf(cluster, '__controller'));
+      await cluster.until(() => movesOf(cluster).length === 0);
+    },
+    { featureLevel: 8 },
+  ),
+);
+
+test('no voter is given up while one is down', () =>
+  onHosts(
+    6,
+    async (cluster) => {
+      cluster.onStep = () => {
+        if (cluster.sim(2).node.cluster.view.featureLevel < 9) return;
+        cluster.onStep = undefined;
+        cluster.sim(2).kill();
+      };
+      void cluster
+        .admin()
+        .raiseFeatureLevel()
+        .catch(() => {});
+      await cluster.sleep(10_000);
+      expect(countsOf(cluster)).toEqual([6, 6]);
+      cluster.sim(2).start();
+      await cluster.until(() => isTrimmed(cluster));
+    },
+    { featureLevel: 8 },
+  ));
