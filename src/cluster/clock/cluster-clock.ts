@@ -27,8 +27,8 @@ import type { PeerLink } from '../wire/peer-link.js';
 
 const TOLERANCE_MS = 1000;
 const ASK_EVERY_MS = 1000;
-/** A reading holds until a clock jumps, so the peers take turns. Any jump that this shows makes the node ask them all. */
-const ASKED_EACH_TIME = 2;
+/** A reading holds until a clock jumps, so more peers than this take turns. Any jump that this shows makes the node ask them all. */
+const MAX_ASKED_TOGETHER = 4;
 const ANSWER_TIMEOUT_MS = 5000;
 /** How long state machines wait for a peer's clock. Only those with one replica can lead without a peer. */
 const FIRST_ANSWER_MS = 10_000;
@@ -188,13 +188,15 @@ export class ClusterClock {
   #refresh(): void {
     this.#agree();
     const peers = [...(this.#peers?.values() ?? [])];
-    const asksAll = this.#hasSeenJump || !this.#isUndisputed;
+    const takeTurns = peers.length > MAX_ASKED_TOGETHER;
+    // Old readings of clocks that have since been corrected could form a majority with new ones.
+    if (takeTurns && this.#hasSeenJump) this.#readings.clear();
     this.#hasSeenJump = false;
     for (const [index, peer] of peers.entries()) {
-      const hasTurn = (index + this.#turn) % peers.length < ASKED_EACH_TIME;
-      if (asksAll || hasTurn || !this.#readings.has(peer.id)) this.ask(peer);
+      const hasTurn = !takeTurns || index === this.#turn % peers.length;
+      if (hasTurn || !this.#isUndisputed || !this.#readings.has(peer.id)) this.ask(peer);
     }
-    this.#turn += ASKED_EACH_TIME;
+    this.#turn++;
   }
 
   #agree(): void {

@@ -11,6 +11,7 @@ import {
   type ControllerState,
   type KnownNodes,
   levelOf,
+  MAX_INTERNAL_VOTERS,
   SAFE_DELETION_LEVEL,
   SAFE_RECOVERY_LEVEL,
 } from '../../controller/controller-state.js';
@@ -224,6 +225,7 @@ export class Controller {
     const places =
       command.type === 'create-topic' || command.type === 'add-partitions' || command.type === 'add-shards';
     if (places) this.#checkRegistered();
+    if (places) this.#checkPlacesByPartners();
     return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
   }
 
@@ -339,6 +341,13 @@ export class Controller {
       'NOT_LEADER',
       `node ${missing.id} has just started and is not registered with the controller yet: retry`,
     );
+  }
+
+  /** Throws in the moment before a large cluster begins level 9. A topic that is placed then would give each node more neighbors for good. */
+  #checkPlacesByPartners(): void {
+    if (this.state.hasBegunLevel9 || this.#parts.links.size < MAX_INTERNAL_VOTERS) return;
+    if (this.nodesBelow(SAFE_RECOVERY_LEVEL).length > 0) return;
+    throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${SAFE_RECOVERY_LEVEL}: retry`);
   }
 
   #nodes(): KnownNodes {

@@ -165,11 +165,14 @@ test.each([
   if (aheadMs === 0) expect(clock.environment.now()).toBe(trueTime());
 });
 
-test('a node asks two of its 23 peers a second, and all of them once one has jumped', async () => {
+test('a node asks one of its 23 peers a second, and all of them once one has jumped', async () => {
   let [monotonic, asked, refresh] = [0, 0, () => {}];
+  const events = [];
   let aheadMs = (_id: number) => 0;
   const every = (_ms, callback) => (refresh = callback);
-  const clock = new ClusterClock({ now: () => HOUR + monotonic, monotonic: () => monotonic, every }, () => {});
+  const clock = new ClusterClock({ now: () => HOUR + monotonic, monotonic: () => monotonic, every }, ({ event }) =>
+    events.push(event),
+  );
   const peers = Array.from({ length: 23 }, (_, id) => {
     const ask = async () => {
       asked++;
@@ -188,14 +191,14 @@ test('a node asks two of its 23 peers a second, and all of them once one has jum
   };
   clock.start(new Map(peers));
   await new Promise(setImmediate);
-  expect(await askedIn(10)).toBe(20);
+  expect(await askedIn(10)).toBe(10);
   // The three hosts are wrong one after another, so old readings must not add up to a majority.
   for (const host of [0, 1, 2, 0, 1]) {
-    aheadMs = (id) => (id % 3 === host ? HOUR : 0);
-    await askedIn(3);
-    expect(clock.environment.now()).toBe(HOUR + monotonic);
+    aheadMs = (id) => (Math.floor(id / 8) === host ? HOUR : 0);
+    await askedIn(18);
+    expect([clock.environment.now(), events]).toEqual([HOUR + monotonic, []]);
   }
   aheadMs = (id) => (id % 3 === 0 ? 0 : HOUR);
-  await askedIn(3);
+  await askedIn(4);
   expect(clock.environment.now()).toBe(2 * HOUR + monotonic);
 });

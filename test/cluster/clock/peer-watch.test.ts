@@ -2,6 +2,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { Neighbors } from '../../../src/cluster/clock/neighbors.js';
 import { Producer } from '../../../src/main.js';
+import { queueMachines } from '../../../src/queue/main.js';
 import { Connection } from '../../../src/rpc/connection.js';
 import { SimStream } from '../../../torture/sim/sim-stream.js';
 import { sized } from '../../size.js';
@@ -39,6 +40,18 @@ test("an idle node's messages do not grow with the cluster", async () => {
   expect(few).toBeLessThan(45);
   expect(many).toBeLessThan(1.25 * few);
 });
+
+test('the topics that brokers create as a cluster is founded divide it into sets of three', () =>
+  onHosts(
+    9,
+    async (cluster) => {
+      await settle(cluster);
+      const partitions = cluster.sim(1).node.cluster.view.topics.flatMap(({ partitions }) => partitions);
+      expect(partitions.length).toBeGreaterThan(12);
+      expect(new Set(partitions.map(({ replicas }) => replicas.toSorted().join())).size).toBe(3);
+    },
+    { machines: queueMachines() },
+  ));
 
 const freeze = (cluster, ids) => ids.map((id) => cluster.sim(id).machine.process.pause());
 const cutPower = (cluster, ids) => ids.map((id) => cluster.sim(id).cutPower(() => 0, false));
