@@ -6,7 +6,7 @@ import { ask } from '../components/dialog.js';
 import { Choice } from '../components/fields.js';
 import { Badge, Card, Empty, Facts, Loaded, Name, View } from '../components/layout.js';
 import { type Column, List, listRequest, Toggle } from '../components/table.js';
-import { count, duration, time, UNKNOWN } from '../format.js';
+import { count, duration, percent, time, UNKNOWN } from '../format.js';
 import { here, numberParam, param, topicUrl } from '../location.js';
 import { usePoll } from '../polling.js';
 import { Moves, NodeState } from './overview.js';
@@ -120,6 +120,7 @@ function NodeCard({
   const { id, rack, status, process, listeners, partitions } = node;
   const facts = {
     leads: status ? `${count(partitions.led)} of ${count(partitions.held)} partitions` : UNKNOWN,
+    'event loop busy': percent(status?.eventLoopUtilization),
     uptime: duration(status?.uptimeMs),
     version: status?.version ?? UNKNOWN,
     ...(rack && { rack }),

@@ -65,6 +65,7 @@ const NODE_COLUMNS: Column<NodeRow>[] = [
   { label: 'Disk', cell: (node) => <Disk node={node} /> },
   { label: 'Fsync mean', class: 'number minor', cell: ({ status }) => fsync(status, 'meanMs') },
   { label: 'Fsync p99', class: 'number', cell: ({ status }) => fsync(status, 'p99Ms') },
+  { label: 'Event loop', class: 'number minor', cell: ({ status }) => percent(status?.eventLoopUtilization) },
   { label: 'CPU', class: 'number minor', cell: ({ status }) => percent(status?.cpu) },
   { label: 'Memory', class: 'number minor', cell: ({ status }) => bytes(status?.memoryBytes) },
   { label: 'Memory limit', class: 'minor', cell: (node) => <MemoryAccount node={node} /> },

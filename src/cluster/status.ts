@@ -32,6 +32,8 @@ export interface NodeStatus {
   readonly cpu: { readonly userMs: number; readonly systemMs: number };
   /** How late timers fire, in milliseconds, since the last status. */
   readonly eventLoopDelay: { readonly meanMs: number; readonly p99Ms: number; readonly maxMs: number };
+  /** The share of the last 10 to 20 seconds in which the event loop was not idle, from 0 to 1. Earlier releases do not report it. */
+  readonly eventLoopUtilization?: number;
   /** Garbage collections since the process started, and their total pause in milliseconds. */
   readonly garbageCollection: { readonly count: number; readonly totalMs: number };
   /** Why the disk failed; empty if it has not. */

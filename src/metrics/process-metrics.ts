@@ -1,5 +1,5 @@
 /** Process resource usage and event-loop lag, under the metric names that Node.js dashboards expect. */
-import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { monitorEventLoopDelay, performance } from 'node:perf_hooks';
 import { lateness, PROBE_MS } from '../cluster/node/process-load.js';
 import type { Metric } from './exposition.js';
 
@@ -11,7 +11,7 @@ export class ProcessMetrics {
     this.#delay.enable();
   }
 
-  /** Collects the process's metrics. The event loop's figures cover the time since the last call. */
+  /** Collects the process's metrics. The event loop's delay covers the time since the last call. */
   take(): Metric[] {
     const { heapUsed, heapTotal, external, rss } = process.memoryUsage();
     const { user, system } = process.cpuUsage();
@@ -22,6 +22,7 @@ export class ProcessMetrics {
       gauge('nodejs_heap_size_used_bytes', 'JavaScript heap in use', heapUsed),
       gauge('nodejs_heap_size_total_bytes', 'JavaScript heap', heapTotal),
       gauge('nodejs_external_memory_bytes', 'Memory of buffers, mapped segments included', external),
+      counter('nodejs_eventloop_active_seconds_total', 'Time in which the event loop was not idle. At a rate near 1, the node is saturated', performance.eventLoopUtilization().active / 1000),
       gauge('nodejs_eventloop_lag_mean_seconds', 'Event loop delay', lateness(this.#delay.mean) / 1000),
       gauge(
         'nodejs_eventloop_lag_p99_seconds',

@@ -32,6 +32,7 @@ export interface LoadActivity {
   readonly incarnation: string;
   readonly uptimeMs: number;
   readonly cpuMs: number;
+  readonly eventLoopUtilization?: number | undefined;
   readonly memoryBytes: number;
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | null;
 }
@@ -128,12 +129,13 @@ export class NodeActivity {
     const reported = this.#reported();
     const space = await reported.store.freeSpace().catch(() => null);
     const { refusedConnections, refusedRequests, latencies, ...figures } = nodeFigures(reported);
-    const { cpu, memory } = reported.load.take();
+    const { cpu, memory, eventLoopUtilization } = reported.load.take();
     return {
       figures,
       incarnation: this.#node.incarnation,
       uptimeMs: reported.uptimeMs,
       cpuMs: cpu.userMs + cpu.systemMs,
+      eventLoopUtilization,
       memoryBytes: memory.rss,
       disk: space && { freeBytes: space.freeBytes, totalBytes: space.totalBytes },
     };

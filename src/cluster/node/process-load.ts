@@ -1,19 +1,23 @@
-/** Measures the process's memory, CPU time, event-loop delay and garbage collection pauses. */
+/** Measures the process's memory, CPU time, event-loop delay and utilization, and garbage collection pauses. */
 import {
   constants,
   type IntervalHistogram,
   monitorEventLoopDelay,
   type PerformanceEntry,
   PerformanceObserver,
+  performance,
 } from 'node:perf_hooks';
+import { systemEnvironment, type Timer } from '../../environment.js';
 import { defaultMemoryLimitBytes } from '../../memory-limit.js';
 import type { NodeStatus } from '../status.js';
 import { HeapGauge } from './heap-gauge.js';
 
 /** How often the event-loop delay is sampled. Each sample wakes a process that may be idle. */
 export const PROBE_MS = 50;
+/** The event loop's utilization covers the last full period and the current one, so it does not depend on who asked before. */
+const UTILIZATION_PERIOD_MS = 10_000;
 
-export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'garbageCollection'>;
+export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'eventLoopUtilization' | 'garbageCollection'>;
 
 /** The load monitors of all nodes that run on this heap. */
 const running = new Set<ProcessLoad>();
@@ -25,6 +29,9 @@ export class ProcessLoad {
   readonly #collections = new PerformanceObserver((list) => this.#count(list.getEntries()));
   #collectionCount = 0;
   #collectionMs = 0;
+  #periodStart = performance.eventLoopUtilization();
+  #lastPeriodStart = this.#periodStart;
+  #periods: Timer | undefined;
 
   /** This node's part of the process's default memory limit. */
   get memoryShareBytes(): number {
@@ -35,15 +42,21 @@ export class ProcessLoad {
     running.add(this);
     this.#loopDelay.enable();
     this.#collections.observe({ entryTypes: ['gc'] });
+    this.#periods = systemEnvironment.every(UTILIZATION_PERIOD_MS, () => {
+      this.#lastPeriodStart = this.#periodStart;
+      this.#periodStart = performance.eventLoopUtilization();
+    });
+    this.#periods.unref();
   }
 
   stop(): void {
     running.delete(this);
     this.#loopDelay.disable();
     this.#collections.disconnect();
+    systemEnvironment.cancel(this.#periods);
   }
 
-  /** Returns the process's resource usage. The event-loop figures cover the time since the last call. */
+  /** Returns the process's resource usage. The event-loop delay covers the time since the last call. */
   take(): LoadFigures {
     const { heapUsed, external, rss } = process.memoryUsage();
     const { user, system } = process.cpuUsage();
@@ -60,6 +73,7 @@ export class ProcessLoad {
       memory: { rss, heapUsed, external },
       cpu: { userMs: user / 1000, systemMs: system / 1000 },
       eventLoopDelay,
+      eventLoopUtilization: performance.eventLoopUtilization(this.#lastPeriodStart).utilization,
       garbageCollection: { count: this.#collectionCount, totalMs: this.#collectionMs },
     };
   }

@@ -296,6 +296,8 @@ export interface NodeLoad {
   } | null;
   /** CPU usage; 1 is one full core. */
   cpu: Rate;
+  /** The share of the last 10 to 20 seconds in which the event loop was not idle, from 0 to 1. Null if the node runs an earlier release. */
+  eventLoopUtilization: number | null;
   bytesInRate: Rate;
   bytesOutRate: Rate;
   /** Fsync latency since the previous sample, or else since the start; null if there was no fsync. `p99Ms` is an upper bound. */

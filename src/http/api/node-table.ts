@@ -69,6 +69,7 @@ function statusOf(load: Load, earlier: Load | undefined): NodeLoad {
     memoryBytes,
     memoryAccount: figures.memoryAccount ?? null,
     cpu: cpuMs && cpuMs / 1000,
+    eventLoopUtilization: load.eventLoopUtilization ?? null,
     bytesInRate: rate('bytesIn'),
     bytesOutRate: rate('bytesOut'),
     fsync: fsyncOf(load, before),
