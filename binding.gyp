@@ -15,6 +15,7 @@
         "native/src/node/node_emulation.cc",
         "native/src/node/node_journal.cc",
         "native/src/node/node_segment.cc",
+        "native/src/node/node_socket.cc",
         "native/src/node/node_store.cc",
         "native/src/node/node_trace.cc",
         "native/src/node/node_wakeup.cc",

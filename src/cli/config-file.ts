@@ -83,6 +83,7 @@ function readListeners(key: string, list: YamlNode, wrong: WrongYaml, all: reado
     { ...like('listen', 'name'), parse: (text) => text, isName: true },
     { ...like('listen', 'advertise'), parse: (text) => parseAddress(text, 1) },
     like('listen'),
+    ...(all.some((known) => known.key === `${broker}.sharePort`) ? [like('sharePort')] : []),
     ...LISTENER_SETTINGS.flatMap(([option]) => (option === 'maxTotalBytes' ? [] : like(option))),
   ];
   return list.items.map((item) => {

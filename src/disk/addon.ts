@@ -171,6 +171,9 @@ interface Addon {
   journalStopWaiting(store: NativeStoreHandle): void;
   journalStop(store: NativeStoreHandle): void;
 
+  /** Binds a TCP socket with SO_REUSEPORT. Returns its file descriptor, or a negative errno. */
+  bindSharedPort(ip: string, port: number): number;
+
   makeTrace(): NativeTraceHandle;
   traceAsk(trace: NativeTraceHandle, kind: number, path: string): number;
   traceRecord(

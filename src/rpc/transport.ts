@@ -50,6 +50,8 @@ export interface StreamServer {
 export interface ListenOptions {
   readonly host: string;
   readonly port: number;
+  /** For TCP: a socket that is already bound to this address (shared-port.ts). The server closes it. */
+  readonly fd?: number | undefined;
   /** Called for each accepted connection. `certificate` is the peer's verified certificate; undefined without TLS. */
   readonly onStream: (stream: ByteStream, certificate?: PeerCertificate) => void;
   /** Called for a TLS peer without a valid certificate. It may be told why, but its data must be ignored. */
@@ -71,10 +73,10 @@ export const BACKLOG = 65_535;
 export const tcpTransport: Transport = {
   connect: (host, port, onConnect) => inPlaceSocket().connect({ host, port, lookup }, () => onConnect()),
 
-  async listen({ host, port, onStream, onError }) {
+  async listen({ host, port, fd, onStream, onError }) {
     const server = createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true });
     server.on('connection', (socket) => onStream(readInPlace(socket)));
-    server.listen({ host, port, backlog: BACKLOG });
+    server.listen(fd === undefined ? { host, port } : { fd }, BACKLOG);
     await once(server, 'listening');
     if (onError !== undefined) server.on('error', onError);
     return new SocketServer(server);

@@ -56,6 +56,7 @@ export const EVENTS = {
   leadership: "A replica's role, term or leader changed",
   'legacy-name-in-use':
     'Version 0.1.0 misread `data` or `clusterId` (`~/d`, `007`), and the node keeps the value it was formatted with. Put `used` into the configuration, in quotes',
+  'listen-failed': 'A running node cannot open the port of a listener. It is not ready, and tries again every second',
   'LISTENER-close-failed': 'A listener failed to close when its node stopped',
   'LISTENER-unavailable': 'Another listener cannot open its replicated state. LISTENER is its name, such as `rocketmq`',
   'log-given-up': 'A diverged replica discarded its log, as `longest-log` allows',

@@ -18,6 +18,7 @@ Napi::Object initialize(Napi::Env env, Napi::Object exports) {
   export_store(exports);
   export_segment(exports);
   export_journal(exports);
+  export_socket(exports);
   export_trace(exports);
   export_emulation(exports);
   return exports;

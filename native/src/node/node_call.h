@@ -88,6 +88,7 @@ void export_checksum(Napi::Object exports);
 void export_emulation(Napi::Object exports);
 void export_journal(Napi::Object exports);
 void export_segment(Napi::Object exports);
+void export_socket(Napi::Object exports);
 void export_store(Napi::Object exports);
 void export_trace(Napi::Object exports);
 

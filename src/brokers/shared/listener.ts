@@ -2,7 +2,8 @@
  * A broker's port, for any protocol: accepts TCP or TLS connections, limits their number, enforces their deadlines, and reports
  * metrics. connection.ts frames the bytes and bounds memory, and admission.ts decides when a handshake begins.
  *
- * The port is closed while the node turns clients away (`Node.refusal`), so that clients and load balancers try another node.
+ * The port is closed while the node turns clients away (`Node.refusal`), so that clients and load balancers try another node. A port
+ * that the nodes of a host share is also closed before the node has joined its cluster, and after it was removed.
  *
  * The first port of a protocol owns its named ones. They have the same `Protocol` and memory, and their own addresses, TLS and logins.
  */
@@ -10,6 +11,7 @@ import type { X509Certificate } from 'node:crypto';
 import {
   type ActivitySource,
   type Address,
+  type ClusterView,
   type InPlaceSocket,
   type Metric,
   type Node,
@@ -21,9 +23,9 @@ import {
 import { admission } from './admission.js';
 import { Authenticator } from './authenticator.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';
-import { advertisedAddress, type ListenerOptions, listenersOf, resolveListenerOptions } from './options.js';
+import { advertisedAddress, type ListenerOptions, listenersOf, resolveListenerOptions, settingOf } from './options.js';
 import { type Resources, resourcesOf } from './resources.js';
-import { listenTls, type SecureSocket } from './tls-server.js';
+import { type BoundAddress, listenTls, type SecureSocket } from './tls-server.js';
 import { Unauthenticated } from './unauthenticated.js';
 
 export type { ListenerOptions };
@@ -48,6 +50,9 @@ export class BrokerListener {
   /** Undefined while the port is closed. */
   #server: StreamServer | undefined;
   #port = 0;
+  readonly #sharesPort: boolean;
+  /** Undefined if the port is not shared, or cannot be for lack of the addon. */
+  #sharedPort: Awaited<ReturnType<Node['reservePort']>>;
   /** Resolves when the connections of earlier servers have ended. */
   #drained: Promise<unknown> = Promise.resolve();
   #reopening: Promise<void> | undefined;
@@ -80,6 +85,7 @@ export class BrokerListener {
   ) {
     const options = resolveListenerOptions(node.options, name, given);
     this.#node = node;
+    this.#sharesPort = given.sharePort === true;
     this.#host = {
       protocol,
       name,
@@ -134,14 +140,18 @@ export class BrokerListener {
       for (const cleanup of this.#cleanups) cleanup();
       const named = this.#named.map((each) => each.close());
       this.#closePort();
-      resolve(Promise.all([this.#drained, this.#reopening, ...named]).then(() => {}));
+      resolve(Promise.all([this.#drained, this.#reopening, ...named]).then(() => this.#sharedPort?.release()));
     });
     return this.#closing;
   }
 
-  #closePort(): void {
+  #stopAccepting(): void {
     this.#drained = Promise.all([this.#drained, this.#server?.close()]);
     this.#server = undefined;
+  }
+
+  #closePort(): void {
+    this.#stopAccepting();
     for (const { socket, connection } of this.#clients.values()) {
       if (connection === undefined) socket.destroy();
       else connection.shutDown();
@@ -152,9 +162,11 @@ export class BrokerListener {
   #followNode(): void {
     const { refusal } = this.#node;
     if (this.#closing !== undefined || this.#reopening !== undefined) return;
-    if (refusal !== undefined && this.#server !== undefined) {
-      this.#closePort();
-    } else if (refusal === undefined && this.#server === undefined) {
+    if (refusal !== undefined) {
+      if (this.#server !== undefined || this.#clients.size > 0) this.#closePort();
+    } else if (this.#leavesClientsToOthers) {
+      if (this.#server !== undefined) this.#stopAccepting();
+    } else if (this.#server === undefined) {
       this.#reopening = this.#reopen().finally(() => (this.#reopening = undefined));
     }
   }
@@ -163,7 +175,9 @@ export class BrokerListener {
     try {
       await this.#openPort(this.#port);
     } catch (error) {
-      this.#reopenError = (error as Error).message;
+      const { message } = error as Error;
+      if (message !== this.#reopenError) this.#log('error', 'listen-failed', { message });
+      this.#reopenError = message;
       return;
     }
     this.#reopenError = undefined;
@@ -178,11 +192,12 @@ export class BrokerListener {
     const { host } = options.listen;
     const { security } = this.#node;
     const onError = ({ message }: Error): void => this.#report('', new VarveError('OVERLOADED', message));
+    const bind = async (): Promise<BoundAddress> => ({ host, port, fd: await this.#sharedPort?.bind() });
     try {
       this.#server = await (options.tls === undefined
-        ? this.#node.listen({ host, port }, (socket) => this.#acceptPlain(socket), onError)
+        ? this.#node.listen(await bind(), (socket) => this.#acceptPlain(socket), onError)
         : listenTls(
-            { host, port },
+            bind,
             options.tls,
             security,
             {
@@ -195,24 +210,46 @@ export class BrokerListener {
             protocol.alpn,
           ));
     } catch (cause) {
-      if (cause instanceof VarveError) throw cause;
-      const { code } = cause as NodeJS.ErrnoException;
-      const advice =
-        code === 'EADDRINUSE' ? 'Stop the process that uses the port, or choose another' : 'Choose another address';
-      throw new VarveError(
-        'INVALID_CONFIG',
-        `${name} listener: cannot listen on ${host}:${port} (${code}). ${advice}`,
-        { cause },
-      );
+      throw this.#listenError(cause, port);
     }
     this.#port = this.#server.port;
+  }
+
+  #listenError(cause: unknown, port: number): VarveError {
+    if (cause instanceof VarveError) return cause;
+    const { name, options } = this.#host;
+    const { code } = cause as NodeJS.ErrnoException;
+    const sharing = this.#sharesPort
+      ? `. Nodes share a port only if all were started with ${settingOf(name, 'sharePort')}, by one user, and with the native addon`
+      : '';
+    const advice =
+      code === 'EADDRINUSE' ? `Stop the process that uses the port, or choose another${sharing}` : 'Choose another address';
+    const message = `${name} listener: cannot listen on ${options.listen.host}:${port} (${code}). ${advice}`;
+    return new VarveError('INVALID_CONFIG', message, { cause });
+  }
+
+  async #reservePort(): Promise<void> {
+    const { name, options, security } = this.#host;
+    // The port may open much later, but unusable TLS files must fail the start.
+    if (options.tls !== undefined) security.watchCertificates(options.tls, () => {})();
+    this.#port = options.listen.port;
+    this.#sharedPort = await this.#node.reservePort(name, options.listen).catch((cause: unknown) => {
+      throw this.#listenError(cause, this.#port);
+    });
+  }
+
+  /** Whether the port stays closed for now, since this node would keep clients waiting that the host's other nodes can serve. */
+  get #leavesClientsToOthers(): boolean {
+    const { access, cluster } = this.#node;
+    return this.#sharedPort !== undefined && (!access.isCurrent || reachesNoReplica(cluster.view));
   }
 
   async #listen(given: ListenerOptions): Promise<void> {
     const { name, options } = this.#host;
     const { environment } = this.#node;
     const { host, port } = options.listen;
-    await this.#openPort(port);
+    if (this.#sharesPort) await this.#reservePort();
+    if (!this.#leavesClientsToOthers) await this.#openPort(port);
     this.#address = advertisedAddress(this.#node.options, name, given, { host, port: this.port });
     this.#node.advertise(name, this.#address);
     const sweepMs = Math.min(SWEEP_MS, options.authenticationTimeoutMs / 2, options.frameTimeoutMs / 2);
@@ -435,6 +472,14 @@ export class BrokerListener {
       },
     ];
   }
+}
+
+/** This is how a removed node sees its cluster. It may never learn of the removal, but it has no replicas, and the members refuse it. */
+function reachesNoReplica(view: ClusterView): boolean {
+  const { nodes } = view;
+  const reached = new Set(nodes.filter(({ isUp }) => isUp).map(({ id }) => id));
+  if (reached.size === nodes.length) return false;
+  return !view.topics.some(({ partitions }) => partitions.some(({ replicas }) => replicas.some((id) => reached.has(id))));
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: InPlaceSocket): string {

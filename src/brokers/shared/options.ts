@@ -12,6 +12,11 @@ export interface ListenerOptions {
    * with the node's own advertised host in place of a wildcard.
    */
   readonly advertise?: Address;
+  /**
+   * Let the cluster's other nodes on this host listen on the same address; the kernel spreads new connections over them. Only for
+   * protocols in which any node serves any client: docs/reference/cores.md. Default: false.
+   */
+  readonly sharePort?: boolean;
   /** Serve TLS 1.2 and 1.3 with these files; `false`: plain text. Default: the node's `tls`. */
   readonly tls?: ServerTlsOptions | false;
   /** Passwords by user name, in addition to the node's `usersFile`. With either, clients must authenticate. */
@@ -57,7 +62,7 @@ export interface NamedListenerOptions extends Omit<ListenerOptions, 'maxTotalByt
 
 export interface ResolvedListenerOptions
   extends Required<
-    Omit<ListenerOptions, 'advertise' | 'tls' | 'users' | 'allowPlaintext' | 'requireLogin' | 'listeners'>
+    Omit<ListenerOptions, 'advertise' | 'sharePort' | 'tls' | 'users' | 'allowPlaintext' | 'requireLogin' | 'listeners'>
   > {
   readonly tls: ServerTlsOptions | undefined;
   readonly allowTokens: boolean;
@@ -66,6 +71,7 @@ export interface ResolvedListenerOptions
 const NAMES = Object.keys({
   listen: 0,
   advertise: 0,
+  sharePort: 0,
   tls: 0,
   users: 0,
   allowPlaintext: 0,
@@ -78,6 +84,9 @@ const NAMES = Object.keys({
   maxTotalBytes: 0,
   listeners: 0,
 } satisfies Record<keyof ListenerOptions, 0>);
+
+/** The protocols whose clients must reach one particular node. */
+const ROUTED: readonly string[] = ['kafka', 'rocketmq', 'http'];
 
 const INHERITED: readonly string[] = [
   'maxConnections',
@@ -108,7 +117,7 @@ export function listenersOf(protocol: string, options: ListenerOptions): Map<str
 }
 
 /** How an operator sets an option of a listener: by a flag, or in its entry of the configuration file. */
-function settingOf(listener: string, option: string): string {
+export function settingOf(listener: string, option: string): string {
   if (listener.includes('.')) return `"${option}" in its entry`;
   return `--${listener}-${option.replace('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
@@ -132,6 +141,11 @@ export function resolveListenerOptions(
   if (Object.values(users ?? {}).some((password) => typeof password !== 'string' || password === '')) {
     throw invalid(`users: expected passwords by user name, such as { alice: 'secret' }`);
   }
+  const { sharePort = false } = options;
+  if (typeof sharePort !== 'boolean') throw invalid(`sharePort is ${sharePort}; it must be true or false`);
+  if (sharePort && ROUTED.includes(name.split('.')[0]!))
+    throw invalid('its clients must reach one particular node: remove sharePort, and give each node its own port');
+  if (sharePort && listen.port === 0) throw invalid('sharePort needs a fixed port to listen on');
 
   const tls = (options.tls ?? node.tls) || undefined;
   const { requireLogin = false } = options;

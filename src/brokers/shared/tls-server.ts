@@ -14,6 +14,11 @@ import { BACKLOG } from './admission.js';
 
 export type SecureSocket = TLSSocket;
 
+export interface BoundAddress extends Address {
+  /** A socket that is already bound to the address, if the port is shared. */
+  readonly fd: number | undefined;
+}
+
 export interface TlsEvents {
   /** Called for each new socket. Its TLS handshake waits for `begin`. */
   admit(socket: Socket, begin: () => void): void;
@@ -22,9 +27,12 @@ export interface TlsEvents {
   onError(error: Error): void;
 }
 
-/** @throws VarveError INVALID_CONFIG for the files; an error with the `code` of the system call */
+/**
+ * @param bind called once the files are read, so that bad files leave no socket open
+ * @throws VarveError INVALID_CONFIG for the files; an error with the `code` of the system call
+ */
 export async function listenTls(
-  address: Address,
+  bind: () => Promise<BoundAddress>,
   files: ServerTlsOptions,
   security: BrokerSecurity,
   events: TlsEvents,
@@ -49,7 +57,8 @@ export async function listenTls(
     events.admit(socket, () => tls.emit('connection', socket)),
   );
   try {
-    await once(server.listen({ ...address, backlog: BACKLOG }), 'listening');
+    const { host, port, fd } = await bind();
+    await once(server.listen(fd === undefined ? { host, port } : { fd }, BACKLOG), 'listening');
   } catch (error) {
     unwatch();
     throw error;

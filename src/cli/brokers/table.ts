@@ -72,6 +72,8 @@ const ALLOWED_ORIGINS: ListenerSetting = [
   'origins of the web pages that may connect over WebSocket, or * (default: pages from localhost)',
 ];
 
+const SHARE_PORT: ListenerSetting = ['sharePort', 'switch', "share the address with the cluster's other nodes on this host, to spread clients over them"];
+
 export const BROKERS: readonly BrokerRow[] = [
   {
     name: 'kafka',
@@ -112,6 +114,7 @@ export const BROKERS: readonly BrokerRow[] = [
     name: 'amqp',
     clients: 'RabbitMQ clients (AMQP 0-9-1)',
     settings: [
+      SHARE_PORT,
       ['vhosts', 'names', 'virtual hosts that clients may open (default: /)'],
       ['maxMessageBytes', 'size', 'largest message body (default: 16MiB; at most 128MiB)'],
       [
@@ -131,7 +134,7 @@ export const BROKERS: readonly BrokerRow[] = [
   {
     name: 'openwire',
     clients: 'ActiveMQ clients (OpenWire)',
-    settings: [],
+    settings: [SHARE_PORT],
     devFlags: [],
     load: async () => {
       const { activeMqMachines, listenOpenWire } = await import('../../brokers/activemq/listener.js');
@@ -141,7 +144,7 @@ export const BROKERS: readonly BrokerRow[] = [
   {
     name: 'stomp',
     clients: 'STOMP clients',
-    settings: [ALLOWED_ORIGINS],
+    settings: [SHARE_PORT, ALLOWED_ORIGINS],
     devFlags: [],
     load: async () => {
       const { activeMqMachines, listenStomp, stompWebSocket } = await import('../../brokers/activemq/listener.js');
@@ -152,6 +155,7 @@ export const BROKERS: readonly BrokerRow[] = [
     name: 'mqtt',
     clients: 'MQTT clients',
     settings: [
+      SHARE_PORT,
       ALLOWED_ORIGINS,
       ['maxPacketBytes', 'size', 'largest packet (default and maximum: 16MiB)'],
       ['maxRetainedBytes', 'size', 'memory of all retained messages (default: 64MiB)'],

@@ -56,6 +56,7 @@ import { STORE_CHANNEL } from '../tier/cluster-store.js';
 import { OBJECT_CHECK_CHANNEL } from '../tier/object-audit.js';
 import { Tiering } from '../tier/tiering.js';
 import { checkUnknownOptions } from '../unknown-options.js';
+import { SharedPort } from '../../rpc/shared-port.js';
 import { UNFINISHED_FILE, unfinished } from '../wire/founding.js';
 import { ACCESS_CHANNEL, ClusterAccess } from './cluster-access.js';
 import { ClusterQuotas } from './cluster-quotas.js';
@@ -264,6 +265,13 @@ export class Node {
   ): Promise<StreamServer> {
     const onStream = (stream: ByteStream): void => onSocket(stream as InPlaceSocket);
     return this.#network.listen({ ...address, onStream, onRefused: (stream) => stream.destroy(), onError });
+  }
+
+  /** @see SharedPort.reserve @internal */
+  reservePort(listener: string, { host, port }: Address): Promise<SharedPort | undefined> {
+    const founding = (): string =>
+      (this.#replication.founding.members ?? []).map(({ directory }) => directory).sort().join();
+    return SharedPort.reserve(host, port, { clusterId: this.options.clusterId, listener, founding });
   }
 
   /**
