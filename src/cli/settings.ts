@@ -262,7 +262,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'queueShards',
     flag: '--queue-shards <n>',
-    help: 'Raft groups that hold the queues of a new cluster; "varve queue shards" adds more later (default: 4)',
+    help: 'Raft groups that hold the queues of a new cluster; "varve queue shards" adds more later (default: 4, growing with the nodes)',
     ...integer([1, MAX_QUEUE_SHARDS]),
   },
   {

@@ -132,7 +132,7 @@ export interface NodeOptions {
    * At least 1,000, and the same on every node. Default 0: off.
    */
   readonly healAfterMs?: number;
-  /** The number of shards, up to 256, if this node is the first of its cluster to open the queue engine. Default 4. */
+  /** The number of shards, up to 256, if this node is the first of its cluster to open the queue engine. Default: 4, growing with the nodes. */
   readonly queueShards?: number;
   /** A follower is in sync while it has caught up with its leader within this time (Kafka's `replica.lag.time.max.ms`). Default 30,000. */
   readonly replicaLagMs?: number;

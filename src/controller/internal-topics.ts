@@ -20,6 +20,9 @@ export const SHARD_TOPIC = '__queue_shards';
 /** The most queue shards, as in queue/shard/shard-commands.ts. */
 export const MAX_QUEUE_SHARDS = 256;
 
+/** These gain shards too, but only in the steps that their owner chooses. */
+const KAFKA_COORDINATORS: readonly string[] = ['__consumer_offsets', '__transaction_state'];
+
 const QUEUES = 'To remove messages, use "varve queue purge", or delete the queue with a client of its protocol';
 const GROUPS = 'To change or remove a group, use "varve group"';
 
@@ -79,7 +82,8 @@ export function guardInternal(command: ControllerCommand, state: ControllerState
   const topic = 'topicId' in command ? state.topicOf(command.topicId) : undefined;
   if (topic === undefined) return;
   const isOwned = isInternal(topic.name, topic.settings['machine']);
-  if (command.type === 'add-shards' && !(isOwned && topic.name === SHARD_TOPIC))
+  const isGrownByOwner = from === 'node' && state.hasBegunLevel9 && KAFKA_COORDINATORS.includes(topic.name);
+  if (command.type === 'add-shards' && !(isOwned && (topic.name === SHARD_TOPIC || isGrownByOwner)))
     throw new VarveError('INVALID_TOPIC', `topic "${topic.name}" does not hold the shards of the queues`);
   if (!isOwned) return;
   if (command.type === 'delete-topic') throw internalRefusal(topic.name, 'it cannot be deleted');

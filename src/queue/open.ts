@@ -27,6 +27,9 @@ const MIB = 1024 * 1024;
 const SHARD_KIND = 'queue-shard';
 const TOPOLOGY_KIND = 'queue-topology';
 const REPLICAS = 3;
+const MIN_SHARDS = 4;
+/** Each addition of shards gives a new queue's name one more shard to be looked up on, so they grow in large steps. */
+const GROWTH_FACTOR = 1.5;
 /** In a starting cluster, queue topics wait this long for all replicas. Then they start with fewer, and grow. */
 const ALL_REPLICAS_MS = 10_000;
 /** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
@@ -72,7 +75,8 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
   if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
     throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');
   }
-  const { shards: partitions = node.options.queueShards ?? 4, onError = () => {} } = options;
+  const { shards: configured = node.options.queueShards, onError = () => {} } = options;
+  const partitions = configured ?? grownShards(MIN_SHARDS, node.cluster.view.nodes.length) ?? MIN_SHARDS;
   const lifetime = new Lifetime(node.environment);
   void node.stopped.then(() => lifetime.close());
   const { totalBytes } = await node.keepHeadroom(QUEUE_TOPICS);
@@ -99,6 +103,8 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
       `topic "${SHARD_TOPIC}" has lost its property "shards": set it to its original value`,
     );
   }
+  if (configured === undefined)
+    node.cluster.growShards(SHARD_TOPIC, (topic, nodes) => grownShards(shardCounts(topic).at(-1)!, nodes));
   const engine = new Engine(node, lifetime, onError);
   serveAdministration(node, engine);
   node.addMetrics(() => queueMetrics(engine, node.environment));
@@ -106,4 +112,10 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
   node.addReadinessCheck(queueReadiness(node, engine, lifetime));
   await engine.topology.whenCurrent();
   return engine;
+}
+
+/** One shard for each node; undefined unless that is much more than `present`. */
+function grownShards(present: number, nodes: number): number | undefined {
+  const wanted = Math.min(nodes, MAX_SHARDS);
+  return wanted >= GROWTH_FACTOR * present ? wanted : undefined;
 }

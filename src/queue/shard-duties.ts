@@ -103,12 +103,16 @@ export class ShardDuties {
     for (let failures = 0; !lifetime.isClosed; ) {
       try {
         const running = this.#shard.handle.local;
-        const found = running?.isLeading ? find(running.machine) : [];
+        if (running === undefined) {
+          await this.#options.shards.whenHosted(this.#shard);
+          continue;
+        }
+        const found = running.isLeading ? find(running.machine) : [];
         // Do not await a result that is already there, since a signal could be missed during the extra microtask.
         const items = Array.isArray(found) ? found : await found;
         await (items.length > 0
-          ? work(items, running!)
-          : lifetime.wait(IDLE_MS, running && signalOf?.(running.machine)));
+          ? work(items, running)
+          : lifetime.wait(IDLE_MS, signalOf?.(running.machine)));
         failures = 0;
       } catch (error) {
         if (!isRecoverable(error)) onError(error as Error);

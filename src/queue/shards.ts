@@ -16,6 +16,8 @@ import { ShardSession } from './shard-session.js';
 import type { Queue, QueueAdjustment, QueueSettings } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
 
+const REPLICA_POLL_MS = 1000;
+
 export class Shard {
   readonly index: number;
   readonly handle: MachineHandle<ShardMachine>;
@@ -78,6 +80,7 @@ export class Shards {
   readonly #onError: (error: Error) => void;
   /** The history of shard counts, with the current one last. */
   #counts: readonly number[] = [];
+  readonly #awaited = new Map<Shard, (() => void)[]>();
   #onAdded: (shard: Shard) => void = () => {};
 
   constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
@@ -100,6 +103,26 @@ export class Shards {
   /** Resolves when this node knows a shard that another node has referred to. @throws VarveError TIMEOUT, CLOSED */
   async whenKnown(index: number): Promise<void> {
     if (index >= this.all.length) await this.#catchUp();
+  }
+
+  /** Resolves when this node has a replica of the shard, or the engine closes. All waits share one timer, however many shards there are. */
+  whenHosted(shard: Shard): Promise<void> {
+    return new Promise((resolve) => {
+      const isWatching = this.#awaited.size > 0;
+      this.#awaited.set(shard, [...(this.#awaited.get(shard) ?? []), resolve]);
+      if (!isWatching) void this.#watchReplicas();
+    });
+  }
+
+  async #watchReplicas(): Promise<void> {
+    while (this.#awaited.size > 0) {
+      await this.#lifetime.wait(REPLICA_POLL_MS);
+      for (const [shard, waiters] of this.#awaited) {
+        if (!this.#lifetime.isClosed && shard.handle.local === undefined) continue;
+        this.#awaited.delete(shard);
+        for (const resolve of waiters) resolve();
+      }
+    }
   }
 
   /** Declares a queue on its shard. @param known the topology's queue with the same name, if any */

@@ -2,7 +2,7 @@
 import amqp from 'amqplib';
 import { Kafka, logLevel } from 'kafkajs';
 import { expect, onTestFinished, test } from 'vitest';
-import { partitionOf } from '../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../src/brokers/kafka/coordinator/homes.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';
 import { listenRocketmq, rocketmqMachines } from '../../src/exports/rocketmq.js';

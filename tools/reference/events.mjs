@@ -101,6 +101,7 @@ export const EVENTS = {
   'reset-delayed': "A follower must copy the log anew, but keeps its own because the leader's copy cannot be read",
   'retention-failed': 'Retention failed, and will be retried',
   'resource-changed': 'A `topic` or `queue` was created, altered, purged or deleted, `by` this client of a `listener`',
+  'shards-added': 'The queues or a kind of Kafka coordinator got more shards, since the cluster has grown',
   'snapshot-refused':
     "A state machine's state holds a value that cannot be stored, or a snapshot method threw, so its log is not trimmed. The event has the path or the stack",
   stranger: 'This data directory is not a member of the cluster. After replacing a disk, run `varve node replace`',

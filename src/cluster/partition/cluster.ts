@@ -37,6 +37,7 @@ import { FetchSession } from './fetch-session.js';
 import { ForwardedPartition } from './forwarded-partition.js';
 import { Forwarder, type ForwarderHost } from './forwarder.js';
 import { LocalPartition, type PartitionHost } from './local-partition.js';
+import { growShards, type ShardRule } from './shard-growth.js';
 import { allowLongestLog } from './unclean-election.js';
 
 /** Options for calls of `node.cluster` that are retried through elections. */
@@ -74,6 +75,7 @@ export class Cluster {
   readonly #environment: Environment;
   readonly #plane: ControlPlane;
   readonly #self: Member;
+  readonly #options: ResolvedNodeOptions;
   readonly #host: PartitionHost;
   readonly #view: LiveClusterView;
   readonly #forwarder: Forwarder;
@@ -88,6 +90,7 @@ export class Cluster {
     const { plane } = parts;
     this.#environment = parts.environment;
     this.#plane = plane;
+    this.#options = parts.options;
     this.#self = { id: parts.identity.nodeId, directory: parts.identity.directoryId };
     this.#host = {
       ...parts,
@@ -179,6 +182,19 @@ export class Cluster {
     const found = this.#view.topic(name);
     if (found === undefined) throw new VarveError('UNKNOWN_TOPIC', `topic "${name}" was deleted`);
     return found;
+  }
+
+  /** @see growShards @internal */
+  growShards(topic: string, rule: ShardRule): void {
+    const addShards = (topicId: string, shards: number): Promise<void> =>
+      this.#submit({}, async () => ({ type: 'add-shards', topicId, shards }));
+    const { onEvent } = this.#options;
+    growShards({ environment: this.#environment, view: this.#view, closing: this.#closing.signal, addShards, onEvent }, topic, (found, nodes) => this.hasBegunLevel9 ? rule(found, nodes) : undefined);
+  }
+
+  /** Whether every node is known to support feature level 9, even one that is down. @internal */
+  get hasBegunLevel9(): boolean {
+    return this.#plane.controller.state.hasBegunLevel9;
   }
 
   /** Changes settings and properties; null removes one. @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT */

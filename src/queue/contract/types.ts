@@ -452,7 +452,7 @@ export interface TopicQueues {
 
 /** Options of `openQueues`. */
 export interface QueueEngineOptions {
-  /** The number of Raft groups that hold the queues, up to 256, if this node is the first to open the engine. Default: the node's `queueShards`, or 4. */
+  /** The number of Raft groups that hold the queues, up to 256, if this node is the first to open the engine. Default: the node's `queueShards`. */
   readonly shards?: number | undefined;
   /** Called when background work failed and will be tried again, such as a router that threw. */
   readonly onError?: ((error: Error) => void) | undefined;

@@ -38,7 +38,7 @@ export function hasBoundedState({ cluster }: Node): boolean {
   return cluster.view.featureLevel >= 6;
 }
 
-/** By default, new ids in all twelve coordinators together stay below the memory alarm, so they never block other clients. */
+/** By default, new ids in twelve coordinators on one node stay below the memory alarm, so they never block other clients. */
 export function coordinatorMaxBytes({ options, node }: Broker): number {
   return options.coordinatorMaxBytes || Math.floor(node.memory.limitBytes / 16);
 }

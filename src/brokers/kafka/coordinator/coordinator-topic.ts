@@ -1,10 +1,11 @@
 /**
  * The internal topic of a coordinator. Each of its partitions is a state machine, a key (a group id or a transactional id) belongs
- * to one of them, and that partition's leader is the key's coordinator.
+ * to one of them (homes.ts), and that partition's leader is the key's coordinator.
  */
 import {
   type AnyStateMachine,
   ensureInternalTopic,
+  invariant,
   type MachineHandle,
   type Node,
   type RunningMachine,
@@ -14,6 +15,7 @@ import {
 import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { isElecting } from '../data/elections.js';
 import { KafkaError } from '../protocol/errors.js';
+import { countFor, countsOf, homeOf, type Locate, MIN_PARTITIONS, type Residence, type Seal } from './homes.js';
 
 export interface CoordinatorSpec {
   readonly name: string;
@@ -24,26 +26,18 @@ export interface CoordinatorSpec {
 export const GROUP_TOPIC: CoordinatorSpec = { name: '__consumer_offsets', machine: 'kafka-groups' };
 export const TRANSACTION_TOPIC: CoordinatorSpec = { name: '__transaction_state', machine: 'kafka-transactions' };
 
-/**
- * The number of a coordinator's partitions. Like the hash, it is part of the stored format: with another number, keys would be looked up
- * in the wrong partition.
- */
-export const COORDINATOR_PARTITIONS = 6;
-
 const CREATE_WAIT_MS = 5000;
 const LOAD_WAIT_MS = 500;
 const LOAD_POLL_MS = 10;
+/** How long a request waits for a key's earlier homes. The client's connection is blocked meanwhile. */
+const LOCATE_WAIT_MS = 5000;
+const PASSED_HOMES_MAX = 10_000;
 
-/** The coordinator partition of a key, by Kafka's mapping: Java's `String.hashCode`, without its sign. */
-export function partitionOf(key: string): number {
-  let hash = 0;
-  for (let i = 0; i < key.length; i++) hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0;
-  return hash === -0x8000_0000 ? 0 : Math.abs(hash) % COORDINATOR_PARTITIONS;
-}
+/** For each node, the homes that are known to lack a key for good, as "topic partition key". */
+const passedHomes = new WeakMap<Node, Set<string>>();
 
-function indexOf(key: string | number): number {
-  return typeof key === 'string' ? partitionOf(key) : key;
-}
+/** Such a machine also applies `Seal`, and answers `Locate`. */
+type CoordinatorMachine = AnyStateMachine & { residenceOf(key: string): Residence };
 
 /** Maps a failed `submit` or `query` to a Kafka error. Errors other than `VarveError` are returned unchanged. */
 export function coordinatorError(error: unknown): unknown {
@@ -53,7 +47,12 @@ export function coordinatorError(error: unknown): unknown {
   return new KafkaError(hasMoved ? 'NOT_COORDINATOR' : 'COORDINATOR_NOT_AVAILABLE', error.message);
 }
 
-export class CoordinatorTopic<Machine extends AnyStateMachine> {
+/** The error for a command of Varve's own tools that met a seal. */
+export function coordinatorsAdded(): VarveError {
+  return new VarveError('NOT_LEADER', 'coordinators were added meanwhile: try again');
+}
+
+export class CoordinatorTopic<Machine extends CoordinatorMachine> {
   readonly #node: Node;
   readonly #spec: CoordinatorSpec;
   #creating: Promise<void> | undefined;
@@ -66,6 +65,74 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
   /** Whether the coordinator's topic exists, according to this node's view. */
   get exists(): boolean {
     return this.#node.cluster.view.topic(this.#spec.name)?.settings.machine === this.#spec.machine;
+  }
+
+  /** The indexes of the partitions in use. */
+  get indexes(): number[] {
+    return Array.from({ length: this.exists ? this.#counts.at(-1)! : 0 }, (_, index) => index);
+  }
+
+  get #counts(): number[] {
+    return this.exists ? countsOf(this.#node.cluster.view.topic(this.#spec.name)!) : [MIN_PARTITIONS];
+  }
+
+  /** Adds partitions from now on, as the cluster grows. */
+  growWithNodes(): void {
+    this.#node.cluster.growShards(this.#spec.name, (topic, nodes) =>
+      countFor(nodes) > countsOf(topic).at(-1)! ? countFor(nodes) : undefined,
+    );
+  }
+
+  /** The partition that holds a key, or would create it. @throws VarveError if an earlier home of the key does not answer */
+  async locate(key: string): Promise<number> {
+    const counts = this.#counts;
+    const homes = [...new Set(counts.map((count) => homeOf(key, count)))];
+    if (homes.length === 1) return homes[0]!;
+    const led = homes.find((index) => {
+      const { local } = this.handle(index);
+      return local?.isLeading === true && local.machine.residenceOf(key) === 'here';
+    });
+    if (led !== undefined) return led;
+    const passed = passedHomes.get(this.#node) ?? new Set();
+    passedHomes.set(this.#node, passed);
+    for (const index of homes.slice(0, -1)) {
+      const entry = `${this.#spec.name} ${index} ${key}`;
+      if (passed.has(entry)) continue;
+      if (await this.#holds(key, { type: 'seal', index, count: counts.at(-1)! })) return index;
+      if (passed.size === PASSED_HOMES_MAX) passed.clear();
+      passed.add(entry);
+    }
+    return homes.at(-1)!;
+  }
+
+  /** `locate` for a client's request. @throws KafkaError COORDINATOR_NOT_AVAILABLE */
+  indexOf(key: string): Promise<number> {
+    return this.locate(key).catch((error: unknown) => {
+      throw error instanceof VarveError ? new KafkaError('COORDINATOR_NOT_AVAILABLE', error.message) : error;
+    });
+  }
+
+  /** Whether an earlier home holds a key. If not, it is left sealed. */
+  async #holds(key: string, seal: Seal): Promise<boolean> {
+    const { environment } = this.#node;
+    const handle = this.#node.machine<AnyStateMachine>(this.#spec.name, seal.index);
+    const late = new AbortController();
+    const timer = environment.after(LOCATE_WAIT_MS, () =>
+      late.abort(new VarveError('TIMEOUT', `${this.#spec.name}-${seal.index} does not answer`)),
+    );
+    const options = { signal: late.signal };
+    const ask = () => handle.ask({ locate: key } satisfies Locate, options) as Promise<Residence>;
+    try {
+      let residence = await ask();
+      if (residence === 'absent') {
+        await handle.submit(seal, undefined, options);
+        residence = await ask();
+      }
+      invariant(residence !== 'absent', 'a sealed partition cannot create a key that has a later home');
+      return residence === 'here';
+    } finally {
+      environment.cancel(timer);
+    }
   }
 
   /** Creates the topic on first use. It gains replicas as the cluster grows. @throws KafkaError COORDINATOR_NOT_AVAILABLE */
@@ -85,26 +152,25 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
 
   /** The partitions that this node leads, loaded or not. */
   get led(): number[] {
-    const all = Array.from({ length: this.exists ? COORDINATOR_PARTITIONS : 0 }, (_, index) => index);
-    return all.filter((index) => this.handle(index).leader === this.#node.options.nodeId);
+    return this.indexes.filter((index) => this.handle(index).leader === this.#node.options.nodeId);
   }
 
   /**
    * This node's state machine, if it is the coordinator.
-   * @param key a group id, a transactional id, or the index of a partition
+   * @param key the key that was located in this partition, if any
    * @throws KafkaError NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS; COORDINATOR_NOT_AVAILABLE during an election
    */
-  leading(key: string | number): RunningMachine<Machine> {
-    const { local, leader } = this.handle(indexOf(key));
+  leading(index: number, key?: string): RunningMachine<Machine> {
+    const { local, leader } = this.handle(index);
+    if (key !== undefined && local?.machine.residenceOf(key) === 'elsewhere') throw new KafkaError('NOT_COORDINATOR');
     if (local?.isLeading === true) return local;
     if (leader === this.#node.options.nodeId) throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS');
     throw new KafkaError(leader === 0 ? 'COORDINATOR_NOT_AVAILABLE' : 'NOT_COORDINATOR');
   }
 
   /** Like `leading`, but waits a moment for a new leader to be elected and to load, which is usually quicker than a client's backoff. */
-  async loaded(key: string | number): Promise<RunningMachine<Machine>> {
+  async loaded(index: number, key?: string): Promise<RunningMachine<Machine>> {
     const node = this.#node;
-    const index = indexOf(key);
     const handle = this.handle(index);
     const isChanging = (): boolean =>
       handle.leader === node.options.nodeId || isElecting(node, node.cluster.view.topic(this.#spec.name), index);
@@ -112,12 +178,19 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
       if (handle.local?.isLeading === true || !isChanging()) break;
       await sleep(node.environment, LOAD_POLL_MS);
     }
-    return this.leading(key);
+    return this.leading(index, key);
+  }
+
+  /** The loaded state machine of a key's partition. @throws KafkaError as `leading` */
+  async coordinatorOf(key: string): Promise<RunningMachine<Machine>> {
+    return this.loaded(await this.indexOf(key), key);
   }
 
   async #create(): Promise<void> {
     const { name, machine } = this.#spec;
-    const topic = { machine, partitions: COORDINATOR_PARTITIONS };
+    const { hasBegunLevel9, view } = this.#node.cluster;
+    const partitions = hasBegunLevel9 ? countFor(view.nodes.length) : MIN_PARTITIONS;
+    const topic = { machine, partitions, ...(partitions > MIN_PARTITIONS && { properties: { shards: `${partitions}` } }) };
     try {
       await ensureInternalTopic(this.#node.cluster, name, topic, { timeoutMs: CREATE_WAIT_MS });
     } catch (error) {

@@ -4,7 +4,7 @@ import { FindCoordinator } from '../protocol/apis/groups.js';
 import { errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import type { Item, ResponseOf } from '../protocol/schema.js';
 import type { Family, Handler } from '../server/contract.js';
-import { CoordinatorTopic, GROUP_TOPIC, partitionOf, TRANSACTION_TOPIC } from './coordinator-topic.js';
+import { CoordinatorTopic, GROUP_TOPIC, TRANSACTION_TOPIC } from './coordinator-topic.js';
 
 type Found = Item<ResponseOf<typeof FindCoordinator>['coordinators']>;
 
@@ -17,6 +17,7 @@ const KEY_TYPES = [
 export const coordinators: Family = {
   start(broker) {
     const types = KEY_TYPES.map((type) => ({ ...type, topic: new CoordinatorTopic(broker.node, type.spec) }));
+    for (const { topic } of types) topic.growWithNodes();
     const handler: Handler<typeof FindCoordinator> = async (request, context) => {
       const find = async (key: string): Promise<Found> => {
         try {
@@ -24,7 +25,7 @@ export const coordinators: Family = {
           if (type === undefined) throw new KafkaError('INVALID_REQUEST', `unsupported key type ${request.keyType}`);
           if (!context.allowed('describe', type.resource, key)) throw new KafkaError(type.refusal);
           await type.topic.ensure();
-          const index = partitionOf(key);
+          const index = await type.topic.indexOf(key);
           await whenElected(broker.node, [broker.node.cluster.view.topic(type.spec.name)], index);
           const nodeId = type.topic.handle(index).leader;
           const address = broker.addressOf(nodeId, context.listener);

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { fitsString } from '../protocol/reader.js';
 import type { RequestContext } from '../server/contract.js';
-import { partitionOf } from './coordinator-topic.js';
+import { partitionOf } from './homes.js';
 
 /** Ids up to this length are always listed as they are. */
 export const ORDINARY_LENGTH = 255;

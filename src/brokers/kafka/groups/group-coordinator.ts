@@ -2,7 +2,7 @@
 import type { RunningMachine } from '../../../main.js';
 import { groupConfigOf } from '../configs/broker-configs.js';
 import { checkCapacity } from '../coordinator/capacity.js';
-import { CoordinatorTopic, coordinatorError, GROUP_TOPIC, partitionOf } from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, coordinatorError, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
@@ -41,8 +41,8 @@ export class GroupCoordinator {
   }
 
   /** @throws KafkaError a coordinator error */
-  leaderOf(groupId: string): Promise<GroupLeader> {
-    return this.#leaderAt(partitionOf(groupId));
+  async leaderOf(groupId: string): Promise<GroupLeader> {
+    return this.#leaderAt(await this.#topic.indexOf(groupId), groupId);
   }
 
   /** The leaders of all partitions that this node leads. @throws KafkaError a coordinator error */
@@ -87,9 +87,9 @@ export class GroupCoordinator {
     return deleted;
   }
 
-  async #leaderAt(index: number): Promise<GroupLeader> {
+  async #leaderAt(index: number, groupId?: string): Promise<GroupLeader> {
     await this.#topic.loaded(index);
-    return this.#adopt(index, this.#topic.leading(index));
+    return this.#adopt(index, this.#topic.leading(index, groupId));
   }
 
   #adopt(index: number, running: RunningMachine<GroupMachine>): GroupLeader {
@@ -99,6 +99,7 @@ export class GroupCoordinator {
     this.#adopted.set(index, machine);
     const { node, options } = this.#broker;
     return new GroupLeader(
+      index,
       running,
       node.environment,
       (groupId, type) =>

@@ -23,6 +23,7 @@ interface Issued {
 }
 
 export class GroupLeader implements GroupObserver {
+  readonly partition: number;
   readonly machine: GroupMachine;
   /** The share groups whose progress is being deleted. No member may join them meanwhile. */
   expiring: ReadonlySet<string> | undefined;
@@ -39,10 +40,12 @@ export class GroupLeader implements GroupObserver {
   #hasResigned = false;
 
   constructor(
+    partition: number,
     running: RunningMachine<GroupMachine>,
     environment: Environment,
     consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number,
   ) {
+    this.partition = partition;
     this.machine = running.machine;
     this.#running = running;
     this.#environment = environment;

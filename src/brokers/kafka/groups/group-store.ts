@@ -1,10 +1,9 @@
 /** Kafka's groups for `varve group` and the lag metric. Any node serves these calls, by forwarding them to the coordinators. */
 import { type GroupOffset, type GroupStore, type MachineHandle, type Node, VarveError } from '../../../main.js';
 import {
-  COORDINATOR_PARTITIONS,
   CoordinatorTopic,
+  coordinatorsAdded,
   GROUP_TOPIC,
-  partitionOf,
 } from '../coordinator/coordinator-topic.js';
 import { storedTopic } from '../../shared/stored-topic.js';
 import { mayBeShortName, shortName } from '../coordinator/short-names.js';
@@ -24,17 +23,15 @@ export class KafkaGroupStore implements GroupStore {
   }
 
   async names(): Promise<string[]> {
-    const lists = Array.from(
-      { length: COORDINATOR_PARTITIONS },
-      async (_, index) => (await this.#handle(index))?.ask({ isListing: true }) ?? [],
-    );
+    if (!this.#topic.exists) await this.#node.cluster.sync();
+    const lists = this.#topic.indexes.map((index) => this.#topic.handle(index).ask({ isListing: true }));
     return (await Promise.all(lists))
       .flat()
       .map((id) => (fitsString(id as string) ? (id as string) : shortName(id as string)));
   }
 
   async offsets(group: string): Promise<GroupOffset[]> {
-    const rows = await (await this.#handle(partitionOf(group)))?.ask({ group: await this.#storedId(group) });
+    const rows = await (await this.#handle(group))?.ask({ group: await this.#storedId(group) });
     await this.#node.cluster.sync();
     return this.#named((rows ?? []) as OffsetRow[]);
   }
@@ -81,19 +78,21 @@ export class KafkaGroupStore implements GroupStore {
     }
   }
 
-  async #handle(index: number): Promise<MachineHandle<GroupMachine> | undefined> {
-    if (!this.#topic.exists) await this.#node.cluster.sync();
-    return this.#topic.exists ? this.#topic.handle(index) : undefined;
+  async #handle(group: string): Promise<MachineHandle<GroupMachine> | undefined> {
+    // The group may be in a partition that this node does not know yet.
+    await this.#node.cluster.sync();
+    return this.#topic.exists ? this.#topic.handle(await this.#topic.locate(group)) : undefined;
   }
 
   async #storedId(name: string): Promise<string> {
     if (!mayBeShortName(name)) return name;
-    const ids = ((await (await this.#handle(partitionOf(name)))?.ask({ standsFor: name })) ?? []) as string[];
+    const ids = ((await (await this.#handle(name))?.ask({ standsFor: name })) ?? []) as string[];
     return ids.includes(name) ? name : (ids.find((id) => shortName(id) === name) ?? name);
   }
 
   async #submit(group: string, command: GroupCommand): Promise<void> {
-    const answer = await (await this.#handle(partitionOf(group)))?.submit(command);
+    const answer = await (await this.#handle(group))?.submit(command);
+    if (answer === Errors.NOT_COORDINATOR) throw coordinatorsAdded();
     if (answer === Errors.GROUP_ID_NOT_FOUND && command.type === 'commit')
       throw new VarveError('INVALID_ARGUMENT', `"${group}" is a share group: use the protocol "kafka-share"`);
     if (answer !== Errors.NON_EMPTY_GROUP && answer !== Errors.UNKNOWN_MEMBER_ID) return;

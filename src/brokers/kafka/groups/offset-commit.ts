@@ -5,7 +5,7 @@
  * the member (KIP-447), 4 knows TRANSACTION_ABORTABLE, 5 adds the group to the transaction (KIP-890), and 6 is like OffsetCommit 10.
  */
 import type { TopicView } from '../../../main.js';
-import { GROUP_TOPIC, partitionOf } from '../coordinator/coordinator-topic.js';
+import { GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { topicNamed, topicWithId } from '../data/topics.js';
 import type { OffsetCommit } from '../protocol/apis/groups.js';
 import type { TxnOffsetCommit } from '../protocol/apis/transactions.js';
@@ -44,9 +44,9 @@ export const txnOffsetCommit: Handler<typeof TxnOffsetCommit> = (request, contex
   }
   return commit(request, context, {
     hasIds: version >= 6,
-    async prepare() {
+    async prepare({ partition }) {
       const { name: topic, topicId } = node.cluster.view.topic(GROUP_TOPIC.name)!;
-      const participant = { topic, topicId, partition: partitionOf(request.groupId) };
+      const participant = { topic, topicId, partition };
       const check = { transactionalId, producerId, producerEpoch, participant };
       return { transaction: { producerId, coordinatorEpoch: await verifyWrite(node, check, version >= 5) } };
     },

@@ -3,10 +3,9 @@ import { BROKER_SAFETY_LEVEL, type ClusterView, type GroupStore, type Node, Varv
 import { Shares, type Start } from '../../../share/main.js';
 import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
 import {
-  COORDINATOR_PARTITIONS,
   CoordinatorTopic,
+  coordinatorsAdded,
   GROUP_TOPIC,
-  partitionOf,
 } from '../coordinator/coordinator-topic.js';
 import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
 import { catchUp } from '../data/topics.js';
@@ -92,7 +91,8 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     await coordinators.ensure().catch(({ message }: Error) => {
       throw new VarveError('TIMEOUT', message);
     });
-    const answer = await coordinators.handle(partitionOf(group)).submit(command);
+    const answer = await coordinators.handle(await coordinators.locate(group)).submit(command);
+    if (answer === Errors.NOT_COORDINATOR) throw coordinatorsAdded();
     if (answer === Errors.NON_EMPTY_GROUP)
       throw new VarveError('GROUP_IN_USE', `share group "${group}" has members: stop its consumers first`);
     if (answer !== Errors.NONE && command.type === 'share-create')
@@ -106,9 +106,8 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     async names() {
       const started = await store.names();
       // Do not ask coordinators below this feature level: they would list all their groups, not only share groups.
-      const count =
-        coordinators.exists && node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL ? COORDINATOR_PARTITIONS : 0;
-      const lists = await Promise.all(Array.from({ length: count }, (_, index) => registered(index)));
+      const indexes = node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL ? coordinators.indexes : [];
+      const lists = await Promise.all(indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },
     async commit(group, offsets) {
@@ -116,7 +115,9 @@ function storeOf(node: Node, shares: Shares): GroupStore {
       await store.commit(group, offsets);
     },
     async delete(group) {
-      if (coordinators.exists && (await registered(partitionOf(group))).includes(group))
+      // The group may be in a partition that this node does not know yet.
+      await node.cluster.sync();
+      if (coordinators.exists && (await registered(await coordinators.locate(group))).includes(group))
         await submit({ type: 'delete-group', group });
       await store.delete(group);
     },

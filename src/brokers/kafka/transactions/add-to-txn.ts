@@ -3,7 +3,7 @@
  * PRODUCER_FENCED. AddPartitionsToTxn from version 4 is spoken between Kafka's brokers only, and is not served.
  */
 import { VarveError } from '../../../main.js';
-import { CoordinatorTopic, GROUP_TOPIC, partitionOf } from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { isInternal } from '../data/topics.js';
 import { AddOffsetsToTxn, AddPartitionsToTxn } from '../protocol/apis/transactions.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
@@ -26,7 +26,7 @@ export function serveAddToTxn(broker: Broker): void {
     if (!context.allowed('read', 'group', groupId)) throw new KafkaError('GROUP_AUTHORIZATION_FAILED');
     await groupTopic.ensure();
     const { name: topic, topicId } = context.node.cluster.view.topic(GROUP_TOPIC.name)!;
-    const participants = [{ topic, topicId, partition: partitionOf(groupId) }];
+    const participants = [{ topic, topicId, partition: await groupTopic.indexOf(groupId) }];
     await submit(context, { type: 'add', ...producer, participants }, 2);
     return {};
   });

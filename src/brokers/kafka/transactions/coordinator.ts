@@ -45,7 +45,7 @@ export async function submit(
   fencedSince: number,
 ): Promise<Accepted> {
   const { transactionalId } = command;
-  const running = await context.broker.service(transactionTopic).loaded(transactionalId);
+  const running = await context.broker.service(transactionTopic).coordinatorOf(transactionalId);
   const { machine } = running;
   if (command.type === 'init') await makeRoom(context.broker, running);
   if (command.type !== 'end')

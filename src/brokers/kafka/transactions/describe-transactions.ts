@@ -112,7 +112,8 @@ async function query<T>(
   key: string | number,
   read: (machine: TransactionMachine) => T,
 ): Promise<T> {
-  const running = await broker.service(transactionTopic).loaded(key);
+  const topic = broker.service(transactionTopic);
+  const running = await (typeof key === 'string' ? topic.coordinatorOf(key) : topic.loaded(key));
   return running.query(read).catch((error: unknown) => {
     throw coordinatorError(error);
   });

@@ -8,7 +8,7 @@
  * left alone: they belong to another user of the partition.
  */
 import { type Node, type Timer, VarveError } from '../../../main.js';
-import { COORDINATOR_PARTITIONS, CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
 import { KafkaError } from '../protocol/errors.js';
 import type { Broker } from '../server/contract.js';
 import { keyOf, type TransactionMachine } from './transaction-machine.js';
@@ -63,7 +63,7 @@ export class HangingTransactions {
 
   async #abortDisowned(led: LedParticipant, old: ReadonlyMap<number, number>): Promise<void> {
     const { participant } = led;
-    for (let index = 0; index < COORDINATOR_PARTITIONS; index++) {
+    for (const index of this.#coordinators.indexes) {
       const coordinator = this.#coordinators.handle(index);
       const disowned = await coordinator.ask({ participant, producerIds: [...old.keys()] });
       if (!Array.isArray(disowned) || disowned.length === 0) continue;

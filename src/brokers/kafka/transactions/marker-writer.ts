@@ -1,6 +1,6 @@
 /** Carries out the effects of one node's transaction machines: writes markers wherever their partitions are led. */
 import { type EndTransactionOptions, type Node, VarveError } from '../../../main.js';
-import { partitionOf, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
 import { storedTopic } from '../../shared/stored-topic.js';
 import {
   type MarkerRound,
@@ -69,7 +69,8 @@ export class MarkerWriter implements TransactionEffects {
 
   async #run({ transactionalId, marker, participants }: MarkerRound): Promise<void> {
     const isDone = await Promise.all(participants.map((each) => this.#write(each, marker).catch(ignoreVarveError)));
-    await this.#node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, partitionOf(transactionalId)).submit({
+    const index = await new CoordinatorTopic(this.#node, TRANSACTION_TOPIC).locate(transactionalId);
+    await this.#node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, index).submit({
       type: 'marked',
       transactionalId,
       producerId: marker.producerId,

@@ -7,7 +7,7 @@
  * Invariant: every id of a run that maps to this coordinator was initialized once, and all that it wrote was committed.
  */
 import { idBytes } from '../coordinator/capacity.js';
-import { partitionOf } from '../coordinator/coordinator-topic.js';
+import { partitionOf } from '../coordinator/homes.js';
 import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
 import type { ProducerIdentity, RetiredRun, RetiredSeries, Transaction } from './types.js';
 

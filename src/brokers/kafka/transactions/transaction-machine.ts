@@ -21,6 +21,7 @@ import {
   type StateMachine,
   type TransactionResult,
 } from '../../../main.js';
+import { type Locate, laterSeal, type Residence, residenceOfMissing, type Seal } from '../coordinator/homes.js';
 import { type Addition, idBytes } from '../coordinator/capacity.js';
 import { RetiredIds } from './retired-ids.js';
 import type {
@@ -40,7 +41,7 @@ import type {
 } from './types.js';
 
 export interface ErrorResult {
-  readonly error: 'CONCURRENT_TRANSACTIONS' | 'INVALID_PRODUCER_ID_MAPPING' | 'INVALID_TXN_STATE' | 'PRODUCER_FENCED';
+  readonly error: 'CONCURRENT_TRANSACTIONS' | 'INVALID_PRODUCER_ID_MAPPING' | 'INVALID_TXN_STATE' | 'NOT_COORDINATOR' | 'PRODUCER_FENCED';
 }
 
 /** A successful command's result: the producer id and epoch to continue with, and the coordinator epoch of the last round of markers. */
@@ -103,6 +104,7 @@ const EPOCH_AFTER_RETIREMENT = 2;
 type LiveTransaction = Transaction<Map<string, Participant>>;
 
 const CONCURRENT: ErrorResult = { error: 'CONCURRENT_TRANSACTIONS' };
+const ELSEWHERE: ErrorResult = { error: 'NOT_COORDINATOR' };
 const FENCED: ErrorResult = { error: 'PRODUCER_FENCED' };
 const INVALID_STATE: ErrorResult = { error: 'INVALID_TXN_STATE' };
 const UNKNOWN_PRODUCER: ErrorResult = { error: 'INVALID_PRODUCER_ID_MAPPING' };
@@ -120,6 +122,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
   /** The cached result of `#earliest`. */
   #next: LiveTransaction | undefined;
   #bytes = 0;
+  #seal: Seal | undefined;
 
   constructor(effects: TransactionEffects) {
     this.#effects = effects;
@@ -147,7 +150,16 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     return { id, isNew, bytes: isNew ? TRANSACTION_BYTES + idBytes(id) : 0 };
   }
 
+  residenceOf(id: string): Residence {
+    return this.#find(id) !== undefined || this.#retired.has(id) ? 'here' : residenceOfMissing(id, this.#seal);
+  }
+
   apply(command: TransactionCommand, entry: Entry): Outcome | null {
+    if (command.type === 'seal') {
+      this.#seal = laterSeal(this.#seal, command);
+      this.snapshotParts = this.#parts;
+      return null;
+    }
     if (command.type === 'retire' || command.type === 'configure') {
       if (command.type === 'retire') this.#retire(command.ids);
       else this.#configure(command.idExpiryMs);
@@ -155,6 +167,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
       this.#next = undefined;
       return null;
     }
+    if (this.residenceOf(command.transactionalId) === 'elsewhere') return ELSEWHERE;
     const transaction = this.#find(command.transactionalId);
     this.#bytes -= bytesOf(transaction);
     const outcome = this.#apply(transaction ?? this.#resume(command, entry), command, entry);
@@ -178,8 +191,10 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     }
   }
 
-  answer(check: WriteCheck | OwnerCheck): Outcome | Disowned[] {
+  answer(check: WriteCheck | OwnerCheck | Locate): Outcome | Disowned[] | Residence {
+    if ('locate' in check) return this.residenceOf(check.locate);
     if ('producerIds' in check) return this.#disowned(check);
+    if (this.residenceOf(check.transactionalId) === 'elsewhere') return ELSEWHERE;
     const transaction = this.#find(check.transactionalId);
     if (transaction === undefined) return UNKNOWN_PRODUCER;
     const isAdded = transaction.state === 'Ongoing' && transaction.participants.has(keyOf(check.participant));
@@ -246,6 +261,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     this.#next = undefined;
     this.#retired = new RetiredIds();
     this.#idExpiryMs = ID_EXPIRY_MS;
+    this.#seal = undefined;
     this.snapshotParts = undefined;
     this.#load(transactions);
   }
@@ -255,6 +271,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     this.snapshotParts = this.#parts;
     for await (const part of parts) {
       if ('transactions' in part) this.#load(part.transactions);
+      else if ('seal' in part) this.#seal = part.seal;
       else if ('retired' in part) this.#retired.restore(part.retired);
       else {
         this.#idExpiryMs = part.idExpiryMs;
@@ -269,6 +286,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     for (let at = 0; at < all.length; at += IDS_PER_PART)
       yield { transactions: all.slice(at, at + IDS_PER_PART).map(toPlain) };
     for (const retired of this.#retired.stored) yield { retired };
+    if (this.#seal !== undefined) yield { seal: this.#seal };
     const { oldest } = this.#retired;
     yield { idExpiryMs: this.#idExpiryMs, oldestRetired: Number.isFinite(oldest) ? oldest : null };
   }

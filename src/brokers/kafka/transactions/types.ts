@@ -3,6 +3,7 @@
  * only ever added, and a change of meaning needs a new `StateMachine.version`.
  */
 import type { TransactionResult } from '../../../main.js';
+import type { Seal } from '../coordinator/homes.js';
 
 /** A transaction's state, under the names that Kafka's DescribeTransactions reports. */
 export type TransactionState =
@@ -107,7 +108,7 @@ export interface ConfigureCommand {
 }
 
 export type ProducerCommand = InitCommand | AddCommand | EndCommand | MarkedCommand | AbortHangingCommand;
-export type TransactionCommand = ProducerCommand | RetireCommand | ConfigureCommand;
+export type TransactionCommand = ProducerCommand | RetireCommand | ConfigureCommand | Seal;
 
 /** Retired ids with consecutive numbers, which were last used on one day. See retired-ids.ts. */
 export interface RetiredRun {
@@ -130,5 +131,6 @@ export interface TransactionSnapshot {
 /** A part of the transaction coordinator's snapshot, which is split from feature level 6 on. */
 export type TransactionsPart =
   | TransactionSnapshot
+  | { readonly seal: Seal }
   | { readonly retired: RetiredSeries }
   | { readonly idExpiryMs: number; readonly oldestRetired: number | null };

@@ -3,7 +3,7 @@
  * marker would open a transaction that no coordinator ends, and read-committed consumers would stop there for ever.
  */
 import { type BatchHeader, type Node, type Partition, sleep, type Timer, VarveError } from '../../../main.js';
-import { partitionOf, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { Hooks, RequestContext } from '../server/contract.js';
 import type { Outcome, TransactionMachine, WriteCheck } from './transaction-machine.js';
@@ -32,6 +32,8 @@ export async function verifyWrite(node: Node, check: WriteCheck, adds: boolean):
     outcome = await askCoordinator(node, check, adds);
   }
   if (!('error' in outcome)) return outcome.coordinatorEpoch;
+  // This node has yet to learn of added coordinators.
+  if (outcome.error === 'NOT_COORDINATOR') throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
   if (outcome.error === 'INVALID_TXN_STATE') throw notAdded();
   throw new KafkaError(outcome.error === 'PRODUCER_FENCED' ? 'INVALID_PRODUCER_EPOCH' : outcome.error);
 }
@@ -41,7 +43,8 @@ async function askCoordinator(node: Node, { participant, ...producer }: WriteChe
     const { cluster } = node;
     if (cluster.view.topic(TRANSACTION_TOPIC.name) === undefined) await cluster.sync();
     if (cluster.view.topic(TRANSACTION_TOPIC.name) === undefined) return { error: 'INVALID_PRODUCER_ID_MAPPING' };
-    const machine = node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, partitionOf(producer.transactionalId));
+    const index = await new CoordinatorTopic(node, TRANSACTION_TOPIC).locate(producer.transactionalId);
+    const machine = node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, index);
     if (adds) return (await machine.submit({ type: 'add', ...producer, participants: [participant] }))!;
     return (await machine.ask({ ...producer, participant })) as Outcome;
   };

@@ -1,10 +1,7 @@
 /** State that one client stores in a coordinator does not harm other clients. */
 import { beforeAll, describe, expect, test } from 'vitest';
-import {
-  GROUP_TOPIC,
-  partitionOf,
-  TRANSACTION_TOPIC,
-} from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { GROUP_TOPIC, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { shortName } from '../../../../src/brokers/kafka/coordinator/short-names.js';
 import { KafkaGroupStore } from '../../../../src/brokers/kafka/groups/group-store.js';
 import { GroupMachine } from '../../../../src/brokers/kafka/groups/machine/group-machine.js';

@@ -1,6 +1,7 @@
 /** Groups on three nodes. Every step tolerates an election. */
 import { expect, onTestFinished, test } from 'vitest';
-import { GROUP_TOPIC, partitionOf } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { GROUP_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { Heartbeat } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { Admin } from '../../../../src/main.js';

@@ -1,6 +1,7 @@
 /** The group APIs over the wire, on one node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { GROUP_TOPIC, partitionOf } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { GROUP_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import * as apis from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { Admin } from '../../../../src/main.js';

@@ -1,11 +1,8 @@
 /** Transactions that are open at a participant without their coordinator knowing, as after restoring a backup of feature level 4. */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import {
-  GROUP_TOPIC,
-  partitionOf,
-  TRANSACTION_TOPIC,
-} from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { GROUP_TOPIC, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { EndTxn, InitProducerId } from '../../../../src/brokers/kafka/protocol/apis/transactions.js';
 import { hangingTransactions } from '../../../../src/brokers/kafka/transactions/hanging-transactions.js';

@@ -1,7 +1,8 @@
 // What a Kafka client sees of planned leader changes, on simulated time.
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../harness/prng.js';
-import { partitionOf, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { kafkaMachines, listenKafka } from '../../../../src/brokers/kafka/listener.js';
 import { Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';

@@ -1,7 +1,8 @@
 /** Transactions through the listeners of three nodes. */
 import { Kafka, logLevel } from 'kafkajs';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { partitionOf, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import {
   AddOffsetsToTxn,

@@ -1,6 +1,6 @@
 /** Transactional ids that are used once, as by Flink's exactly-once sink. */
 import { describe, expect, test } from 'vitest';
-import { partitionOf } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { EndTxn, InitProducerId } from '../../../../src/brokers/kafka/protocol/apis/transactions.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';

@@ -4,6 +4,7 @@
  * because they differ between nodes. Every command is answered with a Kafka error code; `leave` with one per member.
  */
 import type { TransactionResult } from '../../../../main.js';
+import type { Seal } from '../../coordinator/homes.js';
 
 /** Identifies the sender of a request. */
 export interface MemberRef {
@@ -189,6 +190,7 @@ export interface ReplaceTopicIds {
 }
 
 export type GroupCommand =
+  | Seal
   | Join
   | Sync
   | Leave

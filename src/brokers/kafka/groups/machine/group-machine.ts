@@ -6,6 +6,7 @@
  * one expires.
  */
 import { type Entry, invariant, type PartedStateMachine } from '../../../../main.js';
+import { type Locate, laterSeal, type Residence, residenceOfMissing, type Seal } from '../../coordinator/homes.js';
 import { idBytes } from '../../coordinator/capacity.js';
 import { listedNames, shortName } from '../../coordinator/short-names.js';
 import { Errors } from '../../protocol/errors.js';
@@ -45,7 +46,7 @@ export type OffsetRow = readonly [
 ];
 
 /** A query for a group's offsets, or else for the ids of all groups. Earlier releases know only the field `group`. */
-export interface GroupQuestion {
+export interface GroupQuestion extends Partial<Locate> {
   readonly group?: string;
   /** Lists very long group ids by their short names. */
   readonly isListing?: boolean;
@@ -60,6 +61,7 @@ type Marker = readonly [producerId: number, coordinatorEpoch: number, time: numb
 
 /** A part of a snapshot. Its format is stored on disk, like that of the commands. */
 export type GroupsPart =
+  | Seal
   | {
       readonly type: 'group';
       readonly id: string;
@@ -80,11 +82,14 @@ export interface GroupObserver {
 const MARKER_RETENTION_MS = 24 * 3600_000;
 const MARKERS_PER_PART = 2000;
 const MARKER_BYTES = 120;
+/** The commands that can create a group. */
+const CREATING: readonly GroupCommand['type'][] = ['commit', 'join', 'subscribe', 'share-join', 'share-create'];
 
 export class GroupMachine implements PartedStateMachine<GroupCommand, number | number[], GroupsPart> {
   readonly groups = new Map<string, Group>();
   observer: GroupObserver | undefined;
   #bytes = 0;
+  #seal: Seal | undefined;
   readonly #sizes = new WeakMap<Group, number>();
   readonly #markers = new Map<number, Marker>();
   /** The groups in which a producer may have pending offsets. */
@@ -128,8 +133,17 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     return (this.classic(groupId) ?? new ClassicGroup()).checkProtocols(protocolType, protocols);
   }
 
+  residenceOf(groupId: string): Residence {
+    return this.groups.has(groupId) ? 'here' : residenceOfMissing(groupId, this.#seal);
+  }
+
   apply(command: GroupCommand, entry: Entry): number | number[] {
+    if ('group' in command && CREATING.includes(command.type) && this.residenceOf(command.group) === 'elsewhere')
+      return Errors.NOT_COORDINATOR;
     switch (command.type) {
+      case 'seal':
+        this.#seal = laterSeal(this.#seal, command);
+        return Errors.NONE;
       case 'commit':
         return this.#commit(command, entry);
       case 'end-transaction':
@@ -153,7 +167,8 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     }
   }
 
-  answer({ group, isListing, isShare = false, standsFor }: GroupQuestion): OffsetRow[] | string[] {
+  answer({ group, isListing, isShare = false, standsFor, locate }: GroupQuestion): OffsetRow[] | string[] | Residence {
+    if (locate !== undefined) return this.residenceOf(locate);
     if (group !== undefined) return this.offsetRows(group);
     const ids = [...this.groups.keys()].filter((id) => (this.share(id) !== undefined) === isShare);
     if (standsFor !== undefined)
@@ -212,6 +227,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   }
 
   *snapshotParts(): Iterable<GroupsPart> {
+    if (this.#seal !== undefined) yield this.#seal;
     for (const [id, { membership, offsets, emptiedAt }] of this.groups) {
       yield { type: 'group', id, membership: membership.snapshot(), offsets: offsets.snapshot(), emptiedAt };
     }
@@ -222,11 +238,16 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   async restoreParts(parts: AsyncIterable<GroupsPart>): Promise<void> {
     for (const map of [this.groups, this.#markers, this.#pendingIn, this.#deadlines]) map.clear();
     this.#bytes = 0;
+    this.#seal = undefined;
     this.#wakeAt = null;
     for await (const part of parts) this.#restorePart(part);
   }
 
   #restorePart(part: GroupsPart): void {
+    if (part.type === 'seal') {
+      this.#seal = part;
+      return;
+    }
     if (part.type === 'markers') {
       for (const marker of part.markers) this.#markers.set(marker[0], marker);
       return;
@@ -285,6 +306,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   }
 
   #adopt(id: string, membership: Membership): number {
+    invariant(this.residenceOf(id) !== 'elsewhere', 'a sealed partition creates no group that has a later home');
     const group = this.groups.get(id);
     if (group === undefined) this.groups.set(id, { membership, offsets: new GroupOffsets(), emptiedAt: 0 });
     else group.membership = membership;
