@@ -20,6 +20,7 @@ const PROGRAMS = {
   reconnect: '12,000 MQTT devices that log in at once over TLS, against a bare TLS server',
   table: 'puts of a table against etcd and classic-level; memory and disk of a million keys',
   adapters: 'Socket.IO and Aedes on Varve and on Redis; recovery of 10,000 sockets',
+  'amqp-cores': 'the busiest event loop of three hosts with one node each and with four, for AMQP on 100 queues',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
 };
 
