@@ -67,3 +67,28 @@ test('a shard restored from a snapshot still refuses declarations made with an o
   expect(restored.apply(['declare', 'old', {}, undefined], entry)).toMatchObject({ isNew: false });
   expect(restored.apply(['declare', 'new', {}, undefined, undefined, 8], entry)).toMatchObject({ isNew: true });
 });
+
+test.each([
+  [undefined, 6],
+  [2, 2],
+])('with queueShards %s, a cluster that grows to six nodes has %i shards once all are up', (queueShards, expected) => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    const declare = (id: number) => Promise.all(namesOf('old').map((name) => cluster.engine(id).declare(name)));
+    for (const { queue } of await declare(1)) await cluster.engine(1).publish([queue], { body: Buffer.from('kept') });
+    while (cluster.nodes.length < 6) await cluster.grow(admin);
+    await cluster.sim(5).stop();
+    await cluster.sleep(61_000);
+    expect(await admin.queueShards()).toBe(queueShards ?? 4);
+    cluster.sim(5).start();
+    await cluster.sleep(35_000);
+    expect(await admin.queueShards()).toBe(expected);
+    expect((await declare(6)).map(({ stats }) => stats.ready)).toEqual(Array(12).fill(1));
+    const added = await Promise.all(namesOf('new').map((name) => cluster.engine(4).declare(name)));
+    expect(added.map(({ queue }) => shardOf(queue.id))).toEqual(namesOf('new').map((name) => hashOf(name) % expected));
+  };
+  return simulate(3, scenario, { queueShards });
+});
+
+test('a new cluster of six nodes has six shards', () =>
+  simulate(6, async (cluster) => expect(await cluster.admin().queueShards()).toBe(6), { queueShards: undefined }));
