@@ -1,4 +1,4 @@
-/** `varve cluster balance`: evens out replicas, bytes and leaders. */
+/** `varve cluster balance`: evens out replicas, bytes, leaders and traffic. */
 import { Command } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
 import { MAX_PARALLEL } from '../client/admin/balance.js';
@@ -21,7 +21,7 @@ const SIGNALS = { SIGINT: 130, SIGTERM: 143 } as const;
 
 export function balanceCommand(): Command {
   const command = new Command('balance')
-    .description('even out replicas, bytes and leaders over the nodes and racks')
+    .description('even out replicas, bytes, leaders and traffic over the nodes and racks')
     .option('--dry-run', 'show the plan and change nothing')
     .option(
       '--parallel <n>',
@@ -32,6 +32,7 @@ export function balanceCommand(): Command {
     .addHelpText(
       'after',
       `
+A busy cluster's traffic is measured for 11 s first.
 Partitions stay available throughout. The command can be interrupted at any time: copies that have begun end by themselves,
 and the next run plans the rest.
 

@@ -211,3 +211,28 @@ test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive th
     limitMs: 3_600_000,
   });
 }, 3_600_000);
+
+test('balancing measures the traffic, moves a busy partition to three other nodes without loss, and then moves nothing', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    const assignments = [[1, 2, 3], [2, 3, 1], [4, 5, 6], [5, 6, 4]];
+    await cluster.sim(1).node.cluster.createTopic('orders', { assignments });
+    await balanceAll(admin);
+    const load = new Load(cluster);
+    const producer = new Producer(...cluster.client());
+    const key = Buffer.alloc(50_000);
+    for (const partition of [0, 1]) load.add(`${partition}`, 500, (value) => producer.send({ topic: 'orders', partition, key, value }));
+    const onPlan = vi.fn();
+    expect(await balanceAll(admin, { onPlan })).toBe(2);
+    const busiest = ({ nodes }: BalancePlan) => Math.max(...nodes.map(({ before }) => before.traffic));
+    expect(busiest(onPlan.mock.calls[0][0]) / 300_000).toBeCloseTo(1, 1);
+    const plan = await admin.planBalance();
+    expectEven(plan);
+    expect(busiest(plan) / 200_000).toBeCloseTo(1, 1);
+    expect(plan.nodes.map(({ before }) => before.partners)).toEqual(Array(6).fill(2));
+    await load.stop();
+    expect((await valuesOf(cluster, 'orders')).sort()).toEqual([...load.acknowledged].sort());
+  };
+  const options = { ...NO_QUEUES, topics: [], heartbeatMs: 200 };
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...options, rack: 'abc'[id % 3] }), { size: 6 });
+});

@@ -10,10 +10,10 @@ import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.j
 import type { ClusterClient } from '../cluster-client.js';
 import { wholeStatus } from '../../cluster/whole-status.js';
 import { requireRoom } from './disk-room.js';
+import { measureTraffic } from './partition-traffic.js';
 import { describeCluster, hasMember, type NodeDescription } from './topics.js';
 import { Layout, type PlacedPartition, Tally } from '../../controller/balance/layout.js';
-import { planLeaders } from '../../controller/balance/leader-plan.js';
-import { planReplicas } from '../../controller/balance/replica-plan.js';
+import { planCluster } from '../../controller/balance/cluster-plan.js';
 import { invalid } from '../../arguments.js';
 
 /** A node's load, excluding the cluster's two internal logs. */
@@ -22,6 +22,10 @@ export interface NodeShare {
   readonly leaders: number;
   /** The size of the node's replicas. A node of an earlier release reports no size for the partitions that it leads. */
   readonly bytes: number;
+  /** Bytes a second that are written to the node's replicas, counted twice where it is the preferred leader. 0 in a nearly idle cluster. */
+  readonly traffic?: number;
+  /** How many other nodes it shares partitions with. */
+  readonly partners?: number;
 }
 
 /** The planned change of one partition's replicas or leader. */
@@ -87,6 +91,7 @@ export async function planBalance(
   }
   const skipped: BalancePlan['skipped'][number][] = [];
   const partitions: SurveyedPartition[] = [];
+  const traffic = await measureTraffic(cluster.environment, () => askLeaders(cluster, all));
   const surveyed = await survey(cluster, all);
   const growing = await findGrowing(
     cluster,
@@ -100,6 +105,7 @@ export async function planBalance(
     const isInternal = isInternalTopic(topic);
     partitions.push({
       ...{ topic, partition, leader: status.leader, bytes: status.sizeBytes ?? 0, isInternal, isFixed: reason !== '' },
+      bytesPerSecond: traffic.get(`${status.topicId}-${partition}`) ?? 0,
       replicas: voters.map(({ id }) => id),
       // Learners of internal logs are ignored, since every node follows the controller's log.
       learners: isInternal ? [] : learners.filter((member) => hasMember(nodes, member)).map(({ id }) => id),
@@ -117,18 +123,9 @@ async function survey(
   nodes: readonly NodeDescription[],
 ): Promise<{ readonly topic: string; readonly partition: number; readonly status: PartitionStatus | undefined }[]> {
   const led = new Map<string, PartitionStatus>();
-  const ask = async ({ id }: NodeDescription): Promise<void> => {
-    const { partitions, controller, positions } = await wholeStatus((header) =>
-      cluster.requestNode(id, FrameType.Status, header),
-    );
-    for (const status of [...partitions, controller, positions]) {
-      const key = `${status.topicId}-${status.partition}`;
-      if (status.role === 'leader' && status.term >= (led.get(key)?.term ?? 0)) led.set(key, status);
-    }
-  };
   for (let attempt = 1; ; attempt++) {
     const { topics } = await cluster.fetchMetadata();
-    await Promise.all(nodes.filter(({ isUp }) => isUp).map(ask));
+    await askLeaders(cluster, nodes, led);
     const found = topics
       .toSorted((a, b) => (a.name < b.name ? -1 : 1))
       .flatMap(({ name: topic, topicId, partitions }) =>
@@ -140,6 +137,21 @@ async function survey(
     if (isSettled || attempt === SURVEYS) return found;
     await sleep(cluster.environment, SURVEY_PAUSE_MS);
   }
+}
+
+/** Adds the status of each partition that one of the nodes leads to `led`, by topic id and index. */
+async function askLeaders(cluster: ClusterClient, nodes: readonly NodeDescription[], led = new Map<string, PartitionStatus>()): Promise<Map<string, PartitionStatus>> {
+  const ask = async ({ id }: NodeDescription): Promise<void> => {
+    const { partitions, controller, positions } = await wholeStatus((header) =>
+      cluster.requestNode(id, FrameType.Status, header),
+    );
+    for (const status of [...partitions, controller, positions]) {
+      const key = `${status.topicId}-${status.partition}`;
+      if (status.role === 'leader' && status.term >= (led.get(key)?.term ?? 0)) led.set(key, status);
+    }
+  };
+  await Promise.all(nodes.filter(({ isUp }) => isUp).map(ask));
+  return led;
 }
 
 /** Finds the partitions that are gaining voters automatically. Moving one would suspend that and discard the partial copies. */
@@ -178,10 +190,8 @@ export function makePlan(
   partitions: readonly SurveyedPartition[],
   racks = new Racks(nodes),
 ): Omit<BalancePlan, 'skipped'> {
-  const layout = new Layout(nodes, partitions);
-  const before = sharesOf(layout, partitions);
-  planReplicas(layout);
-  planLeaders(layout);
+  const before = sharesOf(new Layout(nodes, partitions), partitions);
+  const layout = planCluster(nodes, partitions);
   const planned = partitions.map((present, i): SurveyedPartition => {
     const { replicas } = layout.slots[i]!;
     return present.isFixed ? present : { ...present, replicas, leader: replicas[0]! };
@@ -205,5 +215,5 @@ export function makePlan(
 function sharesOf(layout: Layout, partitions: readonly SurveyedPartition[]): NodeShare[] {
   const leaders = new Tally<number>();
   for (const { leader, isInternal } of partitions) if (!isInternal) leaders.add(leader, 1);
-  return layout.nodes.map(({ id, replicas, bytes }) => ({ replicas, leaders: leaders.of(id), bytes }));
+  return layout.nodes.map(({ id, replicas, bytes, traffic }) => ({ replicas, leaders: leaders.of(id), bytes, traffic, partners: layout.partners.of(id).size }));
 }

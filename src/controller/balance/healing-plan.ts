@@ -17,6 +17,7 @@ import { type RackedNode, Racks } from '../racks.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';
 import { type DiskSpace, roomOn } from './room.js';
+import { teamsOf } from './teams.js';
 import { admit, MOVES_MAX } from './throttle.js';
 
 /** A disk gives replicas away below this share of free space. */
@@ -115,6 +116,8 @@ class Planner {
   /** The partitions with a running or planned move. */
   readonly #moving = new Set<Slot>();
   readonly #incomingBytes = new Tally<number>();
+  /** The targets of the running and planned moves. */
+  readonly #receivers = new Set<number>();
   readonly #moves: HealingMove[] = [];
   readonly #takeovers: Takeover[] = [];
   /** The names of the partitions that cannot move, by cause. */
@@ -219,8 +222,12 @@ class Planner {
     const targets = new Set(newcomers.map(({ id }) => id));
     const mayMove = (slot: Slot, to: number): boolean =>
       this.#isSound(slot) && this.#canTake(slot, this.#nodes.get(to)!, AMPLE_FREE);
+    const teams = teamsOf(this.#layout);
     while (this.#moves.length < MOVES_MAX) {
-      const move = nextForCounts(this.#layout, targets, mayMove);
+      // A team receives one replica at a time. Otherwise each of its nodes would begin another partition, and none would arrive whole.
+      const busy = teams.filter((team) => team.some(({ id }) => this.#receivers.has(id))).flat();
+      const free = new Set([...targets].filter((id) => busy.every((node) => node.id !== id)));
+      const move = nextForCounts(this.#layout, teams, free, mayMove);
       if (move === undefined) break;
       this.#plan(move.slot, move.from.id, this.#nodes.get(move.to.id)!, 'new-node');
     }
@@ -274,6 +281,7 @@ class Planner {
   #count(slot: Slot, { from, to, bytes }: Pick<HealingMove, 'from' | 'to' | 'bytes'>): void {
     this.#moving.add(slot);
     this.#incomingBytes.add(to, bytes);
+    this.#receivers.add(to);
     const isPending = slot.replicas.includes(from) && !slot.replicas.includes(to);
     if (isPending && this.#nodes.has(from) && this.#nodes.has(to))
       this.#layout.move(slot, this.#layout.node(from), this.#layout.node(to));

@@ -2,6 +2,8 @@
  * Chooses each partition's preferred leader. Pure. Leaders are balanced per topic, and then over the whole cluster,
  * which takes precedence. If an overloaded node shares no partition with an underloaded one, leaderships shift along a
  * chain of nodes found by breadth-first search, so the totals end as even as the replicas allow.
+ *
+ * A partition with traffic changes its leader only for the totals, and last, since traffic-plan.ts may have chosen that leader.
  */
 import { isLess } from '../placement.js';
 import { type Layout, type Slot, Tally } from './layout.js';
@@ -9,7 +11,6 @@ import { type Layout, type Slot, Tally } from './layout.js';
 type Hop = readonly [slot: Slot, to: number];
 
 export function planLeaders(layout: Layout): void {
-  const ids = layout.nodes.map(({ id }) => id);
   const slots = layout.slots.filter(({ source }) => !source.isInternal);
   const topics = new Map<string, Slot[]>();
   for (const slot of slots) {
@@ -24,13 +25,18 @@ export function planLeaders(layout: Layout): void {
   // nothing.
   for (;;) {
     const [before, costBefore] = [slots.map(({ replicas }) => replicas), cost()];
-    for (const ofTopic of topics.values()) even(ids, ofTopic);
-    even(ids, slots, (slot, to) => leads(slot, slot.replicas[0]!) > leads(slot, to));
-    even(ids, slots);
+    for (const ofTopic of topics.values()) even(layout, ofTopic, isIdle);
+    even(layout, slots, (slot, to) => isIdle(slot) && leads(slot, slot.replicas[0]!) > leads(slot, to));
+    even(layout, slots, isIdle);
+    even(layout, slots);
     if (isLess(cost(), costBefore)) continue;
-    for (const [i, slot] of slots.entries()) slot.replicas = before[i]!;
+    for (const [i, slot] of slots.entries()) if (slot.replicas !== before[i]) layout.place(slot, before[i]!);
     return;
   }
+}
+
+function isIdle({ source }: Slot): boolean {
+  return !source.bytesPerSecond;
 }
 
 function leadersOf(slots: readonly Slot[]): Tally<number> {
@@ -45,7 +51,8 @@ function squares(slots: readonly Slot[]): number {
 }
 
 /** Moves leaderships along chains of nodes, as long as a chain ends at a node that leads at least two fewer partitions. */
-function even(ids: readonly number[], slots: readonly Slot[], mayPass = (_slot: Slot, _to: number) => true): void {
+function even(layout: Layout, slots: readonly Slot[], mayPass = (_slot: Slot, _to: number) => true): void {
+  const ids = layout.nodes.map(({ id }) => id);
   const leaders = leadersOf(slots);
   const led = new Map(ids.map((id) => [id, new Set<Slot>()]));
   for (const slot of slots) if (!slot.source.isFixed) led.get(slot.replicas[0]!)!.add(slot);
@@ -82,7 +89,7 @@ function even(ids: readonly number[], slots: readonly Slot[], mayPass = (_slot: 
       leaders.add(to, 1);
       led.get(from)!.delete(slot);
       led.get(to)!.add(slot);
-      slot.replicas = [to, ...slot.replicas.filter((id) => id !== to)];
+      layout.place(slot, [to, ...slot.replicas.filter((id) => id !== to)]);
     }
   }
 }

@@ -3,12 +3,17 @@
  *
  *   1. each partition is spread over the racks as evenly as they allow
  *   2. the nodes' replica counts differ by one at most; a node first gives up replicas of the topics that it has most of
- *   3. each node's bytes are near the mean
+ *   3. each node's bytes are near the mean, as far as that gives no node too much traffic
+ *
+ * From six nodes on, the moves keep each node's partners few (teams.ts).
  *
  * Every step lowers a sum of squares, so planning terminates, and planning again for the result yields no moves.
  */
 import { Racks } from '../racks.js';
-import { cheapest, type Layout, type NodeLoad, type Slot } from './layout.js';
+import { cheapest, type Layout, type NodeLoad, type Slot, WEIGHTS } from './layout.js';
+import { applySwap, effectOf, type Swap, swapsBetween } from './swap.js';
+import { fillTeams, minimizesPartners, type Team, teamsOf } from './teams.js';
+import { toleratedTraffic } from './traffic-plan.js';
 
 /** Sizes change all the time, so nodes within this share of the mean size, or this many bytes, are left alone. */
 const TOLERANCE = { share: 0.1, bytes: 1024 * 1024 };
@@ -21,15 +26,25 @@ interface Move {
   readonly to: NodeLoad;
 }
 
-export function planReplicas(layout: Layout): void {
-  new ReplicaPlan(layout).make();
+export function planRacks(layout: Layout): void {
+  new ReplicaPlan(layout).spreadOverRacks();
+}
+
+export function planCounts(layout: Layout): void {
+  fillTeams(layout, teamsOf(layout));
+  new ReplicaPlan(layout).evenCounts();
+}
+
+export function planBytes(layout: Layout): void {
+  new ReplicaPlan(layout).evenBytes();
 }
 
 type MayMove = (slot: Slot, to: number) => boolean;
 
 /** The next move towards equal replica counts that goes to one of `targets`. It is not applied to the layout. */
-export function nextForCounts(layout: Layout, targets: ReadonlySet<number>, mayMove: MayMove): Move | undefined {
-  return new ReplicaPlan(layout).forCounts(targets, mayMove)?.[0];
+export function nextForCounts(layout: Layout, teams: readonly Team[], targets: ReadonlySet<number>, mayMove: MayMove): Move | undefined {
+  const plan = new ReplicaPlan(layout);
+  return plan.towardsTeam(teams, targets, mayMove) ?? plan.forCounts(targets, mayMove)?.[0];
 }
 
 class ReplicaPlan {
@@ -41,13 +56,22 @@ class ReplicaPlan {
     this.#racks = new Racks(layout.nodes);
   }
 
-  make(): void {
+  spreadOverRacks(): void {
     for (const slot of this.#layout.slots) {
       if (slot.source.isFixed) continue;
       for (const learner of slot.source.learners) this.#repeat(() => this.#resume(slot, this.#layout.node(learner)));
       this.#repeat(() => this.#acrossRacks(slot));
     }
-    this.#repeat(() => this.forCounts() ?? this.#forBytes());
+  }
+
+  evenCounts(): void {
+    this.#repeat(() => this.forCounts());
+  }
+
+  evenBytes(): void {
+    this.#repeat(() => this.#forBytes());
+    if (!minimizesPartners(this.#layout)) return;
+    for (let swap = this.#swapForBytes(); swap !== undefined; swap = this.#swapForBytes()) applySwap(this.#layout, swap);
   }
 
   #repeat(next: () => readonly Move[] | undefined): void {
@@ -58,6 +82,13 @@ class ReplicaPlan {
 
   #rackGain({ slot, from, to }: Move): number {
     return this.#racks.gain(slot.replicas, from.id, to.id);
+  }
+
+  /** Returns a function that counts the partners which a move to this node would add to its own. */
+  #newPartnersOf(to: NodeLoad): (move: Move) => number {
+    if (!minimizesPartners(this.#layout)) return () => 0;
+    const partners = this.#layout.partners.of(to.id);
+    return ({ slot, from }) => slot.replicas.filter((id) => id !== from.id && !partners.has(id)).length;
   }
 
   /** Resumes an interrupted move, to reuse the data already copied. */
@@ -73,18 +104,35 @@ class ReplicaPlan {
     const moves = crowded.flatMap((id) => this.#layout.nodes.map((to) => ({ slot, from: this.#layout.node(id), to })));
     const best = cheapest(
       moves.filter((move) => this.#rackGain(move) > 0),
-      (move) => [-this.#rackGain(move), move.to.replicas - move.from.replicas],
+      (move) => [-this.#rackGain(move), move.to.replicas - move.from.replicas, this.#newPartnersOf(move.to)(move)],
     );
     return best && [best];
   }
 
+  /** The next step for a partition that a team has in part. Self-healing needs this, since it replaces one voter at a time. */
+  towardsTeam(teams: readonly Team[], targets: ReadonlySet<number>, mayMove: MayMove): Move | undefined {
+    for (const team of teams) {
+      const receivers = team.filter(({ id }) => targets.has(id));
+      for (const slot of new Set(receivers.flatMap(({ movable }) => [...movable]))) {
+        const outsiders = slot.replicas.flatMap((id) => this.#layout.node(id) ?? []).filter((node) => !team.includes(node));
+        const move = outsiders
+          .flatMap((from) => receivers.map((to) => ({ slot, from, to })))
+          .find((each) => each.from.replicas - each.to.replicas >= 2 && this.#rackGain(each) >= 0 && mayMove(slot, each.to.id));
+        if (move !== undefined) return move;
+      }
+    }
+    return undefined;
+  }
+
   forCounts(targets?: ReadonlySet<number>, mayMove: MayMove = () => true): Move[] | undefined {
-    for (const [from, to] of this.#pairs(({ replicas }) => replicas)) {
+    for (const [from, to] of this.#layout.pairs('replicas')) {
       const surplus = from.replicas - to.replicas;
       if (surplus < 2 || targets?.has(to.id) === false) continue;
       const fittingBytes = (from.bytes - to.bytes) / surplus;
       const allowed = this.#allowed(from, to).filter(({ slot }) => mayMove(slot, to.id));
-      const best = cheapest(allowed, ({ slot: { source } }) => [
+      const newPartners = this.#newPartnersOf(to);
+      const best = cheapest(allowed, ({ slot, slot: { source } }) => [
+        newPartners({ slot, from, to }),
         // Prefer a replica that this plan has already moved: redirecting it costs no extra copy.
         Number(source.replicas.includes(from.id) && !source.replicas.includes(to.id)),
         to.topics.of(source.topic) - from.topics.of(source.topic),
@@ -100,14 +148,11 @@ class ReplicaPlan {
    * for the difference.
    */
   #forBytes(): Move[] | undefined {
-    const { nodes } = this.#layout;
-    const mean = nodes.reduce((sum, { bytes }) => sum + bytes, 0) / nodes.length;
-    const tolerance = Math.max(TOLERANCE.share * mean, TOLERANCE.bytes);
-    for (const [from, to] of this.#pairs(({ bytes }) => bytes)) {
+    const fitsTraffic = this.#trafficTest();
+    for (const [from, to] of this.#unevenInBytes()) {
       const gap = from.bytes - to.bytes;
-      if (gap <= tolerance || Math.max(from.bytes - mean, mean - to.bytes) <= tolerance) continue;
-      const back = cheapest(this.#allowed(to, from), (move) => [bytesOf(move)]);
-      const exchanges = this.#allowed(from, to).flatMap((move) => [
+      const back = cheapest(this.#amongPartners(to, from), (move) => [bytesOf(move)]);
+      const exchanges = this.#amongPartners(from, to).flatMap((move) => [
         ...(from.replicas > to.replicas ? [[move]] : []),
         ...(back === undefined ? [] : [[move, back]]),
       ]);
@@ -118,23 +163,62 @@ class ReplicaPlan {
       const worthwhile = exchanges.filter(
         (moves) => gainOf(moves) * COPIED_PER_GAIN > bytesOf(moves[0]) + bytesOf(moves[1]),
       );
-      const best = cheapest(worthwhile, (moves) => [-gainOf(moves)]);
+      const harmless = worthwhile.filter(([move, other]) => {
+        const shifted = trafficOf(move) - trafficOf(other);
+        return fitsTraffic(to, shifted) && fitsTraffic(from, -shifted);
+      });
+      const best = cheapest(harmless, (moves) => [-gainOf(moves)]);
       if (best !== undefined) return best;
     }
     return undefined;
   }
 
-  #allowed(from: NodeLoad, to: NodeLoad): Move[] {
-    return Array.from(from.movable, (slot) => ({ slot, from, to })).filter((move) => this.#rackGain(move) >= 0);
+  /** Like `#forBytes`, with whole partitions, for nodes that are not partners. */
+  #swapForBytes(): Swap | undefined {
+    const fitsTraffic = this.#trafficTest();
+    for (const [from, to] of this.#unevenInBytes()) {
+      const useful = swapsBetween(from, to, 'bytes').flatMap((swap) => {
+        const { heavy, light } = swap;
+        if (heavy.replicas.includes(to.id) || light.replicas.includes(from.id)) return [];
+        const { gain, gapPerShift } = effectOf(this.#layout, swap, 'bytes');
+        const evened = (heavy.source.bytes - light.source.bytes) * Math.min(1, gapPerShift - 1);
+        if (evened * COPIED_PER_GAIN <= heavy.source.bytes + light.source.bytes) return [];
+        const { changes } = effectOf(this.#layout, swap, 'traffic');
+        return [...changes].every(([node, change]) => fitsTraffic(node, change)) ? [{ ...swap, gain }] : [];
+      });
+      if (useful.length > 0) return cheapest(useful, ({ gain }) => [-gain]);
+    }
+    return undefined;
   }
 
-  /** Yields each pair of a more loaded and a less loaded node, starting with the extremes. */
-  *#pairs(loadOf: (node: NodeLoad) => number): Iterable<readonly [more: NodeLoad, less: NodeLoad]> {
-    const sorted = this.#layout.nodes.toSorted((a, b) => loadOf(b) - loadOf(a));
-    for (const [i, more] of sorted.entries()) for (const less of sorted.slice(i + 1).reverse()) yield [more, less];
+  *#unevenInBytes(): Iterable<readonly [more: NodeLoad, less: NodeLoad]> {
+    const mean = this.#layout.mean('bytes');
+    const tolerance = Math.max(TOLERANCE.share * mean, TOLERANCE.bytes);
+    for (const [from, to] of this.#layout.pairs('bytes')) {
+      const isOutside = Math.max(from.bytes - mean, mean - to.bytes) > tolerance;
+      if (isOutside && from.bytes - to.bytes > tolerance) yield [from, to];
+    }
+  }
+
+  #trafficTest(): (node: NodeLoad, change: number) => boolean {
+    const tolerated = toleratedTraffic(this.#layout);
+    return (node, change) => change <= 0 || node.traffic + change <= tolerated;
+  }
+
+  #amongPartners(from: NodeLoad, to: NodeLoad): Move[] {
+    const newPartners = this.#newPartnersOf(to);
+    return this.#allowed(from, to).filter((move) => newPartners(move) === 0);
+  }
+
+  #allowed(from: NodeLoad, to: NodeLoad): Move[] {
+    return Array.from(from.movable, (slot) => ({ slot, from, to })).filter((move) => this.#rackGain(move) >= 0);
   }
 }
 
 function bytesOf(move: Move | undefined): number {
   return move?.slot.source.bytes ?? 0;
+}
+
+function trafficOf(move: Move | undefined): number {
+  return move === undefined ? 0 : WEIGHTS.traffic(move.slot.source, move.slot.replicas.indexOf(move.from.id));
 }
