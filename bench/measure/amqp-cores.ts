@@ -24,7 +24,10 @@ const TARGET_RATIO = 0.5;
 /** A round in which less than this share of the offered messages is confirmed and delivered did not run at the fixed rate. */
 const KEPT_UP = 0.95;
 
-const { nodesPerHost, rate, warmUp, seconds } = script('measure amqp-cores', 'how AMQP spreads over the nodes of a host')
+const { nodesPerHost, rate, warmUp, seconds } = script(
+  'measure amqp-cores',
+  'how AMQP spreads over the nodes of a host',
+)
   .option('--nodes-per-host <n>', 'nodes of each host in the larger cluster', integerArgument(2, 32), 4)
   .option('--rate <n>', 'messages a second, over all queues', integerArgument(1, 1_000_000), 500)
   .option('--warm-up <seconds>', 'load before the first round', integerArgument(1, 600), 25)
@@ -117,7 +120,9 @@ async function measure(size: number): Promise<number> {
       const share = await load.run(seconds);
       const loopsUs = cpuMs().map((ms, i) => Math.round((1000 * (ms - before[i]!)) / (rate * seconds)));
       busiest.push(Math.max(...loopsUs));
-      console.log(`${size} nodes, µs a message in each event loop: ${loopsUs.join(' ')}; in all: ${loopsUs.reduce((sum, us) => sum + us)}`);
+      console.log(
+        `${size} nodes, µs a message in each event loop: ${loopsUs.join(' ')}; in all: ${loopsUs.reduce((sum, us) => sum + us)}`,
+      );
       if (share >= KEPT_UP) continue;
       console.log(`  only ${Math.round(100 * share)} % of the messages arrived in time: lower --rate`);
       process.exitCode = 1;
@@ -131,5 +136,7 @@ async function measure(size: number): Promise<number> {
 
 const few = await measure(HOSTS);
 const many = await measure(HOSTS * nodesPerHost);
-console.log(`busiest event loop: ${many} µs against ${few} µs, a ratio of ${(many / few).toFixed(2)} (target: at most ${TARGET_RATIO})`);
+console.log(
+  `busiest event loop: ${many} µs against ${few} µs, a ratio of ${(many / few).toFixed(2)} (target: at most ${TARGET_RATIO})`,
+);
 if (!(many <= TARGET_RATIO * few)) process.exitCode = 1;

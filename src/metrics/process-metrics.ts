@@ -22,7 +22,11 @@ export class ProcessMetrics {
       gauge('nodejs_heap_size_used_bytes', 'JavaScript heap in use', heapUsed),
       gauge('nodejs_heap_size_total_bytes', 'JavaScript heap', heapTotal),
       gauge('nodejs_external_memory_bytes', 'Memory of buffers, mapped segments included', external),
-      counter('nodejs_eventloop_active_seconds_total', 'Time in which the event loop was not idle. At a rate near 1, the node is saturated', performance.eventLoopUtilization().active / 1000),
+      counter(
+        'nodejs_eventloop_active_seconds_total',
+        'Time in which the event loop was not idle. At a rate near 1, the node is saturated',
+        performance.eventLoopUtilization().active / 1000,
+      ),
       gauge('nodejs_eventloop_lag_mean_seconds', 'Event loop delay', lateness(this.#delay.mean) / 1000),
       gauge(
         'nodejs_eventloop_lag_p99_seconds',

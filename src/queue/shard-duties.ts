@@ -110,9 +110,7 @@ export class ShardDuties {
         const found = running.isLeading ? find(running.machine) : [];
         // Do not await a result that is already there, since a signal could be missed during the extra microtask.
         const items = Array.isArray(found) ? found : await found;
-        await (items.length > 0
-          ? work(items, running)
-          : lifetime.wait(IDLE_MS, signalOf?.(running.machine)));
+        await (items.length > 0 ? work(items, running) : lifetime.wait(IDLE_MS, signalOf?.(running.machine)));
         failures = 0;
       } catch (error) {
         if (!isRecoverable(error)) onError(error as Error);

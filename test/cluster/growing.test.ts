@@ -215,13 +215,19 @@ test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive th
 test('balancing measures the traffic, moves a busy partition to three other nodes without loss, and then moves nothing', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();
-    const assignments = [[1, 2, 3], [2, 3, 1], [4, 5, 6], [5, 6, 4]];
+    const assignments = [
+      [1, 2, 3],
+      [2, 3, 1],
+      [4, 5, 6],
+      [5, 6, 4],
+    ];
     await cluster.sim(1).node.cluster.createTopic('orders', { assignments });
     await balanceAll(admin);
     const load = new Load(cluster);
     const producer = new Producer(...cluster.client());
     const key = Buffer.alloc(50_000);
-    for (const partition of [0, 1]) load.add(`${partition}`, 500, (value) => producer.send({ topic: 'orders', partition, key, value }));
+    for (const partition of [0, 1])
+      load.add(`${partition}`, 500, (value) => producer.send({ topic: 'orders', partition, key, value }));
     const onPlan = vi.fn();
     expect(await balanceAll(admin, { onPlan })).toBe(2);
     const busiest = ({ nodes }: BalancePlan) => Math.max(...nodes.map(({ before }) => before.traffic));

@@ -49,15 +49,19 @@ test('a replica does not move into a rack that has another', () => {
   expect(movesOf(5, { ...racks, 5: { rack: 'c' } }, on123(1))).toEqual(['0: 3>5']);
 });
 
-const onHosts = (size, own) => Object.fromEntries(Array.from({ length: size }, (_, i) => [i + 1, { rack: 'abc'[i % 3], ...own(i + 1) }]));
+const onHosts = (size, own) =>
+  Object.fromEntries(Array.from({ length: size }, (_, i) => [i + 1, { rack: 'abc'[i % 3], ...own(i + 1) }]));
 
 test('new nodes get whole partitions, one voter at a time, so that each has two partners', () => {
   const nodes = onHosts(12, (id) => ({ isNewcomer: id > 3 }));
   const partitions = on123(24);
   for (let { moves } = plan(12, nodes, partitions); moves.length > 0; { moves } = plan(12, nodes, partitions)) {
-    for (const { partition, from, to } of moves) partitions[partition].voters = partitions[partition].voters.map((id) => (id === from ? to : id));
+    for (const { partition, from, to } of moves)
+      partitions[partition].voters = partitions[partition].voters.map((id) => (id === from ? to : id));
   }
-  expect(partitions.map(({ voters }) => `${voters}`).sort()).toEqual(['1,2,3', '10,11,12', '4,5,6', '7,8,9'].flatMap((team) => Array(6).fill(team)));
+  expect(partitions.map(({ voters }) => `${voters}`).sort()).toEqual(
+    ['1,2,3', '10,11,12', '4,5,6', '7,8,9'].flatMap((team) => Array(6).fill(team)),
+  );
 });
 
 test('running moves count against the room of their target', () => {

@@ -62,6 +62,7 @@ describe('the metrics of a node', () => {
       'varve_request_duration_seconds_sum{request="produce"}',
       'varve_journal_appended_bytes_total',
       'process_resident_memory_bytes',
+      'nodejs_eventloop_active_seconds_total',
     ]) {
       expect(valueIn(text, series), series).toBeGreaterThan(0);
     }

@@ -5,6 +5,13 @@ const pipeline = { workload: 'kafka', seeds: [1, 10] };
 
 export const brokerMutants = [
   {
+    name: 'stored-group-passed-over',
+    says: 'after coordinators were added, a stored group is looked for in a new one, and so loses its offsets',
+    file: 'src/brokers/kafka/coordinator/coordinator-topic.ts',
+    changes: [["return residence === 'here';", 'return false;']],
+    killer: { files: ['test/brokers/kafka/coordinator/growth.test.ts'], test: 'keep their coordinators' },
+  },
+  {
     name: 'marker-rounds-share-an-epoch',
     says: 'a repeated transaction marker does not fence the first attempt, which can then end the next transaction',
     file: transactionMachine,

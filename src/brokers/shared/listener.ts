@@ -188,7 +188,7 @@ export class BrokerListener {
 
   /** @throws VarveError INVALID_CONFIG */
   async #openPort(port: number): Promise<void> {
-    const { protocol, name, options } = this.#host;
+    const { protocol, options } = this.#host;
     const { host } = options.listen;
     const { security } = this.#node;
     const onError = ({ message }: Error): void => this.#report('', new VarveError('OVERLOADED', message));
@@ -223,7 +223,9 @@ export class BrokerListener {
       ? `. Nodes share a port only if all were started with ${settingOf(name, 'sharePort')}, by one user, and with the native addon`
       : '';
     const advice =
-      code === 'EADDRINUSE' ? `Stop the process that uses the port, or choose another${sharing}` : 'Choose another address';
+      code === 'EADDRINUSE'
+        ? `Stop the process that uses the port, or choose another${sharing}`
+        : 'Choose another address';
     const message = `${name} listener: cannot listen on ${options.listen.host}:${port} (${code}). ${advice}`;
     return new VarveError('INVALID_CONFIG', message, { cause });
   }
@@ -479,7 +481,9 @@ function reachesNoReplica(view: ClusterView): boolean {
   const { nodes } = view;
   const reached = new Set(nodes.filter(({ isUp }) => isUp).map(({ id }) => id));
   if (reached.size === nodes.length) return false;
-  return !view.topics.some(({ partitions }) => partitions.some(({ replicas }) => replicas.some((id) => reached.has(id))));
+  return !view.topics.some(({ partitions }) =>
+    partitions.some(({ replicas }) => replicas.some((id) => reached.has(id))),
+  );
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: InPlaceSocket): string {

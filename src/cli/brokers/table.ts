@@ -72,7 +72,11 @@ const ALLOWED_ORIGINS: ListenerSetting = [
   'origins of the web pages that may connect over WebSocket, or * (default: pages from localhost)',
 ];
 
-const SHARE_PORT: ListenerSetting = ['sharePort', 'switch', "share the address with the cluster's other nodes on this host, to spread clients over them"];
+const SHARE_PORT: ListenerSetting = [
+  'sharePort',
+  'switch',
+  "share the address with the cluster's other nodes on this host, to spread clients over them",
+];
 
 export const BROKERS: readonly BrokerRow[] = [
   {

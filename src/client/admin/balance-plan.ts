@@ -91,12 +91,12 @@ export async function planBalance(
   }
   const skipped: BalancePlan['skipped'][number][] = [];
   const partitions: SurveyedPartition[] = [];
-  const traffic = await measureTraffic(cluster.environment, () => askLeaders(cluster, all));
   const surveyed = await survey(cluster, all);
   const growing = await findGrowing(
     cluster,
     surveyed.flatMap(({ status }) => status ?? []),
   );
+  const traffic = await measureTraffic(cluster.environment, () => askLeaders(cluster, all));
   for (const { topic, partition, status } of surveyed) {
     const reason = status === undefined ? 'it has no leader' : whyFixed(status, all, exclude, growing.has(status));
     if (reason !== '') skipped.push({ topic, partition, reason });
@@ -140,7 +140,11 @@ async function survey(
 }
 
 /** Adds the status of each partition that one of the nodes leads to `led`, by topic id and index. */
-async function askLeaders(cluster: ClusterClient, nodes: readonly NodeDescription[], led = new Map<string, PartitionStatus>()): Promise<Map<string, PartitionStatus>> {
+async function askLeaders(
+  cluster: ClusterClient,
+  nodes: readonly NodeDescription[],
+  led = new Map<string, PartitionStatus>(),
+): Promise<Map<string, PartitionStatus>> {
   const ask = async ({ id }: NodeDescription): Promise<void> => {
     const { partitions, controller, positions } = await wholeStatus((header) =>
       cluster.requestNode(id, FrameType.Status, header),
@@ -215,5 +219,11 @@ export function makePlan(
 function sharesOf(layout: Layout, partitions: readonly SurveyedPartition[]): NodeShare[] {
   const leaders = new Tally<number>();
   for (const { leader, isInternal } of partitions) if (!isInternal) leaders.add(leader, 1);
-  return layout.nodes.map(({ id, replicas, bytes, traffic }) => ({ replicas, leaders: leaders.of(id), bytes, traffic, partners: layout.partners.of(id).size }));
+  return layout.nodes.map(({ id, replicas, bytes, traffic }) => ({
+    replicas,
+    leaders: leaders.of(id),
+    bytes,
+    traffic,
+    partners: layout.partners.of(id).size,
+  }));
 }

@@ -15,7 +15,10 @@ const INTERVAL_MS = 2000;
  * @param takeSample reads the status of each partition that has a leader
  * @returns bytes a second, under the keys of the samples
  */
-export async function measureTraffic(environment: Environment, takeSample: () => Promise<Sample>): Promise<Map<string, number>> {
+export async function measureTraffic(
+  environment: Environment,
+  takeSample: () => Promise<Sample>,
+): Promise<Map<string, number>> {
   let sample = await takeSample();
   const ratesOver = async (ms: number): Promise<Map<string, number>> => {
     const before = sample;

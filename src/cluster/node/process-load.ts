@@ -17,7 +17,10 @@ export const PROBE_MS = 50;
 /** The event loop's utilization covers the last full period and the current one, so it does not depend on who asked before. */
 const UTILIZATION_PERIOD_MS = 10_000;
 
-export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'eventLoopUtilization' | 'garbageCollection'>;
+export type LoadFigures = Pick<
+  NodeStatus,
+  'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'eventLoopUtilization' | 'garbageCollection'
+>;
 
 /** The load monitors of all nodes that run on this heap. */
 const running = new Set<ProcessLoad>();

@@ -189,7 +189,11 @@ export class Cluster {
     const addShards = (topicId: string, shards: number): Promise<void> =>
       this.#submit({}, async () => ({ type: 'add-shards', topicId, shards }));
     const { onEvent } = this.#options;
-    growShards({ environment: this.#environment, view: this.#view, closing: this.#closing.signal, addShards, onEvent }, topic, (found, nodes) => this.hasBegunLevel9 ? rule(found, nodes) : undefined);
+    growShards(
+      { environment: this.#environment, view: this.#view, closing: this.#closing.signal, addShards, onEvent },
+      topic,
+      (found, nodes) => (this.hasBegunLevel9 ? rule(found, nodes) : undefined),
+    );
   }
 
   /** Whether every node is known to support feature level 9, even one that is down. @internal */

@@ -1,43 +1,71 @@
 /** Runs the planners of `cluster balance` until none of them has anything left to do. Pure. */
 import type { RackedNode } from '../racks.js';
-import { Layout, type PlacedPartition } from './layout.js';
+import { Layout, type NodeLoad, type PlacedPartition } from './layout.js';
 import { planLeaders } from './leader-plan.js';
 import { planBytes, planCounts, planRacks } from './replica-plan.js';
 import { gatherInTeams, teamsOf } from './teams.js';
-import { planTraffic } from './traffic-plan.js';
+import { movesTraffic, planTraffic } from './traffic-plan.js';
 
 /** One planner's moves can make further moves of another possible. A few rounds settle that. */
 const ROUNDS_MAX = 10;
 /** Data is copied only for the sake of fewer partners if a node has more than this many, and the sum of their squares halves. */
 const PARTNERS_TOLERATED = 6;
+/** The share of its bytes that the fullest node must lose if busy partitions move for no other reason. */
+const BYTES_RELIEF_MIN = 0.1;
 
 /** @returns the planned layout, whose slots are in the order of `partitions` */
 export function planCluster(nodes: readonly RackedNode[], partitions: readonly PlacedPartition[]): Layout {
-  const plain = new Layout(nodes, partitions);
-  planRacks(plain);
-  settle(plain);
-  if (Math.max(...partnerCounts(plain)) <= PARTNERS_TOLERATED) return plain;
-  const gathered = new Layout(nodes, partitions);
-  planRacks(gathered);
-  gatherInTeams(gathered, teamsOf(gathered));
-  settle(gathered);
-  const squares = (layout: Layout): number => partnerCounts(layout).reduce((sum, count) => sum + count ** 2, 0);
-  return 2 * squares(gathered) <= squares(plain) ? gathered : plain;
+  const layout = new Layout(nodes, partitions);
+  const partnersOf = ({ id }: NodeLoad): number => layout.partners.of(id).size;
+  planRacks(layout);
+  evenAll(layout);
+  if (layout.nodes.some((node) => partnersOf(node) > PARTNERS_TOLERATED)) {
+    whileSquaresFall(layout, partnersOf, 1 / 2, () => {
+      gatherInTeams(layout, teamsOf(layout));
+      evenAll(layout);
+    });
+  }
+  return layout;
 }
 
-function settle(layout: Layout): void {
-  const { slots } = layout;
-  for (let round = 0; round < ROUNDS_MAX; round++) {
-    const before = slots.map(({ replicas }) => replicas);
-    planCounts(layout);
+/** Bytes are the least goal. Moves for their sake are dropped if the other planners undo the gain. */
+function evenAll(layout: Layout): void {
+  evenWork(layout);
+  const bytesOf = ({ bytes }: NodeLoad): number => bytes;
+  const fullest = (): number => Math.max(...layout.nodes.map(bytesOf));
+  const before = {
+    replicas: layout.slots.map(({ replicas }) => replicas),
+    fullest: fullest(),
+    movesTraffic: movesTraffic(layout),
+  };
+  whileSquaresFall(layout, bytesOf, 1, () => {
     planBytes(layout);
+    evenWork(layout);
+  });
+  // Each measurement of the traffic allows slightly different moves, so small gains would be found by every run.
+  const isSlight = fullest() > (1 - BYTES_RELIEF_MIN) * before.fullest;
+  if (isSlight && !before.movesTraffic && movesTraffic(layout)) layout.restore(before.replicas);
+}
+
+function evenWork(layout: Layout): void {
+  for (let round = 0; round < ROUNDS_MAX; round++) {
+    const before = layout.slots.map(({ replicas }) => replicas);
+    planCounts(layout);
     planLeaders(layout);
-    const isMoving = slots.some(({ source, replicas }) => source.bytesPerSecond && replicas !== source.replicas);
-    planTraffic(layout, isMoving);
-    if (slots.every(({ replicas }, i) => replicas === before[i])) return;
+    planTraffic(layout);
+    if (layout.slots.every(({ replicas }, i) => replicas === before[i])) return;
   }
 }
 
-function partnerCounts({ nodes, partners }: Layout): number[] {
-  return nodes.map(({ id }) => partners.of(id).size);
+/** Repeats a step as long as it brings the sum of the nodes' squared loads below `share` of what it was, and undoes the last one. */
+function whileSquaresFall(layout: Layout, loadOf: (node: NodeLoad) => number, share: number, step: () => void): void {
+  const squares = (): number => layout.nodes.reduce((sum, node) => sum + loadOf(node) ** 2, 0);
+  for (;;) {
+    const before = layout.slots.map(({ replicas }) => replicas);
+    const limit = share * squares();
+    step();
+    if (squares() < limit) continue;
+    layout.restore(before);
+    return;
+  }
 }

@@ -95,13 +95,21 @@ export class Layout {
 
   /** The new replica takes the place of the old one, also as the preferred leader. */
   move(slot: Slot, from: NodeLoad, to: NodeLoad): void {
-    this.place(slot, slot.replicas.map((id) => (id === from.id ? to.id : id)));
+    this.place(
+      slot,
+      slot.replicas.map((id) => (id === from.id ? to.id : id)),
+    );
   }
 
   place(slot: Slot, replicas: readonly number[]): void {
     this.#count(slot, -1);
     slot.replicas = replicas;
     this.#count(slot, 1);
+  }
+
+  /** @param earlier the replicas that each slot had */
+  restore(earlier: readonly (readonly number[])[]): void {
+    for (const [i, slot] of this.slots.entries()) if (slot.replicas !== earlier[i]) this.place(slot, earlier[i]!);
   }
 
   mean(measure: keyof typeof WEIGHTS): number {

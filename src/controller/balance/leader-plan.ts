@@ -24,13 +24,13 @@ export function planLeaders(layout: Layout): void {
   // Per-topic and cluster-wide balance may conflict. Undo a round that brings no net gain, so that replanning changes
   // nothing.
   for (;;) {
-    const [before, costBefore] = [slots.map(({ replicas }) => replicas), cost()];
+    const [before, costBefore] = [layout.slots.map(({ replicas }) => replicas), cost()];
     for (const ofTopic of topics.values()) even(layout, ofTopic, isIdle);
     even(layout, slots, (slot, to) => isIdle(slot) && leads(slot, slot.replicas[0]!) > leads(slot, to));
     even(layout, slots, isIdle);
     even(layout, slots);
     if (isLess(cost(), costBefore)) continue;
-    for (const [i, slot] of slots.entries()) if (slot.replicas !== before[i]) layout.place(slot, before[i]!);
+    layout.restore(before);
     return;
   }
 }

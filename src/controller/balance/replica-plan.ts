@@ -13,7 +13,7 @@ import { Racks } from '../racks.js';
 import { cheapest, type Layout, type NodeLoad, type Slot, WEIGHTS } from './layout.js';
 import { applySwap, effectOf, type Swap, swapsBetween } from './swap.js';
 import { fillTeams, minimizesPartners, type Team, teamsOf } from './teams.js';
-import { toleratedTraffic } from './traffic-plan.js';
+import { trafficCeiling } from './traffic-plan.js';
 
 /** Sizes change all the time, so nodes within this share of the mean size, or this many bytes, are left alone. */
 const TOLERANCE = { share: 0.1, bytes: 1024 * 1024 };
@@ -42,7 +42,12 @@ export function planBytes(layout: Layout): void {
 type MayMove = (slot: Slot, to: number) => boolean;
 
 /** The next move towards equal replica counts that goes to one of `targets`. It is not applied to the layout. */
-export function nextForCounts(layout: Layout, teams: readonly Team[], targets: ReadonlySet<number>, mayMove: MayMove): Move | undefined {
+export function nextForCounts(
+  layout: Layout,
+  teams: readonly Team[],
+  targets: ReadonlySet<number>,
+  mayMove: MayMove,
+): Move | undefined {
   const plan = new ReplicaPlan(layout);
   return plan.towardsTeam(teams, targets, mayMove) ?? plan.forCounts(targets, mayMove)?.[0];
 }
@@ -71,7 +76,8 @@ class ReplicaPlan {
   evenBytes(): void {
     this.#repeat(() => this.#forBytes());
     if (!minimizesPartners(this.#layout)) return;
-    for (let swap = this.#swapForBytes(); swap !== undefined; swap = this.#swapForBytes()) applySwap(this.#layout, swap);
+    for (let swap = this.#swapForBytes(); swap !== undefined; swap = this.#swapForBytes())
+      applySwap(this.#layout, swap);
   }
 
   #repeat(next: () => readonly Move[] | undefined): void {
@@ -114,10 +120,15 @@ class ReplicaPlan {
     for (const team of teams) {
       const receivers = team.filter(({ id }) => targets.has(id));
       for (const slot of new Set(receivers.flatMap(({ movable }) => [...movable]))) {
-        const outsiders = slot.replicas.flatMap((id) => this.#layout.node(id) ?? []).filter((node) => !team.includes(node));
+        const outsiders = slot.replicas
+          .flatMap((id) => this.#layout.node(id) ?? [])
+          .filter((node) => !team.includes(node));
         const move = outsiders
           .flatMap((from) => receivers.map((to) => ({ slot, from, to })))
-          .find((each) => each.from.replicas - each.to.replicas >= 2 && this.#rackGain(each) >= 0 && mayMove(slot, each.to.id));
+          .find(
+            (each) =>
+              each.from.replicas - each.to.replicas >= 2 && this.#rackGain(each) >= 0 && mayMove(slot, each.to.id),
+          );
         if (move !== undefined) return move;
       }
     }
@@ -201,8 +212,8 @@ class ReplicaPlan {
   }
 
   #trafficTest(): (node: NodeLoad, change: number) => boolean {
-    const tolerated = toleratedTraffic(this.#layout);
-    return (node, change) => change <= 0 || node.traffic + change <= tolerated;
+    const ceiling = trafficCeiling(this.#layout);
+    return (node, change) => change <= 0 || node.traffic + change <= ceiling;
   }
 
   #amongPartners(from: NodeLoad, to: NodeLoad): Move[] {

@@ -34,7 +34,8 @@ export function swapsBetween(from: NodeLoad, to: NodeLoad, measure: Measure): Sw
   const swaps: Swap[] = [];
   for (const light of lightest.values()) {
     for (const heavy of from.movable)
-      if (heavy.replicas.length === light.replicas.length && weightOf(heavy) > weightOf(light)) swaps.push({ heavy, light });
+      if (heavy.replicas.length === light.replicas.length && weightOf(heavy) > weightOf(light))
+        swaps.push({ heavy, light });
   }
   return swaps;
 }

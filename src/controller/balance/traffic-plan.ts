@@ -20,17 +20,37 @@ interface Thresholds {
 
 /** Less traffic than this is not worth a move. */
 export const NOTABLE_BYTES_PER_SECOND = 128 * 1024;
-const BEGIN: Thresholds = { excessShare: 0.25, excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND, contrast: 2, gapPerShift: 1.6 };
-const CONTINUE: Thresholds = { excessShare: 0.1, excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND / 2, contrast: 1.4, gapPerShift: 1.2 };
+const BEGIN: Thresholds = {
+  excessShare: 0.25,
+  excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND,
+  contrast: 2,
+  gapPerShift: 1.6,
+};
+const CONTINUE: Thresholds = {
+  excessShare: 0.1,
+  excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND / 2,
+  contrast: 1.4,
+  gapPerShift: 1.2,
+};
 
-/** @param isMoving whether the plan has moves for other reasons, so that it should not end just short of a clear imbalance */
-export function planTraffic(layout: Layout, isMoving: boolean): void {
-  if (!isMoving && nextSwap(layout, BEGIN) === undefined) return;
-  for (let swap = nextSwap(layout, CONTINUE); swap !== undefined; swap = nextSwap(layout, CONTINUE)) applySwap(layout, swap);
+export function planTraffic(layout: Layout): void {
+  // A plan that moves traffic anyway must not end just short of a clear imbalance.
+  if (!movesTraffic(layout) && nextSwap(layout, BEGIN) === undefined) return;
+  for (let swap = nextSwap(layout, CONTINUE); swap !== undefined; swap = nextSwap(layout, CONTINUE))
+    applySwap(layout, swap);
 }
 
 /** The traffic up to which a node may be filled for the sake of a lesser goal. */
-export function toleratedTraffic(layout: Layout, thresholds: Thresholds = CONTINUE): number {
+export function trafficCeiling(layout: Layout): number {
+  return toleratedTraffic(layout, CONTINUE);
+}
+
+/** Whether the plan already moves traffic, for whatever reason. */
+export function movesTraffic({ slots }: Layout): boolean {
+  return slots.some(({ source, replicas }) => source.bytesPerSecond && replicas !== source.replicas);
+}
+
+function toleratedTraffic(layout: Layout, thresholds: Thresholds): number {
   const mean = layout.mean('traffic');
   return mean + Math.max(thresholds.excessShare * mean, thresholds.excessBytesPerSecond);
 }

@@ -1,6 +1,8 @@
 // Several nodes on one port, with the kernel's real sockets.
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import amqp from 'amqplib';
 import { beforeEach, expect, test } from 'vitest';
 import { listenOpenWire, listenStomp } from '../../../src/brokers/activemq/listener.js';
@@ -11,10 +13,13 @@ import { BrokerListener } from '../../../src/brokers/shared/listener.js';
 import { parseConfig } from '../../../src/cli/config-file.js';
 import { eventually, freePorts, startCluster, until } from '../../cluster/harness.js';
 import { requireAddon } from '../../requirements.js';
+import { Authority } from '../../security/authority.js';
+import { sharedDirectory } from '../../temporary-directory.js';
 import { ALL_MACHINES } from './raw-clients.js';
 
 const host = '127.0.0.1';
 const BROKERS = { machines: ALL_MACHINES, queueShards: 1 };
+const authority = new Authority(sharedDirectory());
 let port: number;
 const shared = () => ({ listen: { host, port }, sharePort: true, allowAnonymous: true });
 
@@ -33,9 +38,9 @@ function greet(node, options = {}, name = 'greeter') {
 }
 
 /** The nodes that new connections reach. One of four is missed with a chance of 10⁻¹². */
-async function reached(): Promise<number[]> {
+async function reached(open = () => connect(port, host)): Promise<number[]> {
   const ids = Array.from({ length: 100 }, async () => {
-    const socket = connect(port, host);
+    const socket = open();
     const [[id]] = await once(socket, 'data').finally(() => socket.destroy());
     return id;
   });
@@ -61,6 +66,13 @@ test('connections go to the members that run: not to a stopped node, nor to one 
   await eventually(async () => expect(await reached()).toEqual([1, 2, 3, 4]));
   await admin.removeNode(3);
   await eventually(async () => expect(await reached()).toEqual([1, 2, 4]));
+});
+
+test('a port with TLS is shared too', async () => {
+  const { certFile, keyFile } = authority.issue({ names: ['DNS:localhost'] });
+  for (const node of (await startCluster(2)).nodes) await greet(node, { tls: { certFile, keyFile } });
+  const open = () => connectTls({ host, port, servername: 'localhost', ca: readFileSync(authority.caFile) });
+  await eventually(async () => expect(await reached(open)).toEqual([1, 2]));
 });
 
 test('the four protocols can share their ports, and AMQP clients find one queue through any node', async () => {

@@ -115,11 +115,14 @@ test.each([
   expect(new Racks(nodes).critical(nodes.map(({ id }) => id))).toBe(critical);
 });
 
-const hostsOf = (size: number, racks = 'abc') => nodesIn(...Array.from({ length: size }, (_, i) => racks[i % racks.length] ?? ''));
+const hostsOf = (size: number, racks = 'abc') =>
+  nodesIn(...Array.from({ length: size }, (_, i) => racks[i % racks.length] ?? ''));
 const copiesOf = (moves) => moves.flatMap(({ from, to }) => to.filter((id) => !from.includes(id))).length;
 const mostPartners = (partitions: SurveyedPartition[]) => {
   const lists = partitions.map(({ replicas }) => replicas);
-  return Math.max(...[...new Set(lists.flat())].map((id) => new Set(lists.filter((ids) => ids.includes(id)).flat()).size - 1));
+  return Math.max(
+    ...[...new Set(lists.flat())].map((id) => new Set(lists.filter((ids) => ids.includes(id)).flat()).size - 1),
+  );
 };
 
 test.each([
@@ -139,13 +142,19 @@ test.each([
   const { result, after, atRisk, moves } = balanced(nodes, partitions);
   expect([mostPartners(result), atRisk.after]).toEqual([2, 0]);
   expect(spread(after('replicas'))).toBeLessThanOrEqual(1);
-  expect(copiesOf(moves)).toBe(after('replicas').slice(3).reduce((sum, count) => sum + count));
+  expect(copiesOf(moves)).toBe(
+    after('replicas')
+      .slice(3)
+      .reduce((sum, count) => sum + count),
+  );
   expect(makePlan(nodes, result).moves).toEqual([]);
 });
 
 test.each([12, 96])('partitions that are scattered over %i nodes are gathered, once', (size) => {
   const random = new Prng(1);
-  const partitions = topicOf('t', 4 * size, () => ({ replicas: [1, 2, 3].map((first) => first + 3 * random.below(size / 3)) }));
+  const partitions = topicOf('t', 4 * size, () => ({
+    replicas: [1, 2, 3].map((first) => first + 3 * random.below(size / 3)),
+  }));
   const { result, after } = balanced(hostsOf(size), partitions);
   expect([mostPartners(result), spread(after('replicas')), spread(after('leaders'))]).toEqual([2, 0, 0]);
   expect(makePlan(hostsOf(size), result).moves).toEqual([]);
@@ -159,14 +168,23 @@ test('busy partitions with one leader get different leaders, without a copy', ()
 
 /** 48 partitions that are even in numbers on twelve nodes. Every fourth is on the first three. */
 const onTeams = (rateOf: (partition: number) => number) =>
-  topicOf('t', 48, (i) => ({ replicas: [0, 1, 2].map((k) => 3 * (i % 4) + ((i + k) % 3) + 1), bytesPerSecond: rateOf(i) }));
+  topicOf('t', 48, (i) => ({
+    replicas: [0, 1, 2].map((k) => 3 * (i % 4) + ((i + k) % 3) + 1),
+    bytesPerSecond: rateOf(i),
+  }));
 
 test('busy partitions on three nodes of twelve are spread over all, and stay there while their rates vary', () => {
-  const { result, after } = balanced(hostsOf(12), onTeams((i) => (i % 4 === 0 ? MIB : 1000)));
+  const { result, after } = balanced(
+    hostsOf(12),
+    onTeams((i) => (i % 4 === 0 ? MIB : 1000)),
+  );
   expect([spread(after('traffic')), spread(after('leaders')), mostPartners(result)]).toEqual([0, 0, 2]);
   const random = new Prng(1);
   for (let run = 0; run < 50; run++) {
-    const measured = result.map((each) => ({ ...each, bytesPerSecond: Math.round((each.bytesPerSecond * (80 + random.below(41))) / 100) }));
+    const measured = result.map((each) => ({
+      ...each,
+      bytesPerSecond: Math.round((each.bytesPerSecond * (80 + random.below(41))) / 100),
+    }));
     expect(makePlan(hostsOf(12), measured).moves).toEqual([]);
   }
 });
@@ -191,7 +209,9 @@ test('with any sizes and traffic, a plan keeps the racks apart and leaves nothin
       bytesPerSecond: random.below(2) * random.below(200) ** 3,
     }));
     const { result, atRisk } = balanced(nodes, partitions);
-    expect(result.map(({ replicas }) => new Set(replicas).size)).toEqual(partitions.map(({ replicas }) => replicas.length));
+    expect(result.map(({ replicas }) => new Set(replicas).size)).toEqual(
+      partitions.map(({ replicas }) => replicas.length),
+    );
     expect.soft([atRisk.after, makePlan(nodes, result).moves.length], `seed ${seed}`).toEqual([0, 0]);
   }
 });

@@ -9,6 +9,7 @@ import {
   type MachineHandle,
   type Node,
   type RunningMachine,
+  type StateMachine,
   sleep,
   VarveError,
 } from '../../../main.js';
@@ -115,13 +116,16 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
   /** Whether an earlier home holds a key. If not, it is left sealed. */
   async #holds(key: string, seal: Seal): Promise<boolean> {
     const { environment } = this.#node;
-    const handle = this.#node.machine<AnyStateMachine>(this.#spec.name, seal.index);
+    const handle = this.#node.machine<StateMachine<Seal> & { answer(question: Locate): Residence }>(
+      this.#spec.name,
+      seal.index,
+    );
     const late = new AbortController();
     const timer = environment.after(LOCATE_WAIT_MS, () =>
       late.abort(new VarveError('TIMEOUT', `${this.#spec.name}-${seal.index} does not answer`)),
     );
     const options = { signal: late.signal };
-    const ask = () => handle.ask({ locate: key } satisfies Locate, options) as Promise<Residence>;
+    const ask = (): Promise<Residence> => handle.ask({ locate: key }, options);
     try {
       let residence = await ask();
       if (residence === 'absent') {
@@ -190,7 +194,11 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
     const { name, machine } = this.#spec;
     const { hasBegunLevel9, view } = this.#node.cluster;
     const partitions = hasBegunLevel9 ? countFor(view.nodes.length) : MIN_PARTITIONS;
-    const topic = { machine, partitions, ...(partitions > MIN_PARTITIONS && { properties: { shards: `${partitions}` } }) };
+    const topic = {
+      machine,
+      partitions,
+      ...(partitions > MIN_PARTITIONS && { properties: { shards: `${partitions}` } }),
+    };
     try {
       await ensureInternalTopic(this.#node.cluster, name, topic, { timeoutMs: CREATE_WAIT_MS });
     } catch (error) {

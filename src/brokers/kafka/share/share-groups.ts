@@ -2,11 +2,7 @@
 import { BROKER_SAFETY_LEVEL, type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
 import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
-import {
-  CoordinatorTopic,
-  coordinatorsAdded,
-  GROUP_TOPIC,
-} from '../coordinator/coordinator-topic.js';
+import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
 import { catchUp } from '../data/topics.js';
 import type { GroupCommand } from '../groups/machine/commands.js';

@@ -41,7 +41,12 @@ import type {
 } from './types.js';
 
 export interface ErrorResult {
-  readonly error: 'CONCURRENT_TRANSACTIONS' | 'INVALID_PRODUCER_ID_MAPPING' | 'INVALID_TXN_STATE' | 'NOT_COORDINATOR' | 'PRODUCER_FENCED';
+  readonly error:
+    | 'CONCURRENT_TRANSACTIONS'
+    | 'INVALID_PRODUCER_ID_MAPPING'
+    | 'INVALID_TXN_STATE'
+    | 'NOT_COORDINATOR'
+    | 'PRODUCER_FENCED';
 }
 
 /** A successful command's result: the producer id and epoch to continue with, and the coordinator epoch of the last round of markers. */

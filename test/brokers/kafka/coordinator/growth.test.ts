@@ -16,8 +16,11 @@ const OPTIONS = { machines: kafkaMachines, topics: [], heartbeatMs: 500, electio
 /** Each is both a group id and a transactional id, and has another home among twelve partitions. */
 const [OLD, NEW, LATE] = Array.from({ length: 20 }, (_, i) => `app${i}`).filter((key) => homeOf(key, 12) >= 6);
 const listen = (node) => listenKafka(node, { listen: { host: '127.0.0.1', port: 2000 + node.options.nodeId } });
-const send = async (node: number, api, version: number, body) => (await RawClient.connect(2000 + node)).send(api, version, body);
-const offsetsAt = (committedOffset: number) => [{ name: 'orders', partitions: [{ partitionIndex: 0, committedOffset }] }];
+const send = async (node: number, api, version: number, body) =>
+  (await RawClient.connect(2000 + node)).send(api, version, body);
+const offsetsAt = (committedOffset: number) => [
+  { name: 'orders', partitions: [{ partitionIndex: 0, committedOffset }] },
+];
 const fetchOf = (groupId: string) => ({ groupId, topics: [{ name: 'orders', partitionIndexes: [0] }] });
 const codeOf = (response) => response.errorCode ?? response.topics[0].partitions[0].errorCode;
 
@@ -29,8 +32,10 @@ async function ask(keyType: number, key: string, api, version: number, body) {
   return response;
 }
 
-const offsetOf = async (key: string) => (await ask(0, key, OffsetFetch, 5, fetchOf(key))).topics[0].partitions[0].committedOffset;
-const init = (key: string) => ask(1, key, apis.InitProducerId, 4, { transactionalId: key, transactionTimeoutMs: 600_000 });
+const offsetOf = async (key: string) =>
+  (await ask(0, key, OffsetFetch, 5, fetchOf(key))).topics[0].partitions[0].committedOffset;
+const init = (key: string) =>
+  ask(1, key, apis.InitProducerId, 4, { transactionalId: key, transactionTimeoutMs: 600_000 });
 
 /** Begins a transaction with an offset. @returns its producer, and a function that commits it */
 async function begin(key: string, offset: number) {
@@ -47,7 +52,8 @@ async function start(size: number, options = {}) {
   for (const node of cluster.nodes) await listen(node);
   await cluster.node(1).cluster.createTopic('orders');
   await sleep(1000);
-  const counts = () => [GROUP_TOPIC, TRANSACTION_TOPIC].map(({ name }) => cluster.node(1).cluster.view.topic(name).partitions.length);
+  const counts = () =>
+    [GROUP_TOPIC, TRANSACTION_TOPIC].map(({ name }) => cluster.node(1).cluster.view.topic(name).partitions.length);
   return { cluster, counts };
 }
 
@@ -66,10 +72,12 @@ test('stored groups and open transactions keep their coordinators, and new ones 
   expect([await offsetOf(OLD), await offsetOf(NEW)]).toEqual([7, 8]);
   const machine = (topic, index) => cluster.node(9).machine(topic.name, index);
   for (const topic of [GROUP_TOPIC, TRANSACTION_TOPIC]) {
-    const residences = [OLD, NEW].flatMap((key) => [6, 12].map((count) => machine(topic, homeOf(key, count)).ask({ locate: key })));
+    const residences = [OLD, NEW].flatMap((key) =>
+      [6, 12].map((count) => machine(topic, homeOf(key, count)).ask({ locate: key })),
+    );
     expect(await Promise.all(residences)).toEqual(['here', 'absent', 'elsewhere', 'here']);
   }
-  expect((await cluster.admin().listGroups()).map(({ name }) => name).sort()).toEqual([OLD, NEW].sort());
+  expect((await cluster.admin().describeGroups()).map(({ name }) => name).sort()).toEqual([OLD, NEW].sort());
 
   // A node that has not heard of the added partitions neither reports the group as empty nor creates it again.
   const { leader } = machine(GROUP_TOPIC, partitionOf(NEW));
@@ -77,12 +85,16 @@ test('stored groups and open transactions keep their coordinators, and new ones 
   const { topic } = view;
   view.topic = (name) => (name === stale.name ? stale : topic.call(view, name));
   expect(codeOf(await send(leader, OffsetFetch, 5, fetchOf(NEW)))).toBe(Errors.NOT_COORDINATOR);
-  expect(codeOf(await send(leader, OffsetCommit, 7, { groupId: NEW, topics: offsetsAt(1) }))).toBe(Errors.NOT_COORDINATOR);
+  expect(codeOf(await send(leader, OffsetCommit, 7, { groupId: NEW, topics: offsetsAt(1) }))).toBe(
+    Errors.NOT_COORDINATOR,
+  );
 
   await cluster.stopAll();
   for (let id = 1; id <= 9; id++) await listen(await cluster.startNode(id));
   await sleep(10_000);
-  await eventually(async () => expect([await offsetOf(OLD), await offsetOf(NEW), await offsetOf(LATE)]).toEqual([7, 8, -1]));
+  await eventually(async () =>
+    expect([await offsetOf(OLD), await offsetOf(NEW), await offsetOf(LATE)]).toEqual([7, 8, -1]),
+  );
   expect(await init(OLD)).toMatchObject({ producerId: old.producerId, producerEpoch: 1 });
 });
 
@@ -97,15 +109,28 @@ test.each([
 });
 
 test.each([
-  ['group', () => new GroupMachine(), { type: 'commit', group: NEW, memberId: '', instanceId: null, epoch: -1, topics: [] }, Errors.NOT_COORDINATOR],
-  ['transactional id', () => new TransactionMachine(undefined), { type: 'init', transactionalId: NEW, timeoutMs: 1, current: null, unusedProducerId: 1 }, { error: 'NOT_COORDINATOR' }],
-])('a sealed partition creates no %s of a later home, also after a snapshot and an outdated seal', async (_, create, command, refusal) => {
-  const entry = { time: 0, offset: 0 };
-  const [machine, restored] = [create(), create()];
-  for (const count of [12, 6]) machine.apply({ type: 'seal', index: partitionOf(NEW), count }, entry);
-  await restored.restoreParts(machine.snapshotParts());
-  expect(restored.apply(command, entry)).toEqual(refusal);
-});
+  [
+    'group',
+    () => new GroupMachine(),
+    { type: 'commit', group: NEW, memberId: '', instanceId: null, epoch: -1, topics: [] },
+    Errors.NOT_COORDINATOR,
+  ],
+  [
+    'transactional id',
+    () => new TransactionMachine(undefined),
+    { type: 'init', transactionalId: NEW, timeoutMs: 1, current: null, unusedProducerId: 1 },
+    { error: 'NOT_COORDINATOR' },
+  ],
+])(
+  'a sealed partition creates no %s of a later home, also after a snapshot and an outdated seal',
+  async (_, create, command, refusal) => {
+    const entry = { time: 0, offset: 0 };
+    const [machine, restored] = [create(), create()];
+    for (const count of [12, 6]) machine.apply({ type: 'seal', index: partitionOf(NEW), count }, entry);
+    await restored.restoreParts(machine.snapshotParts());
+    expect(restored.apply(command, entry)).toEqual(refusal);
+  },
+);
 
 test('homes use all partitions, keep a numbered series within six, and agree for an id and its short name', () => {
   const homesOf = (prefix: string) => new Set(Array.from({ length: 2000 }, (_, i) => homeOf(prefix + i, 96))).size;
