@@ -64,6 +64,16 @@ test('new nodes get whole partitions, one voter at a time, so that each has two 
   );
 });
 
+test("a gone node's replicas go to few of the equally loaded nodes", () => {
+  const partitions = Array.from({ length: 32 }, (_, i) => ({ voters: [1, 2, 3].map((id) => id + 3 * (i % 8)) }));
+  const { moves } = plan(
+    24,
+    onHosts(24, (id) => id === 3 && GONE),
+    partitions,
+  );
+  expect([moves.length, new Set(moves.map(({ to }) => to)).size]).toEqual([4, 1]);
+});
+
 test('running moves count against the room of their target', () => {
   const running = [{ topicId: 't', partition: 0, from: 3, to: 4, bytes: GIB }];
   expect(movesOf(4, { 3: GONE, 4: free(4.5) }, on123(3), { running })).toEqual(['1: 3>4']);

@@ -1,6 +1,6 @@
 /** Runs the planners of `cluster balance` until none of them has anything left to do. Pure. */
 import type { RackedNode } from '../racks.js';
-import { Layout, type NodeLoad, type PlacedPartition } from './layout.js';
+import { Layout, type NodeLoad, type PlacedPartition, type Slot } from './layout.js';
 import { planLeaders } from './leader-plan.js';
 import { planBytes, planCounts, planRacks } from './replica-plan.js';
 import { gatherInTeams, teamsOf } from './teams.js';
@@ -15,6 +15,20 @@ const BYTES_RELIEF_MIN = 0.1;
 
 /** @returns the planned layout, whose slots are in the order of `partitions` */
 export function planCluster(nodes: readonly RackedNode[], partitions: readonly PlacedPartition[]): Layout {
+  let layout = planOnce(nodes, partitions);
+  // The planners are greedy, and may find more when they start from their own result. That must not be left to the next run.
+  for (let round = 0; round < ROUNDS_MAX && layout.slots.some(isChanged); round++) {
+    const planned = layout.slots.map(({ source, replicas }) => ({ ...source, replicas, learners: [] }));
+    layout = planOnce(nodes, planned);
+  }
+  return layout;
+}
+
+function isChanged({ source, replicas }: Slot): boolean {
+  return replicas.join() !== source.replicas.join();
+}
+
+function planOnce(nodes: readonly RackedNode[], partitions: readonly PlacedPartition[]): Layout {
   const layout = new Layout(nodes, partitions);
   const partnersOf = ({ id }: NodeLoad): number => layout.partners.of(id).size;
   planRacks(layout);

@@ -17,7 +17,7 @@ import { type RackedNode, Racks } from '../racks.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';
 import { type DiskSpace, roomOn } from './room.js';
-import { teamsOf } from './teams.js';
+import { minimizesPartners, teamsOf } from './teams.js';
 import { admit, MOVES_MAX } from './throttle.js';
 
 /** A disk gives replicas away below this share of free space. */
@@ -263,7 +263,14 @@ class Planner {
     const inUse = able.filter(({ id, isNewcomer }) => isNewcomer || this.#layout.node(id).replicas > 0);
     if (able.length === 0) return undefined;
     const candidate = (id: number): Candidate => {
-      return { id, rack: this.#nodes.get(id)?.rack ?? '', load: this.#layout.node(id)?.replicas ?? 0, isUp: true };
+      const partners = minimizesPartners(this.#layout) ? this.#layout.partners.of(id) : undefined;
+      return {
+        id,
+        partners,
+        rack: this.#nodes.get(id)?.rack ?? '',
+        load: this.#layout.node(id)?.replicas ?? 0,
+        isUp: true,
+      };
     };
     const others = slot.replicas.filter((id) => id !== from.id).map(candidate);
     const choices = (inUse.length > 0 ? inUse : able).map(({ id }) => candidate(id));

@@ -16,6 +16,8 @@ interface Thresholds {
   readonly contrast: number;
   /** @see SwapEffect.gapPerShift */
   readonly gapPerShift: number;
+  /** A node that gains traffic must stay below this share of what the relieved node had. */
+  readonly receiverShare: number;
 }
 
 /** Less traffic than this is not worth a move. */
@@ -25,12 +27,14 @@ const BEGIN: Thresholds = {
   excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND,
   contrast: 2,
   gapPerShift: 1.6,
+  receiverShare: 0.85,
 };
 const CONTINUE: Thresholds = {
   excessShare: 0.1,
   excessBytesPerSecond: NOTABLE_BYTES_PER_SECOND / 2,
   contrast: 1.4,
   gapPerShift: 1.2,
+  receiverShare: 1,
 };
 
 export function planTraffic(layout: Layout): void {
@@ -70,7 +74,9 @@ function bestSwap(layout: Layout, from: NodeLoad, to: NodeLoad, thresholds: Thre
     if (swap.heavy.source.bytesPerSecond! < thresholds.contrast * (swap.light.source.bytesPerSecond ?? 0)) return [];
     const { changes, gain, gapPerShift } = effectOf(layout, swap, 'traffic');
     if (changes.get(from)! >= 0 || gapPerShift < thresholds.gapPerShift) return [];
-    const overloads = [...changes].some(([node, change]) => change > 0 && node.traffic + change >= from.traffic);
+    const overloads = [...changes].some(
+      ([node, change]) => change > 0 && node.traffic + change >= thresholds.receiverShare * from.traffic,
+    );
     return overloads ? [] : [{ ...swap, gain }];
   });
   // Partitions on the same nodes swap only their leaders, which copies nothing.
