@@ -36,7 +36,7 @@ const RULES: Readonly<Record<keyof TargetOptions, Rule>> = {
  * leaves a promise untested, the run is inconclusive. Linux only.
  *
  * @param module the path or file URL of a module whose default export is a `Target` or `QueueTarget`, or for a store
- * (docs/guides/torture-a-store.md) a `KeyValueTarget` or `WorkloadTarget`
+ * (docs/guides/torture-a-store.md) a `KeyValueTarget`, `KeyValueCommandTarget` or `WorkloadTarget`
  * @throws Error if the run fails or is inconclusive. Its message has the findings and the replay line, and its `report` is the `TargetReport`
  * @throws VarveError INVALID_CONFIG for a mistake in the module; INVALID_ARGUMENT; UNSUPPORTED_PLATFORM
  */

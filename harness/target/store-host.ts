@@ -9,7 +9,13 @@ import { framesOf, markCalls } from './call-marks.js';
 import { checkKeys, type KeyValuePromise, WrongContent } from './key-value-check.js';
 import { type KeyValueLoad, writeKeys } from './key-value.js';
 import { openPiped } from './piped-store.js';
-import type { KeyValueStore, KeyValueTarget, StoreContext, WorkloadTarget } from './store-target.js';
+import type {
+  KeyValueCommandTarget,
+  KeyValueStore,
+  KeyValueTarget,
+  StoreContext,
+  WorkloadTarget,
+} from './store-target.js';
 
 const MESSAGE_LINES_MAX = 10;
 
@@ -28,7 +34,7 @@ export interface StoreTask extends StoreContext {
   readonly owed: readonly unknown[];
 }
 
-type StoreModule = Partial<WorkloadTarget> & { readonly open?: KeyValueTarget['open'] | readonly string[] };
+type StoreModule = Partial<WorkloadTarget & (KeyValueTarget | KeyValueCommandTarget)>;
 
 const { file, role, data, setting, seed, idleMs, load, isTraced, made, owed }: StoreTask = JSON.parse(
   readFileSync(0, 'utf8'),

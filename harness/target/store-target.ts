@@ -53,3 +53,9 @@ export interface KeyValueTarget extends Pick<WorkloadTarget, 'settings' | 'prepa
   /** Opens the store, and creates or recovers it if necessary. */
   open(context: StoreContext): KeyValueStore | Promise<KeyValueStore>;
 }
+
+/** The default export of a module whose key-value store is a program, which speaks lines of JSON on its standard input and output. */
+export interface KeyValueCommandTarget extends Omit<KeyValueTarget, 'open'> {
+  /** The program and its arguments. It runs in the module's directory, and opens, creates or recovers the store as it starts. */
+  readonly open: readonly string[];
+}
