@@ -1,4 +1,5 @@
 /** A store under test: its workload runs under strace, and its check on an image. The ledger has an entry for each promise. */
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -11,7 +12,7 @@ import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
 import { VarveError } from '../../src/errors.js';
 import { shellWord } from '../../src/input/terminal-text.js';
 import { RunError } from '../outcome/outcome.js';
-import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
+import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
 import { addNativeStacks } from '../trace/native-stacks.js';
 import { stacksCommand } from '../trace/strace.js';
@@ -51,6 +52,8 @@ export class StoreSubject implements Subject {
   readonly #cwd: string;
   /** The file that gets the promises. */
   readonly #said: string;
+  /** The digests of the scenes on which the check has passed. */
+  readonly #passed = new Set<string>();
   #prepared: Image = new Map();
   #load: KeyValueLoad = SHORTEST_LOAD;
 
@@ -112,8 +115,21 @@ export class StoreSubject implements Subject {
     };
   }
 
-  check(scene: Scene): Promise<Symptom | undefined> {
-    return this.#run('check', { scene });
+  /**
+   * Many states leave the same image, such as a cut before a write and the loss of that write. Starting the check takes most of a
+   * run's time, so an image that has passed is checked again only against other promises.
+   */
+  async check(scene: Scene): Promise<Symptom | undefined> {
+    const [image] = scene.images;
+    if (image === undefined) return this.#run('check', { scene });
+    const { input } = this.#commandOf('check', { scene });
+    const digest = createHash('sha256')
+      .update([digestOf(image), scene.hasRebooted, input].join())
+      .digest('base64');
+    if (this.#passed.has(digest)) return undefined;
+    const symptom = await this.#run('check', { scene });
+    if (symptom === undefined) this.#passed.add(digest);
+    return symptom;
   }
 
   /** Tries the check where its answer is known, right after the first recording. @throws VarveError INVALID_CONFIG */

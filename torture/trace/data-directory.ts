@@ -1,4 +1,5 @@
 /** Reads a program's data directory as an image, and puts an image in its place. */
+import { createHash } from 'node:crypto';
 import {
   chmodSync,
   lchownSync,
@@ -82,6 +83,17 @@ export function readImage(root: string): Image {
     image.set(path, inode);
   }
   return image;
+}
+
+/** Differs for images that differ in a name, a hard link, an attribute or a byte. */
+export function digestOf(image: Image): string {
+  const hash = createHash('sha256');
+  const latestNames = new Map<Inode, string>();
+  for (const [path, inode] of image) {
+    hash.update(JSON.stringify([path, latestNames.get(inode), { ...inode, content: inode.content.digest }]));
+    latestNames.set(inode, path);
+  }
+  return hash.digest('base64');
 }
 
 /** Deletes what differs from the image. @returns the directories and small files that can stay */

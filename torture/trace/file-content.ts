@@ -1,4 +1,5 @@
 /** The bytes of a file, immutable and sparse: holes take no memory, and versions of a file share the chunks that they have in common. */
+import { createHash } from 'node:crypto';
 import { closeSync, fstatSync, ftruncateSync, openSync, readSync, writeSync } from 'node:fs';
 import { type DataChange, sizeAfter } from '../images/disk-model.js';
 
@@ -15,6 +16,7 @@ export class FileContent {
   readonly size: number;
   /** By position. A chunk may be short or absent, and the rest reads as zeros. Invariant: none reaches beyond `size`. */
   readonly #chunks: ReadonlyMap<number, Buffer>;
+  #digest: string | undefined;
 
   private constructor(size: number, chunks: ReadonlyMap<number, Buffer>) {
     this.size = size;
@@ -72,6 +74,16 @@ export class FileContent {
       if (index >= 0) return at + index;
     }
     return -1;
+  }
+
+  /** Differs for different contents. Equal contents may differ too, if only one of them has its zeros as a hole. */
+  get digest(): string {
+    if (this.#digest === undefined) {
+      const hash = createHash('sha256').update(`${this.size};`);
+      for (const [at, chunk] of this.#chunks) hash.update(`${at},${chunk.length};`).update(chunk);
+      this.#digest = hash.digest('base64');
+    }
+    return this.#digest;
   }
 
   equals(other: FileContent): boolean {

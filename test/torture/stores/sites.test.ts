@@ -97,3 +97,12 @@ test('a store that only promises to survive kills is killed during its start', a
     /a kill, and another during.*after the truncation of a/s,
   );
 });
+
+test('states that leave the same image and the same promises share one check', async () => {
+  const file = scripts(
+    'for n in 1 2 3 4; do echo 1 >$n; sync $n .; echo $n; done',
+    `printf . >>${out}/checks; while read n; do test -s $n; done`,
+  );
+  const { happened } = await torture(file);
+  expect(readFileSync(join(out, 'checks')).length).toBeLessThan(happened['crash states']!);
+});
