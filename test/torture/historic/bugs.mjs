@@ -1,5 +1,5 @@
 // Crash bugs that published stores have had and fixed, each with a version from before and after the fix. `promises` are those that the
-// fixed version makes under the setting.
+// fixed version makes under the setting. `finding` matches the names of the findings that are this bug.
 const SURVIVES_KILLS = { flush: 'none' };
 const FILE_PER_KEY = { flush: 'none', ordered: false };
 const BUNTDB = { language: 'go', library: 'github.com/tidwall/buntdb' };
@@ -11,29 +11,76 @@ export const BUGS = {
     library: 'github.com/syndtr/goleveldb',
     buggy: 'v1.0.0',
     fixed: 'v1.0.1-0.20210819022825-2ae1ddf74ef7',
+    finding: /^crash-states:\w+:write-MANIFEST-N:after-creation/,
   },
-  'buntdb-71': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3' },
-  // A default run on this version would end at the bug above.
-  'buntdb-72': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', only: ['fail-write'] },
-  'turso-4652': { ...TURSO, buggy: '0.4.3', fixed: '0.5.0', setting: 'FULL' },
-  'turso-8101': { ...TURSO, buggy: '0.7.0', fixed: '0.8.4', setting: 'NORMAL', promises: SURVIVES_KILLS },
-  'duckdb-14785': { language: 'python', library: 'duckdb', buggy: '1.1.3', fixed: '1.2.0' },
-  atomicwrites: { language: 'python', library: 'atomicwrites', buggy: '0.1.9', fixed: '1.4.1' },
+  'buntdb-71': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^crash-states:crash:torn-write-db:/ },
+  'buntdb-72': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^fail-write:\w+:no-write:write-db:/ },
+  'turso-4652': {
+    ...TURSO,
+    buggy: '0.4.3',
+    fixed: '0.5.0',
+    finding: /^crash-states:\w+:write-db:after-(fsync|write)-db-wal/,
+  },
+  'turso-8101': {
+    ...TURSO,
+    buggy: '0.7.0',
+    fixed: '0.8.4',
+    setting: 'NORMAL',
+    promises: SURVIVES_KILLS,
+    finding: /^crash-states:\w+:(torn-)?write-db-wal:/,
+  },
+  'duckdb-14785': {
+    language: 'python',
+    library: 'duckdb',
+    buggy: '1.1.3',
+    fixed: '1.2.0',
+    finding: /^crash-states:\w+:no-write:write-db.wal:/,
+  },
+  atomicwrites: {
+    language: 'python',
+    library: 'atomicwrites',
+    buggy: '0.1.9',
+    fixed: '1.4.1',
+    finding: /^crash-states:loss:rename-keyN:/,
+  },
   'write-file-atomic': {
     language: 'javascript',
     library: 'write-file-atomic',
     buggy: '1.3.1',
     fixed: '2.3.0',
+    finding: /^crash-states:loss:(torn-)?write-keyN.N:/,
     promises: FILE_PER_KEY,
   },
-  nedb: { language: 'javascript', library: 'nedb', buggy: '1.1.3', fixed: '1.8.0', promises: SURVIVES_KILLS },
-  conf: { language: 'javascript', library: 'conf', buggy: '1.1.2', fixed: '1.4.0', promises: SURVIVES_KILLS },
+  nedb: {
+    language: 'javascript',
+    library: 'nedb',
+    buggy: '1.1.3',
+    fixed: '1.8.0',
+    finding: /^crash-states:\w+:(torn-)?write-db_:/,
+    promises: SURVIVES_KILLS,
+  },
+  conf: {
+    language: 'javascript',
+    library: 'conf',
+    buggy: '1.1.2',
+    fixed: '1.4.0',
+    finding: /^crash-states:loss:no-write:truncation-config.json:/,
+    promises: SURVIVES_KILLS,
+  },
   'node-localstorage': {
     language: 'javascript',
     library: 'node-localstorage',
     buggy: '0.6.0',
     fixed: '3.0.5',
+    finding: /^crash-states:loss:(no-write|(torn-)?write-keyN)(:|$)/,
     promises: FILE_PER_KEY,
   },
-  lowdb: { language: 'javascript', library: 'lowdb', buggy: '1.0.0', fixed: '3.0.0', promises: SURVIVES_KILLS },
+  lowdb: {
+    language: 'javascript',
+    library: 'lowdb',
+    buggy: '1.0.0',
+    fixed: '3.0.0',
+    finding: /^crash-states:\w+:no-write:truncation-db.json:/,
+    promises: SURVIVES_KILLS,
+  },
 };

@@ -1,14 +1,16 @@
 // Installs the buggy and the fixed version of each store of bugs.mjs, and makes a default run on both. Needs npm, pip and Go.
-// Some fixed versions fail for other reasons. Those findings are accepted for the buggy version, which must then have one more.
-// The versions and the reports stay in the folder.
+// A bug is told apart if the buggy version has its finding, and the fixed version gets through all stages without it. Other findings
+// are listed. The versions and the reports stay in the folder.
 //
 //   node test/torture/historic/run.mjs [BUG…] [--out FOLDER] [--seed N]
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { STAGES } from '../../../dist/torture/states/stages.js';
 import { targetText } from '../../../dist/torture/target/report.js';
 import { tortureTarget } from '../../../dist/torture/torture-target.js';
+import { timed } from '../stores/timed.mjs';
 import { BUGS } from './bugs.mjs';
 
 const { values, positionals } = parseArgs({
@@ -49,33 +51,48 @@ function install(cwd, { language, library, setting = 'default', promises = {} },
   return file;
 }
 
-async function verdictOn(name, version, options) {
-  const out = resolve(values.out, `${name}-${version}`);
-  const file = install(out, BUGS[name], version);
-  const report = await tortureTarget(file, { seed: Number(values.seed), only: BUGS[name].only, out, ...options }).catch(
-    (error) => error.report ?? Promise.reject(error),
+/** By folder, since two bugs may share their versions. */
+const reports = new Map();
+
+async function reportOn(bug, version, accept) {
+  const title = `${basename(bug.library)}-${version}`;
+  const out = resolve(values.out, title);
+  if (reports.has(out)) return reports.get(out);
+  const file = install(out, bug, version);
+  const { result: report, text } = await timed(() =>
+    tortureTarget(file, { seed: Number(values.seed), out, accept }).catch(
+      (error) => error.report ?? Promise.reject(error),
+    ),
   );
-  fs.writeFileSync(join(out, 'report.txt'), targetText(report));
-  const verdict = report.failure ? 'fails' : report.inconclusive.length > 0 ? 'is inconclusive' : 'passes';
-  console.log(
-    `${name} ${version} ${verdict} in ${Math.round(report.tookMs / 1000)} s ${report.findings.map((one) => one.name)}`,
-  );
-  return { verdict, causes: report.findings.map((one) => one.name.split(':').slice(0, 3).join(':')) };
+  const stories = report.findings.filter((one) => one.isAccepted).map((one) => `${one.message}\nfinding  ${one.name}`);
+  fs.writeFileSync(join(out, 'report.txt'), [...stories, targetText(report)].join('\n\n'));
+  console.log(`${title}: ${report.findings.length} findings in ${text}`);
+  for (const { fault, reason } of report.inconclusive) console.log(`  inconclusive ${fault}: ${reason}`);
+  reports.set(out, report);
+  return report;
 }
 
-const names = positionals.length > 0 ? positionals : Object.keys(BUGS);
-const outcomes = { 'told apart': [], 'told apart by a finding, but the fixed version has others': [], missed: [] };
-const [clear, byFinding, misses] = Object.values(outcomes);
-for (const name of names) {
-  try {
-    const fixed = await verdictOn(name, BUGS[name].fixed, { keepGoing: true });
-    const buggy = await verdictOn(name, BUGS[name].buggy, { accept: fixed.causes });
-    if (buggy.verdict !== 'fails' || fixed.verdict === 'is inconclusive') misses.push(name);
-    else (fixed.verdict === 'passes' ? clear : byFinding).push(name);
-  } catch (error) {
-    console.log(`${name} cannot run: ${error.message}`);
-    misses.push(name);
-    process.exitCode = 1;
+async function outcomeOf(bug) {
+  // A run goes on after an accepted finding, and spends no time on its stack.
+  const everything = Object.keys(STAGES);
+  const fixed = await reportOn(bug, bug.fixed, everything);
+  const buggy = await reportOn(bug, bug.buggy, fixed.findings.length > 0 ? everything : []);
+  const [before, after] = [buggy, fixed].map(({ findings }) => findings.map(({ name }) => name));
+  const isTheBug = (name) => bug.finding.test(name);
+  for (const name of new Set([...before, ...after])) {
+    const versions = [before.includes(name) && 'buggy', after.includes(name) && 'fixed'].filter(Boolean);
+    console.log(`  ${versions.join(' and ').padEnd(15)}  ${name}${isTheBug(name) ? '  (the bug)' : ''}`);
   }
+  const isComplete = !fixed.failure && fixed.inconclusive.length === 0;
+  if (!isComplete || !before.some(isTheBug) || after.some(isTheBug)) return 'missed';
+  return after.length === 0 ? 'told apart' : 'told apart, but the fixed version has other findings';
+}
+
+const outcomes = {};
+for (const name of positionals.length > 0 ? positionals : Object.keys(BUGS)) {
+  const outcome = await outcomeOf(BUGS[name]).catch((error) => `not run (${error.message})`);
+  console.log(`${name}: ${outcome}\n`);
+  outcomes[outcome] = [...(outcomes[outcome] ?? []), name];
+  if (!outcome.startsWith('told apart')) process.exitCode = 1;
 }
 for (const [outcome, some] of Object.entries(outcomes)) console.log(`${some.length} ${outcome}: ${some.join(', ')}`);

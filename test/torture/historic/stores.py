@@ -21,7 +21,8 @@ class Sql:
         else:
             import turso
             self.db, self.checkpoint = turso.connect(f'{data}/db', isolation_level=None), 'PRAGMA wal_checkpoint(TRUNCATE)'
-            self.run(f'PRAGMA synchronous = {setting}')
+            # The default is FULL. Version 0.4.3 takes that word for OFF.
+            if setting != 'default': self.run(f'PRAGMA synchronous = {setting}')
         self.run('CREATE TABLE IF NOT EXISTS kv (k TEXT, v TEXT)')
         self.commits = 0
     def run(self, sql, *values): return self.db.execute(sql, values).fetchall()

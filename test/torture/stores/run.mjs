@@ -12,6 +12,7 @@ import { Cleanup } from '../../../dist/harness/cleanup.js';
 import { loopDevices } from '../../../dist/harness/power/power-supply.js';
 import { cutPower, whyNoPowerCut } from '../../../dist/harness/power/powered-disk.js';
 import { SHORTEST_LOAD } from '../../../dist/harness/target/key-value.js';
+import { timed } from './timed.mjs';
 
 const LIBRARIES = ['@electric-sql/pglite@0.6.4', 'classic-level@3.0.0', 'lmdb@3.5.9', 'write-file-atomic@7.0.1'];
 const BBOLT = 'go.etcd.io/bbolt@v1.4.3';
@@ -112,10 +113,10 @@ for (const [name, setting, expected, ...flags] of RUNS) {
     execFileSync('sh', ['-c', `go mod init store && go get ${BBOLT} && go build bbolt.go`], { cwd });
   const file = join(cwd, `${name}.mjs`);
   const args = [program, 'torture', '--target', file, '--setting', setting, '--seed', '1', ...flags];
-  const beganMs = performance.now();
-  const { status, stdout, stderr } = spawnSync(process.execPath, args, { ...user, encoding: 'utf8' });
-  const isSlow = performance.now() - beganMs > RUN_MS_MAX;
-  console.log(`${name} ${setting}: exit code ${status}, expected ${expected}${isSlow ? ', SLOW' : ''}`);
+  const { result, tookMs, text } = await timed(() => spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }));
+  const { status, stdout, stderr } = result;
+  const isSlow = tookMs > RUN_MS_MAX;
+  console.log(`${name} ${setting}: exit code ${status}, expected ${expected}, in ${text}${isSlow ? ', SLOW' : ''}`);
   console.log(
     status === expected
       ? stdout
