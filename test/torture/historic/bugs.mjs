@@ -19,7 +19,7 @@ export const BUGS = {
     ...TURSO,
     buggy: '0.4.3',
     fixed: '0.5.0',
-    finding: /^crash-states:\w+:write-db:after-(fsync|write)-db-wal/,
+    finding: /^crash-states:\w+:write-db:after-fsync-db$/,
   },
   'turso-8101': {
     ...TURSO,
