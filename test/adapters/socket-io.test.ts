@@ -159,7 +159,7 @@ test.each([30 * 86_400_000, Infinity])(
 
 test('any JSON is passed on, and a message that cannot be encoded is reported', async () => {
   const { a, first, errors } = await start(null);
-  const odd = '{"constructor":1,"toJSON":2,"hasOwnProperty":3}';
+  const odd = '{"constructor":1,"toJSON":2,"hasOwnProperty":3,"__proto__":{"\\ud83c":"\\udf89"}}';
   a.serverSideEmit('count', 1n);
   a.emit('m', JSON.parse(odd));
   await until('it arrives', () => first.got.length === 2);

@@ -16,6 +16,8 @@ export const VALUES = {
     Object(1e300),
     () => {},
   ],
+  prototypes: () => JSON.parse('{"__proto__":{"__proto__":[1]},"__proto_":2}'),
+  surrogates: () => ({ '\ud83c': ['\udf89', `${'long'.repeat(50)}\ud83c`], bytes: Buffer.of(1), date: new Date(1e12) }),
   views: () => [Uint16Array.of(1, 258), Uint8Array.of(3).buffer],
 };
 
@@ -46,7 +48,14 @@ export function generate(random, layout) {
     except: random.chance(0.3) ? [target()] : [],
     isLocal: layout !== 'spread' && random.chance(0.15),
   });
-  const small = ['text', 'numbers', 'nested', 'bytes', 'date', ...(isRedis ? [] : ['converted', 'views'])];
+  const small = [
+    'text',
+    'numbers',
+    'nested',
+    'bytes',
+    'date',
+    ...(isRedis ? [] : ['converted', 'views', 'prototypes', 'surrogates']),
+  ];
   const event = () => ({ number: ++number, value: random.chance(0.005) ? 'large' : random.pick(small) });
 
   const bulk = () =>
