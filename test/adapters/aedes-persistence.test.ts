@@ -1,5 +1,6 @@
 /** The persistence under the suite of aedes-persistence, and shared by two brokers. */
 import assert from 'node:assert';
+import memory from 'aedes-persistence';
 import abstractTests from 'aedes-persistence/abstract.js';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { createPersistence } from '../../src/exports/aedes.js';
@@ -113,4 +114,23 @@ test('retained messages are found by every kind of filter', async () => {
     'ü/a',
     'ü/a',
   ]);
+});
+
+test.each([5, 300])('%i retained messages come in the same order as from memory', async (count) => {
+  const both = await twoBrokers();
+  const reference = memory();
+  await reference.setup({ id: 'memory' });
+  for (const persistence of both) {
+    const packets = Array.from({ length: 2 * count }, (_, i) => ({
+      topic: `${(i * 7) % count}`,
+      payload: i % 11 ? `${i}` : '',
+    }));
+    if (persistence === both[1]) packets.reverse();
+    await Promise.all(
+      packets.flatMap((packet) => [persistence.storeRetained(packet), reference.storeRetained(packet)]),
+    );
+  }
+  expect(await both[0].createRetainedStream('#').toArray()).toEqual(
+    await reference.createRetainedStream('#').toArray(),
+  );
 });

@@ -244,6 +244,8 @@ test('a broker that restarts with a fixed id reaches a client that has just had 
   const publishOnce = async (text) => {
     const broker = await startBroker({ brokers: cluster.brokers }, { id: 'fixed' });
     await broker.publish(text);
+    // Clients would skip a will that a broker of 0.4.0 publishes under this id with a lower counter.
+    expect(broker.aedes.counter).toBeLessThan(10);
     await broker.close();
   };
   await (await b.join('c', { qos: 1 })).leave();

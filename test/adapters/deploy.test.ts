@@ -24,6 +24,7 @@ describe.runIf(process.env['UPGRADE'])('a deploy', () => {
       await Promise.all([old.knows(2, nsp), fresh.knows(2, nsp)]);
       const onFresh = await fresh.join({}, nsp);
       const ids = [onOld.socket.id, onFresh.socket.id].sort();
+      fresh.server.of(nsp).to('nobody').emit('m', '\ud83c');
       fresh.server.of(nsp).to('nobody').emit('m', Buffer.alloc(2_000_000));
       for (const [name, { server }] of Object.entries({ fresh, old })) {
         server.of(nsp).emit('m', name);
@@ -33,6 +34,7 @@ describe.runIf(process.env['UPGRADE'])('a deploy', () => {
       const all = ['before', 'fresh', 'old'];
       await eventually(() => expect([onOld.got, onFresh.got]).toEqual([all, all.slice(1)]));
       expect((await fresh.join(away, nsp)).got).toEqual(all);
+      expect(old.errors).toEqual([]);
       await old.server.close();
       fresh.server.of(nsp).emit('m', 'after');
       expect((await fresh.join(onOld.ticket(), nsp)).got).toEqual(['after']);
@@ -56,5 +58,20 @@ describe.runIf(process.env['UPGRADE'])('a deploy', () => {
     await eventually(async () => expect(await table.keys({ gte: 'm', lt: 'r' }).all()).toEqual([]));
     for (const { got } of clients) expect(got()).toEqual(['old', 'fresh', 'live', 'live']);
     expect([...old.errors, ...fresh.errors]).toEqual([]);
+  });
+
+  test('lets an old Aedes broker publish the will of a new one that had a fixed id', async () => {
+    const { brokers } = await startCluster(1, { topics: [] });
+    const old = await startBroker({ brokers }, {}, loadPackage(release, 'varve/aedes'));
+    const clients = [
+      await old.join('on old', { qos: 0 }),
+      await (await startBroker({ brokers })).join('on new', { qos: 0 }),
+    ];
+    const dead = await startBroker({ brokers }, { id: 'fixed' });
+    await dead.publish('alive');
+    await dead.persistence.putWill({ id: 'c' }, { topic: 't', qos: 0, payload: Buffer.from('will') });
+    await dead.close();
+    for await (const will of old.persistence.streamWill({})) await old.publish(will.payload, will);
+    for (const { got } of clients) await eventually(() => expect(got()).toEqual(['alive', 'will']));
   });
 });

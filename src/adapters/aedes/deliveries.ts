@@ -3,38 +3,56 @@
  *
  * QoS 2 waits for the table before each step, since a repeat must have the same message id. QoS 1 waits for nothing: its message id is
  * stored when the connection ends, and an acknowledgement in the background. What a kill loses of these only leads to a repeat.
+ * The session's next connection waits for both: handover.ts.
  */
 import { setImmediate } from 'node:timers/promises';
 import type { Report } from '../error-reports.js';
 import { inRounds } from '../rounds.js';
+import { FORWARD_MS, type Handover, type Hold } from './handover.js';
 import { type Connection, idOf, type Packet } from './host.js';
+import { isOutage, RETRY_MS } from './publisher.js';
 import type { Delivery, SessionQueues } from './session-queues.js';
+
+interface Removal {
+  readonly clientId: string;
+  readonly id: string;
+}
 
 interface Sent {
   /** The ids of unacknowledged packets, by message id. */
   readonly byMessageId: Map<number | undefined, string>;
+  /** The ids of later packets with the same message id, oldest first. Aedes goes on sending when all message ids are taken. */
+  readonly sharingMessageId: Map<number | undefined, string[]>;
   /** The same ids, and those of packets that wait for `connected`. */
   readonly ids: Set<string>;
   /** The ids of the packets that were sent from the table as the client connected. */
   readonly backlog: Set<string>;
   readonly connected: Promise<void>;
+  /** By broker, the highest counter that this connection was sent, and that the session's earlier ones were sent. */
+  readonly counters: Map<string, number>;
+  formerCounters?: ReadonlyMap<string, number>;
+  hold?: Promise<Hold>;
   /** The wait of the last packet that needed the table, which later ones must not overtake. A failure ends the connection. */
   lastWait?: Promise<void>;
 }
 
-/** A stored packet reaches the other brokers within this time, or not at all. */
-const FORWARD_MS = 60_000;
 const MAX_MESSAGE_ID = 65_535;
+/** The counters of at most so many brokers are passed to the next connection. Each start of a broker may bring a new id. */
+const MAX_COUNTERS = 64;
+/** So many acknowledgements wait for the end of an outage. The packets of further ones will be sent again. */
+const MAX_KEPT_REMOVALS = 1_000_000;
 
 export class Deliveries {
+  /** Undefined for a broker that is alone. */
+  handover: Handover | undefined;
   readonly #queues: SessionQueues;
   readonly #published: () => Promise<void>;
   readonly #report: Report;
   readonly #sent = new WeakMap<Connection, Sent>();
-  readonly #nextRound = inRounds(() => this.#write().catch(this.#report));
+  readonly #nextRound = inRounds(() => this.#round().catch(this.#report));
   #lastRound: Promise<void> = Promise.resolve();
-  readonly #removals: { readonly clientId: string; readonly id: string }[] = [];
-  readonly #disconnected: Connection[] = [];
+  #removals: Removal[] = [];
+  #disconnected: Connection[] = [];
 
   /** @param published resolves once the table has the packets that this broker has published so far */
   constructor(queues: SessionQueues, published: () => Promise<void>, report: Report) {
@@ -43,9 +61,18 @@ export class Deliveries {
     this.#report = report;
   }
 
-  /** Resolves once the earlier acknowledgements are stored, or given up. */
+  /** Resolves once the earlier acknowledgements are stored, or an attempt has failed. */
   settled(): Promise<void> {
+    if (this.#removals.length + this.#disconnected.length > 0) this.#lastRound = this.#nextRound();
     return this.#lastRound;
+  }
+
+  /** Resolves once the table has what the session's former connection did. */
+  async takeOver(client: Connection): Promise<void> {
+    if (this.handover === undefined) return;
+    const sent = this.#sentTo(client);
+    sent.hold ??= this.handover.take(client);
+    sent.formerCounters = new Map((await sent.hold).formerCounters);
   }
 
   /** Aedes sends the packet when this resolves. */
@@ -54,24 +81,34 @@ export class Deliveries {
     const id = idOf(packet);
     sent.ids.add(id);
     const isLive = 'nl' in packet;
+    const { brokerId, brokerCounter, qos } = packet as Required<Packet>;
     if (!isLive) {
       if (client.connecting) sent.backlog.add(id);
     } else if (client.connecting || sent.backlog.has(id)) {
-      // A live packet must not overtake the backlog, which may also hold it. The emitter need not wait for that.
-      packet.writeCallback!();
-      packet.writeCallback = () => {};
+      // A live packet must not overtake the backlog, which may also hold it.
+      releaseEmitter(packet);
       await sent.connected;
-      if (sent.backlog.has(id)) return new Promise(() => {});
+      if (sent.backlog.has(id)) return neverSend();
     }
-    this.#avoidTakenMessageId(client, packet);
-    const { messageId, qos } = packet;
-    sent.byMessageId.set(messageId, id);
+    this.#assignMessageId(client, packet);
+    sent.counters.set(brokerId, Math.max(brokerCounter, sent.counters.get(brokerId) ?? 0));
+
+    // A packet may reach this broker after the former connection has acknowledged it. The counter alone does not prove that.
+    const mayBeAcknowledged = isLive && brokerCounter <= (sent.formerCounters?.get(brokerId) ?? 0);
+    let isAcknowledged = false;
     // The callback of `client.publish` says that its packet is stored.
-    let stored = qos === 2 || (!isLive && !client.connecting) ? this.#published() : undefined;
-    if (qos === 2 && !client.clean)
-      stored = stored!.then(() => this.#queues.update(client.id, id, ({ order }) => ({ order, messageId })));
-    if (stored !== undefined) sent.lastWait = Promise.all([sent.lastWait, stored]).then(() => {});
+    if (qos === 2 || mayBeAcknowledged || (!isLive && !client.connecting)) {
+      const consulted = this.#published().then(async () => {
+        isAcknowledged = mayBeAcknowledged && !(await this.#queues.has(client.id, id));
+        if (qos === 2 && !client.clean) await this.#storeMessageId(client, packet);
+      });
+      sent.lastWait = Promise.all([sent.lastWait, consulted]).then(() => {});
+    }
     await sent.lastWait;
+    if (!isAcknowledged) return;
+    if (this.find(client, packet) === id) this.#freeMessageId(sent, packet);
+    releaseEmitter(packet);
+    return neverSend();
   }
 
   /** Keeps the stored message ids of a backlog from other packets, also from those that are sent earlier. */
@@ -93,9 +130,9 @@ export class Deliveries {
     return this.#sent.get(client)?.byMessageId.get(messageId);
   }
 
-  acknowledge(client: Connection, { messageId }: Packet, id: string): void {
+  acknowledge(client: Connection, packet: Packet, id: string): void {
     const sent = this.#sentTo(client);
-    sent.byMessageId.delete(messageId);
+    this.#freeMessageId(sent, packet);
     sent.ids.delete(id);
     this.#remove(client, id);
   }
@@ -112,19 +149,38 @@ export class Deliveries {
   }
 
   disconnect(client: Connection): void {
-    if (client.clean || !this.#sent.get(client)?.byMessageId.size) return;
+    if (client.clean || !this.#sent.has(client)) return;
     this.#disconnected.push(client);
     this.#lastRound = this.#nextRound();
   }
 
   /** Aedes does not check that a message id is free, and one packet's acknowledgement would remove the other. */
-  #avoidTakenMessageId(client: Connection, packet: Packet): void {
-    const { byMessageId } = this.#sentTo(client);
-    if (byMessageId.size >= MAX_MESSAGE_ID) return;
-    while (byMessageId.has(packet.messageId) && byMessageId.get(packet.messageId) !== idOf(packet)) {
+  #assignMessageId(client: Connection, packet: Packet): void {
+    const { byMessageId, sharingMessageId } = this.#sentTo(client);
+    const id = idOf(packet);
+    while ((byMessageId.get(packet.messageId) ?? id) !== id) {
+      if (byMessageId.size >= MAX_MESSAGE_ID) {
+        sharingMessageId.set(packet.messageId, [...(sharingMessageId.get(packet.messageId) ?? []), id]);
+        return;
+      }
       packet.messageId = client._nextId;
       client._nextId = (client._nextId % MAX_MESSAGE_ID) + 1;
     }
+    byMessageId.set(packet.messageId, id);
+  }
+
+  #freeMessageId({ byMessageId, sharingMessageId }: Sent, { messageId }: Packet): void {
+    const later = sharingMessageId.get(messageId);
+    if (later === undefined) byMessageId.delete(messageId);
+    else byMessageId.set(messageId, later.shift()!);
+    if (later?.length === 0) sharingMessageId.delete(messageId);
+  }
+
+  /** A connection that has ended will not send the packet, and must not replace what its successor has stored. */
+  #storeMessageId(client: Connection, packet: Packet): Promise<void> {
+    return this.#queues.update(client.id, idOf(packet), (delivery) =>
+      client.closed ? delivery : { order: delivery.order, messageId: packet.messageId },
+    );
   }
 
   #remove(client: Connection, id: string): void {
@@ -132,9 +188,23 @@ export class Deliveries {
     this.#lastRound = this.#nextRound();
   }
 
-  async #write(): Promise<void> {
+  async #round(): Promise<void> {
     const removals = this.#removals.splice(0);
     const disconnected = this.#disconnected.splice(0);
+    try {
+      await this.#write(removals, disconnected);
+      await Promise.all(disconnected.map((client) => this.#release(client)));
+    } catch (error) {
+      if (isOutage(error)) {
+        this.#removals = [...removals, ...this.#removals].slice(0, MAX_KEPT_REMOVALS);
+        this.#disconnected = [...disconnected, ...this.#disconnected];
+        setTimeout(() => this.settled(), RETRY_MS).unref();
+      }
+      throw error;
+    }
+  }
+
+  async #write(removals: readonly Removal[], disconnected: readonly Connection[]): Promise<void> {
     await this.#published();
     // An id that is stored already may be that of the client's next connection.
     const storeIds = (client: Connection): Promise<void>[] =>
@@ -145,6 +215,17 @@ export class Deliveries {
     await Promise.all([...removed, ...disconnected.flatMap(storeIds)]);
   }
 
+  async #release(client: Connection): Promise<void> {
+    const sent = this.#sentTo(client);
+    // A failure to take the session has ended the connection, and was reported there.
+    const hold = await sent.hold?.catch(() => undefined);
+    if (hold === undefined) return;
+    const counters = new Map(sent.counters);
+    for (const [brokerId, counter] of hold.formerCounters)
+      counters.set(brokerId, Math.max(counter, counters.get(brokerId) ?? 0));
+    await this.handover!.release(client, hold, [...counters].slice(0, MAX_COUNTERS));
+  }
+
   #sentTo(client: Connection): Sent {
     let sent = this.#sent.get(client);
     if (sent === undefined) {
@@ -153,9 +234,25 @@ export class Deliveries {
         client.connecting ? client.once('connected', resolve) : resolve(),
       );
       void connected.then(() => backlog.size > 0 && setTimeout(backlog.clear.bind(backlog), FORWARD_MS).unref());
-      sent = { byMessageId: new Map(), ids: new Set(), backlog, connected };
+      sent = {
+        byMessageId: new Map(),
+        sharingMessageId: new Map(),
+        counters: new Map(),
+        ids: new Set(),
+        backlog,
+        connected,
+      };
       this.#sent.set(client, sent);
     }
     return sent;
   }
+}
+
+/** Aedes offers no other way to hold a packet back for good. */
+const neverSend = (): Promise<void> => new Promise(() => {});
+
+/** Lets the emitter go on without waiting for this subscriber. */
+function releaseEmitter(packet: Packet): void {
+  packet.writeCallback!();
+  packet.writeCallback = () => {};
 }

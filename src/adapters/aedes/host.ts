@@ -29,6 +29,7 @@ export interface Client {
 export interface Connection extends Client, EventEmitter {
   readonly conn: unknown;
   readonly clean: boolean;
+  readonly closed: boolean;
   /** True until the session's stored messages are sent. */
   readonly connecting: boolean;
   readonly will: Packet | null;

@@ -10,6 +10,7 @@ import { Table, type TableOptions } from '../../table/main.js';
 import { type Report, reportTo } from '../error-reports.js';
 import { decode, encode } from '../host-values.js';
 import { Deliveries } from './deliveries.js';
+import { Handover } from './handover.js';
 import { type Broker, type Client, type Connection, idOf, isConnection, type Packet, storedForm } from './host.js';
 import { keyOf, within } from './keys.js';
 import { hookPublish } from './publish-hook.js';
@@ -70,17 +71,19 @@ class TablePersistence implements Persistence {
     this.broker = broker;
     await this.#table.open().catch((error: Error) => Promise.reject(error.cause ?? error));
     await this.#subscriptions.sync();
-    // A broker with a fixed id counts from 0 after a restart, so its new packets would replace those that still wait.
-    // Other brokers also remember ids that have just left the table. The time in microseconds is above those.
-    if (broker.opts?.id !== undefined)
-      broker.counter = Math.max(await this.#queues.lastCounterOf(broker.id), broker.counter, Date.now() * 1000);
+    if (broker.opts?.id !== undefined) await this.#queues.continueCounter(broker);
     if (broker.opts !== undefined) this.#attach(broker, broker.opts.heartbeatInterval);
   }
 
   /** Aedes does not await the wills that it publishes on closing, so this lets them take their next steps. */
   async destroy(): Promise<void> {
     await setImmediate();
-    await Promise.allSettled([this.#published(), this.#deliveries.settled(), this.#lastEnqueue]);
+    await Promise.allSettled([
+      this.#published(),
+      this.#deliveries.settled(),
+      this.#retained.settled(),
+      this.#lastEnqueue,
+    ]);
     await setImmediate();
     await this.#table.close();
   }
@@ -247,6 +250,8 @@ class TablePersistence implements Persistence {
     const publisher = new Publisher(route, this.#subscriptions, this.#queues, this.#retained);
     this.#publisher = publisher;
     this.#onError = route.report;
+    // Aedes' default emitter reaches no other broker.
+    if (broker.opts?.mq) this.#deliveries.handover = new Handover(this.#table);
     const hasLegacyBrokers = route.watchLegacyBrokers?.(2 * heartbeatMs);
     // Only this broker's own ids are known to name one packet each.
     this.#queues.canShare = ({ brokerId }) => brokerId === broker.id && !hasLegacyBrokers?.();
@@ -292,6 +297,7 @@ class TablePersistence implements Persistence {
   }
 
   async *#backlog(client: Client): AsyncGenerator<Packet> {
+    if (isConnection(client) && client.connecting) await this.#deliveries.takeOver(client);
     await Promise.all([this.#published(), this.#deliveries.settled()]);
     const backlog = await this.#queues.list(client.id);
     if (isConnection(client)) this.#deliveries.reserve(client, backlog);

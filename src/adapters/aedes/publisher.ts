@@ -33,7 +33,8 @@ const OUTAGE_CODES: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'SESSION_EXPIRED',
 ]);
-const RETRY_MS = 250;
+export const isOutage = (error: unknown): boolean => OUTAGE_CODES.has((error as VarveError).code);
+export const RETRY_MS = 250;
 
 export class Publisher {
   readonly #route: Route;
@@ -124,7 +125,7 @@ export class Publisher {
           this.#queues.add(sessions, packet, publish.order),
         ]);
       } catch (error) {
-        if (OUTAGE_CODES.has((error as VarveError).code)) {
+        if (isOutage(error)) {
           outage = error as Error;
           return;
         }

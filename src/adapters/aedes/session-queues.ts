@@ -7,11 +7,12 @@
 import assert from 'node:assert';
 import type { Table, TableOperation } from '../../table/main.js';
 import { inRounds } from '../rounds.js';
-import { idOf, type Packet, storedForm } from './host.js';
+import { type Broker, idOf, type Packet, storedForm } from './host.js';
 import { keyOf, within } from './keys.js';
 
 /** The table's revision when a packet was published, and a count among those of its broker. */
 export type Order = readonly [number, number];
+export const compareOrders = (a: Order, b: Order): number => a[0] - b[0] || a[1] - b[1];
 
 export interface Delivery {
   readonly order: Order;
@@ -45,6 +46,9 @@ export class SessionQueues {
   /** What the first attempt of an `add` has decided. A repeat in the other form would queue the packet twice. */
   readonly #isShared = new WeakMap<Order, boolean>();
   #added = 0;
+  /** This broker, if its id is fixed. */
+  #counting: Broker | undefined;
+  #storedCounter = 0;
 
   constructor(table: Table<string, unknown>) {
     this.#table = table;
@@ -56,6 +60,7 @@ export class SessionQueues {
 
   /** May be repeated after a failure, with the same `order`. */
   async add(clientIds: readonly string[], packet: Packet, order: Order): Promise<void> {
+    if (clientIds.length > 0) this.#storeCounter();
     const isShared = this.#isShared.get(order) ?? (clientIds.length > 1 && this.canShare(packet));
     this.#isShared.set(order, isShared);
     if (isShared) {
@@ -87,6 +92,10 @@ export class SessionQueues {
     }
   }
 
+  async has(clientId: string, id: string): Promise<boolean> {
+    return (await this.#table.hasMany([keyOf('q', clientId, id), keyOf('o', clientId, id)])).includes(true);
+  }
+
   /** A client's deliveries by packet id, oldest first. */
   async list(clientId: string): Promise<Map<string, Delivery>> {
     const read = async (prefix: string): Promise<[string, Delivery][]> => {
@@ -94,7 +103,7 @@ export class SessionQueues {
       return entries.map(([key, delivery]) => [key.slice(prefix.length), delivery]);
     };
     const entries = (await Promise.all([read(keyOf('q', clientId)), read(keyOf('o', clientId))])).flat();
-    return new Map(entries.sort(([, a], [, b]) => a.order[0] - b.order[0] || a.order[1] - b.order[1]));
+    return new Map(entries.sort(([, a], [, b]) => compareOrders(a.order, b.order)));
   }
 
   /** The packet that is to be sent next for a delivery: the message, or its PUBREL. */
@@ -111,8 +120,27 @@ export class SessionQueues {
     return isReleased ? { cmd: 'pubrel', messageId } : { ...storedForm(packet), messageId };
   }
 
-  /** The highest counter among a broker's packets that still wait. */
-  async lastCounterOf(brokerId: string): Promise<number> {
+  /**
+   * A broker with a fixed id would count from 0 after a restart. Its packets would replace those that still wait, or be taken for those
+   * that other brokers have just sent. So it continues where it was. It must not jump ahead: version 0.4.0 publishes a dead broker's will
+   * under that broker's id with its own counter, and clients that have seen a higher one skip it.
+   */
+  async continueCounter(broker: Broker): Promise<void> {
+    const stored = (await this.#table.get(`b${broker.id}`)) as number | undefined;
+    broker.counter = Math.max(await this.#lastCounterOf(broker.id), stored ?? 0, broker.counter);
+    this.#counting = broker;
+  }
+
+  /** The write shares a request with the packets that follow it. If it fails, the next packet repeats it. */
+  #storeCounter(): void {
+    const broker = this.#counting;
+    if (broker === undefined || broker.counter === this.#storedCounter) return;
+    this.#storedCounter = broker.counter;
+    this.#table.put(`b${broker.id}`, broker.counter).catch(() => (this.#storedCounter = 0));
+  }
+
+  /** The highest counter among a broker's packets that still wait. Version 0.4.0 leaves no other record. */
+  async #lastCounterOf(brokerId: string): Promise<number> {
     let last = 0;
     for (const prefix of ['q', `n${brokerId}/`]) {
       for await (const key of this.#table.keys(within(prefix))) {

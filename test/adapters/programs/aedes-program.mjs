@@ -5,6 +5,7 @@
  *     or if `authorizeForward` refuses one of several messages that arrive together.
  *   - In memory, a retained message is dropped if a plain one follows it in the same read from the socket.
  *   - With Redis, a message is dropped if any later one overtakes it, as one of `$SYS` overtakes a will that is stored.
+ *   - With Redis, retained messages have no determined order.
  *   - With Redis, sessions share the message id, the QoS and the retain flag of a packet.
  *   - With Redis, a stored session's SUBSCRIBE with several filters is not answered, and one that changes the QoS ends the subscription.
  */
@@ -73,5 +74,10 @@ export function generate(random, layout) {
       [4, () => connect(client())],
     );
   const start = clients.flatMap((_, i) => [connect(i), subscribe(i)]);
-  return { servers, options, steps: [...start, ...random.several(15, 25, step), ...clients.map((_, i) => connect(i))] };
+  return {
+    servers,
+    options,
+    hasRetainedOrder: !isRedis,
+    steps: [...start, ...random.several(15, 25, step), ...clients.map((_, i) => connect(i))],
+  };
 }

@@ -143,7 +143,7 @@ export class Run {
       this.#see(`answers to ${index}`, `${cmd} ${sessionPresent ?? granted}`);
     if (cmd !== 'publish') return;
     const text = `${topic} ${payload.subarray(0, 10)} ${createHash('sha1').update(payload).digest('hex').slice(0, 6)} qos ${qos}`;
-    if (retain) this.#see(`retained for ${index} (any order)`, text);
+    if (retain) this.#see(`retained for ${index}${this.#program.hasRetainedOrder ? '' : ' (any order)'}`, text);
     else this.#see(`client ${index}${this.#laneOf(qos, payload)}`, text);
   }
 
@@ -178,7 +178,7 @@ export class Run {
     };
   }
 
-  /** Sends markers after the brokers' messages , until a round passes in which nothing else happens. */
+  /** Sends markers after the brokers' messages, until a round passes in which nothing else happens. */
   async #settle() {
     const turns = async () => {
       for (let i = 0; i < TURNS; i++) await setImmediate();

@@ -1,0 +1,143 @@
+/** A stored session that moves between brokers, while its former broker, or the topic, is behind. */
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Deliveries } from '../../src/adapters/aedes/deliveries.js';
+import { Handover } from '../../src/adapters/aedes/handover.js';
+import { ROUTES } from '../../src/adapters/aedes/route.js';
+import { SessionQueues } from '../../src/adapters/aedes/session-queues.js';
+import { VarveError } from '../../src/main.js';
+import { Table } from '../../src/table/main.js';
+import { eventually, startCluster, until } from '../cluster/harness.js';
+import { startBroker } from './applications.js';
+
+async function start() {
+  const { brokers } = await startCluster(1, { topics: [] });
+  const [a, b] = await Promise.all([startBroker({ brokers }), startBroker({ brokers })]);
+  const isConnected = () => b.aedes.clients.c?.connected;
+  const reads = spyOn(Table.prototype, 'get');
+  /** Connects the client to b. Resolves once b has either sent the backlog, or is waiting for a. */
+  const move = async (options = {}) => {
+    reads.mockClear();
+    const client = await b.join('c', options);
+    await until('b has decided', () => isConnected() || reads.mock.calls.filter(([key]) => key === 'c"c"').length > 1);
+    return client;
+  };
+  return { brokers, a, b, move, isConnected };
+}
+
+function spyOn(object, name) {
+  const spy = vi.spyOn(object, name);
+  onTestFinished(() => spy.mockRestore());
+  return spy;
+}
+
+/** Delays the calls of a method until `release`. */
+function hold(object, name) {
+  const method = object[name];
+  let release: () => void;
+  const gate = new Promise<void>((resolve) => (release = resolve));
+  const { mock } = spyOn(object, name).mockImplementation(function (...args) {
+    return gate.then(() => method.apply(this, args));
+  });
+  onTestFinished(release);
+  return { release, called: () => until(`${name} is called`, () => mock.calls.length > 0) };
+}
+
+test.each(['has left', 'is still connected'])(
+  'an acknowledged message is not repeated for a client that %s',
+  async (how) => {
+    const { a, b, move } = await start();
+    const first = await a.join('c', { qos: 1 });
+    const removal = hold(SessionQueues.prototype, 'remove');
+    await a.publish('acknowledged');
+    await removal.called();
+    if (how === 'has left') await first.leave();
+    const { got } = await move();
+    removal.release();
+    await b.publish('next');
+    await eventually(() => expect(got()).toEqual(['next']));
+  },
+);
+
+test('an unacknowledged message keeps its message id on the next broker', async () => {
+  const { a, move } = await start();
+  const first = await a.join('c', { qos: 1, withheld: ['puback'] });
+  await a.publish('x');
+  await until('it has arrived', () => first.packets.length === 1);
+  const update = hold(SessionQueues.prototype, 'update');
+  const second = await move();
+  update.release();
+  await eventually(() => expect(second.packets).toEqual(first.packets));
+});
+
+test.each([1, 2])(
+  'an acknowledged message of QoS %i is not repeated when it reaches the next broker late',
+  async (qos) => {
+    const { a, move, isConnected } = await start();
+    const first = await a.join('c', { qos });
+    const forward = hold(ROUTES.get(a.aedes.mq), 'forward');
+    const removal = spyOn(SessionQueues.prototype, 'remove');
+    void a.publish('acknowledged', { qos });
+    await until('it is acknowledged', () => removal.mock.calls.length > 0);
+    await first.leave();
+    const { got } = await move();
+    await until('the backlog is sent', isConnected);
+    forward.release();
+    await a.publish('next', { qos });
+    await eventually(() => expect(got()).toEqual(['next']));
+  },
+);
+
+test('an acknowledgement outlasts an outage', async () => {
+  const { a, b, move } = await start();
+  await a.join('c', { qos: 1 });
+  spyOn(SessionQueues.prototype, 'remove').mockRejectedValueOnce(new VarveError('TIMEOUT', 'no leader'));
+  await a.publish('acknowledged');
+  await until('the removal has failed', () => a.errors.length > 0);
+  const { got } = await move();
+  await b.publish('next');
+  await eventually(() => expect(got()).toEqual(['next']));
+});
+
+test("a session goes on without its frozen broker, which then leaves the successor's mark alone", async () => {
+  const { brokers, a, b, move } = await start();
+  const first = await a.join('c', { qos: 1, withheld: ['puback'] });
+  await a.publish('x');
+  await until('it has arrived', () => first.packets.length === 1);
+  const frozen = hold(Handover.prototype, 'release');
+  const { got } = await move();
+  await eventually(() => expect(got()).toEqual(['x']));
+  await using table = new Table({ brokers, name: 'aedes-state' });
+  const mark = await table.getEntry('c"c"');
+  frozen.release();
+  await a.close();
+  expect((await table.getEntry('c"c"')).revision).toBe(mark.revision);
+  await b.join('c', { clean: true });
+  await eventually(async () => expect(await table.has('c"c"')).toBe(false));
+});
+
+test('a client gets its backlog at the memory alarm', async () => {
+  const { a, b } = await start();
+  await a.persistence.addSubscriptions({ id: 'c' }, [{ topic: 't', qos: 1 }]);
+  await a.publish('x');
+  spyOn(Table.prototype, 'batchIf').mockRejectedValue(new VarveError('OVERLOADED', 'memory alarm'));
+  const { got } = await b.join('c');
+  await eventually(() => expect(got()).toEqual(['x']));
+});
+
+test('with all message ids taken, an acknowledgement removes the oldest packet that has its id', async () => {
+  const removed = [];
+  const deliveries = new Deliveries({ remove: (_, id) => removed.push(id) }, async () => {}, expect.unreachable);
+  const client = { id: 'c' };
+  for (let i = 0; i <= 65_535; i++)
+    await deliveries.beforeSend(client, {
+      qos: 1,
+      nl: false,
+      brokerId: 'a',
+      brokerCounter: i + 1,
+      messageId: (i % 65_535) + 1,
+    });
+  const puback = { messageId: 1 };
+  for (let i = 0; i < 2; i++) deliveries.acknowledge(client, puback, deliveries.find(client, puback));
+  await deliveries.settled();
+  expect(removed).toEqual(['a/1', 'a/65536']);
+});
