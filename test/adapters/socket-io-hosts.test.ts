@@ -33,8 +33,10 @@ test('every client gets every stored broadcast once and in the order of its serv
 
   let sent = 0;
   const senders = new Map<number, object>();
+  let victim: object | undefined;
   const timer = setInterval(() => {
     for (const host of hosts.processes.values()) {
+      if (host === victim) continue;
       senders.set(++sent, host);
       host.send(sent);
     }
@@ -46,6 +48,10 @@ test('every client gets every stored broadcast once and in the order of its serv
   await using admin = new Admin({ brokers });
   for (let round = 0; round < sized(1, 5); round++) {
     const leader = await admin.waitForLeader('socket.io', 0);
+    // Clients that miss an unstored broadcast start anew, so the victim stops sending first. The others send on.
+    victim = hosts.processes.get(leader);
+    const last = [...senders.keys()].findLast((n) => senders.get(n) === victim);
+    await until('its broadcasts are stored', () => received.every((all) => all.includes(last)));
     await hosts.kill(leader);
     await flowing();
     await hosts.start(leader);
@@ -65,7 +71,6 @@ test('every client gets every stored broadcast once and in the order of its serv
   expect(new Set(stored).size).toBe(stored.length);
   for (const host of new Set(senders.values())) {
     const ofHost = (numbers: number[]) => numbers.filter((n) => senders.get(n) === host);
-    // A killed server's own clients may have got further broadcasts, which it did not get to store.
     for (const got of received.map(ofHost)) expect(got).toEqual(ofHost([...senders.keys()]).slice(0, got.length));
   }
   expect(connects.fresh).toBe(received.length);

@@ -3,6 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { MessageAssembler } from '../../src/adapters/bus-records.js';
 import { Bus } from '../../src/adapters/bus.js';
 import { decode } from '../../src/adapters/host-values.js';
+import { StallWatch } from '../../src/adapters/stall-watch.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
 import { startServer } from './applications.js';
 
@@ -21,7 +22,12 @@ async function start(options = {}) {
     sending.mockImplementation(function (message) {
       return this === busOfA ? gate.then(() => publish.call(this, message)) : publish.call(this, message);
     });
-  return { cluster, where, a, b, sending, holdA };
+  /** To the others, server a is killed from here on, with its sessions stored. */
+  const silenceA = async () => {
+    await b.join({ pid: 'starts a roll call', offset: '0' });
+    holdA(new Promise(() => {}));
+  };
+  return { cluster, where, a, b, sending, holdA, silenceA };
 }
 
 test('local clients get all events during an outage, and the others get them afterwards', async () => {
@@ -83,6 +89,75 @@ test('a server that was presumed killed repeats no event when it returns', async
   release();
   await until('the client is dropped', () => moved.socket.disconnected);
   expect([moved.got, (await b.join(moved.ticket())).remote.recovered]).toEqual([[], false]);
+});
+
+test('once a client shows that a killed server has lost a broadcast, only those who missed it start anew', async () => {
+  const { a, b, where, silenceA } = await start();
+  const [witness, outsider, remote] = [await a.join(), await a.join(), await b.join()];
+  const away = [await a.join(), await a.join(), await a.join()];
+  for (const member of [witness, remote, ...away]) void member.remote.join('club');
+  const [early, beside, late] = await Promise.all(away.map(({ drop }) => drop()));
+  await silenceA();
+  a.server.to('club').emit('m', 'lost');
+  witness.remote.emit('m', 'private');
+  await until('both have arrived', () => witness.got.length === 2);
+
+  const misled = await b.join(early);
+  const together = await Promise.all([witness.ticket(), outsider.ticket()].map((ticket) => b.join(ticket)));
+  await until('the client that came before the witness is dropped', () => misled.socket.disconnected);
+  expect(together.map(({ remote }) => remote.recovered && remote.connected)).toEqual([true, true]);
+  b.server.emit('m', 'later');
+  await eventually(() => expect(remote.got).toEqual(['later']));
+  for (const ticket of [beside, misled.ticket(), await remote.drop()])
+    expect((await b.join(ticket)).remote.recovered).toBe(false);
+  const newcomer = await startServer(where);
+  expect((await newcomer.join(late)).remote.recovered).toBe(false);
+  expect((await newcomer.join(await together[0].drop())).remote.recovered).toBe(true);
+});
+
+test.each([
+  ['broadcasts to many rooms', false],
+  ['an outage', true],
+])('a new server learns from one client that a server was killed amid %s', async (_, isOutage) => {
+  const { a, where, silenceA } = await start();
+  const witness = await a.join();
+  const away = await (await a.join()).drop();
+  await silenceA();
+  const stalled = vi.spyOn(StallWatch.prototype, 'isStalled', 'get').mockReturnValue(isOutage);
+  if (!isOutage) for (const room of ['room', ...'abcdefghijklmnop']) a.server.to(room).emit('other');
+  witness.remote.emit('m', 'private');
+  stalled.mockRestore();
+  await until('it has arrived', () => witness.got.length === 1);
+  expect(witness.ticket().offset.length).toBeLessThan(100);
+  const { join } = await startServer(where);
+  expect([(await join(witness.ticket())).remote.recovered, (await join(away)).remote.recovered]).toEqual([
+    !isOutage,
+    false,
+  ]);
+});
+
+test('neither a broadcast that was stored before the kill nor an altered offset counts as a loss', async () => {
+  const { a, where, silenceA } = await start();
+  const witness = await a.join();
+  const away = await (await a.join()).drop();
+  a.server.to('room').emit('m', 'stored');
+  await silenceA();
+  const { join } = await startServer(where);
+  const { pid, offset } = witness.ticket();
+  expect((await join({ pid, offset: offset.replace(/\d~(?=[^~]+$)/, '999~') })).remote.recovered).toBe(false);
+  expect((await join({ pid, offset })).remote.recovered).toBe(true);
+  expect((await join(away)).got).toEqual(['stored']);
+});
+
+test('nobody recovers from a server that was killed before it could admit a failed broadcast', async () => {
+  const { a, b, holdA } = await start();
+  const away = await (await b.join()).drop();
+  holdA(Promise.reject(new Error('timed out')));
+  a.server.emit('m', 'lost');
+  holdA(Promise.resolve());
+  a.server.emit('m', 'stored');
+  holdA(new Promise(() => {}));
+  expect((await b.join(away)).remote.recovered).toBe(false);
 });
 
 test('a client whose connection was dead gets the events of the rooms that it was in at the time', async () => {

@@ -4,6 +4,7 @@
  */
 import type { Bus, Span } from '../bus.js';
 import { decode } from '../host-values.js';
+import { LostBroadcasts } from './lost-broadcasts.js';
 import { type Broadcast, channelsOfBroadcast, isRecoverable, type Message, Type } from './messages.js';
 
 /** Beyond this, the older half of the index is dropped. */
@@ -14,6 +15,7 @@ const CHANNEL_BYTES = 160;
 export class History {
   /** A client that needs anything before this offset cannot recover: it was deleted, lost or dropped from the index. */
   start = 0;
+  readonly lost: LostBroadcasts = new LostBroadcasts();
   readonly #bus: Bus;
   /** Ascending offsets. */
   readonly #channels = new Map<string, number[]>();
@@ -27,6 +29,7 @@ export class History {
   }
 
   add(message: Message, { firstOffset, offset }: Span): void {
+    this.lost.add(message, offset);
     if (message.type === Type.Loss) this.dropBefore(offset + 1);
     if (offset < this.start || !isRecoverable(message)) return;
     if (firstOffset < offset) this.#firstOffsets.set(offset, firstOffset);
@@ -36,8 +39,9 @@ export class History {
       else offsets.push(offset);
       this.#bytes += OFFSET_BYTES + (offsets === undefined ? CHANNEL_BYTES + channel.length : 0);
     }
-    if (this.#bytes > MAX_INDEX_BYTES)
-      this.dropBefore(Math.ceil((Math.max(this.start, this.#indexedFrom) + offset) / 2));
+    // The older half of the offsets may hold little of the index.
+    while (this.#bytes > MAX_INDEX_BYTES && this.start <= offset)
+      this.dropBefore(Math.ceil((Math.max(this.start, this.#indexedFrom) + offset + 1) / 2));
   }
 
   /** Indexes the topic back to this offset, or to `start`. Neither another such call nor `find` may run beside it. */
@@ -86,6 +90,7 @@ export class History {
   }
 
   #removeBefore(start: number): void {
+    this.lost.removeBefore(start);
     this.#bytes = 0;
     for (const [channel, offsets] of this.#channels) {
       const kept = offsets.filter((offset) => offset >= start);

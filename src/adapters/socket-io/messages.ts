@@ -4,6 +4,7 @@
  */
 import type { BroadcastFlags, BroadcastOptions } from 'socket.io-adapter';
 import { encode, encodePlain, plain } from '../host-values.js';
+import type { Trace } from './unstored.js';
 
 export const Type = {
   Hello: 1,
@@ -28,6 +29,8 @@ export const Type = {
   Loss: 103,
   /** The sender takes over a session. */
   Claim: 104,
+  /** Clients have shown that a silent server did not store these broadcasts. */
+  Unstored: 105,
 } as const;
 type Types = typeof Type;
 
@@ -75,7 +78,8 @@ export type Body =
   | Call
   | Response
   | { readonly type: Types['Hello' | 'Heartbeat' | 'Goodbye' | 'Loss'] }
-  | { readonly type: Types['Claim']; readonly claims: string };
+  | { readonly type: Types['Claim']; readonly claims: string }
+  | { readonly type: Types['Unstored']; readonly traces: readonly Trace[] };
 
 export interface Envelope {
   /** The sending server. In 0.4.0, one of its namespaces, or 'emitter', or absent. */

@@ -17,8 +17,9 @@ import {
   Type,
 } from './messages.js';
 import { covers, formatPosition, type Position } from './position.js';
-import { noRoomChanges, type RoomChanges, roomsAt } from './room-changes.js';
+import { noRoomChanges, type RoomChanges, recentRooms, roomsAt } from './room-changes.js';
 import type { StoredSession } from './session-store.js';
+import type { Ticket, Trace } from './unstored.js';
 
 /** A client that has missed more starts a new session. */
 const MAX_MISSED_BYTES = 128 * 1024 * 1024;
@@ -28,11 +29,11 @@ export class Collection {
   readonly channels: readonly string[];
   /** The client needs nothing up to this offset. */
   readonly after: number;
+  readonly received: Position;
   bytes = 0;
   readonly #nsp: string;
   readonly #rooms: ReadonlySet<string>;
   readonly #roomChanges: RoomChanges;
-  readonly #received: Position;
   /** A client that has got nothing in this session presents the position of its previous one. */
   readonly #sessionStart: Position;
   readonly #liveAfter: Position;
@@ -42,22 +43,20 @@ export class Collection {
   constructor(nsp: string, session: StoredSession, received: Position, liveAfter: Position) {
     this.session = session;
     this.#roomChanges = session.roomChanges ?? noRoomChanges();
-    this.channels = channelsOfSocket(nsp, [
-      ...new Set([session, ...this.#roomChanges.latest].flatMap(({ rooms }) => rooms)),
-    ]);
+    this.channels = channelsOfSocket(nsp, recentRooms(session.rooms, this.#roomChanges));
     this.#nsp = nsp;
     this.#rooms = new Set(session.rooms);
-    this.#received = received;
+    this.received = received;
     this.#sessionStart = { offset: session.since - 1, own: session.sinceOwn };
     this.#liveAfter = liveAfter;
     this.after = Math.max(received.offset, this.#sessionStart.offset);
   }
 
   offerStored(message: Envelope & Broadcast, offset: number, bytes: number): void {
-    if (covers(this.#received, message, offset) || covers(this.#sessionStart, message, offset)) return;
+    if (covers(this.received, message, offset) || covers(this.#sessionStart, message, offset)) return;
     if (!covers(this.#liveAfter, message, offset)) return;
     if (!this.#isIn(message.nsp, message.data.opts, roomsAt(this.#rooms, this.#roomChanges, message, offset))) return;
-    const wasItsServer = message.uid === this.session.server || message.uid === this.#received.own?.uid;
+    const wasItsServer = message.uid === this.session.server || message.uid === this.received.own?.uid;
     if (message.type === Type.LocalBroadcast && !wasItsServer) return;
     this.bytes += bytes;
     if (this.bytes <= MAX_MISSED_BYTES) this.#stored.push({ packet: message.data.packet, offset });
@@ -72,7 +71,7 @@ export class Collection {
   /** A client handles these together, once it is connected. So only the last stored one needs to have the position of this server. */
   packets(): Packet[] {
     const stored = this.#stored.map(({ packet, offset }, i) =>
-      stamped(packet, i + 1 === this.#stored.length ? this.#liveAfter : { ...this.#received, offset }),
+      stamped(packet, formatPosition(i + 1 === this.#stored.length ? this.#liveAfter : { ...this.received, offset })),
     );
     return [...stored, ...this.#live];
   }
@@ -83,8 +82,8 @@ export class Collection {
   }
 }
 
-export function stamped(packet: Packet, position: Position): Packet {
-  return { ...packet, data: [...packet.data, formatPosition(position)] };
+export function stamped(packet: Packet, ticket: string): Packet {
+  return { ...packet, data: [...packet.data, ticket] };
 }
 
 export class MissedPackets {
@@ -93,7 +92,9 @@ export class MissedPackets {
   readonly #byChannel = new Map<string, Set<Collection>>();
   /** The collections that wait for the next pass over the topic. */
   readonly #queued: Collection[] = [];
-  readonly #pass = inRounds(() => this.#read(this.#queued.splice(0)));
+  /** Further offsets from which that pass must index the topic. */
+  readonly #wanted: number[] = [];
+  readonly #pass = inRounds(() => this.#read(this.#queued.splice(0), this.#wanted.splice(0)));
 
   constructor(bus: Bus) {
     this.#bus = bus;
@@ -117,8 +118,25 @@ export class MissedPackets {
     return this.#pass();
   }
 
-  isWhole({ after, bytes }: Collection): boolean {
-    return after + 1 >= this.history.start && bytes <= MAX_MISSED_BYTES;
+  /** The broadcasts that these tickets of silent servers prove to be lost, unless that is known already. */
+  async findLost(tickets: readonly Ticket[]): Promise<Trace[]> {
+    const { history } = this;
+    // If a ticket's broadcasts were stored, they lie after its offset.
+    const isInDoubt = ({ received, traces }: Ticket): boolean =>
+      received.offset + 1 >= history.start && traces.some((trace) => history.lost.isNews(trace));
+    const doubted = tickets.filter(isInDoubt);
+    if (doubted.length === 0) return [];
+    for (const { received } of doubted) this.#wanted.push(received.offset + 1);
+    await this.#pass();
+    const lost = doubted.filter(isInDoubt).flatMap(({ traces }) => traces.filter((each) => history.lost.isNews(each)));
+    lost.sort((a, b) => a.seq - b.seq);
+    const lastOfChannel = new Map(lost.map((trace) => [trace.uid + trace.tag, trace]));
+    return [...lastOfChannel.values()];
+  }
+
+  isWhole({ after, bytes, channels, received }: Collection): boolean {
+    if (after + 1 < this.history.start || bytes > MAX_MISSED_BYTES) return false;
+    return !this.history.lost.affects(this.#bus.topicId, channels, after, received.own);
   }
 
   addLive(nsp: string, audience: Audience, packet: Packet): void {
@@ -133,11 +151,12 @@ export class MissedPackets {
     for (const collection of collections) collection.offerLive(nsp, audience, copy, bytes.length);
   }
 
-  async #read(queued: readonly Collection[]): Promise<void> {
+  async #read(queued: readonly Collection[], wanted: readonly number[]): Promise<void> {
     const { history } = this;
     await history.trim();
     const collections = queued.filter((collection) => this.isWhole(collection));
-    await history.extendTo(collections.reduce((min, { after }) => Math.min(min, after + 1), Infinity));
+    const starts = [...wanted, ...collections.map(({ after }) => after + 1)];
+    await history.extendTo(starts.reduce((min, start) => Math.min(min, start), Infinity));
 
     const readers = new Map<number, Set<Collection>>();
     for (const collection of collections) {

@@ -52,9 +52,10 @@ export class NamespaceAdapter extends Adapter {
       type: isLocal ? Type.LocalBroadcast : Type.Broadcast,
       data: { packet, opts: audienceOf(opts) },
     };
-    const isNeeded = !isLocal || (this.#recovery !== undefined && isRecoverable(call));
-    const sent = isNeeded ? this.#link.send(this.nsp.name, call) : Promise.resolve();
-    super.broadcast(this.#packetOf(call), opts);
+    const recovery = isRecoverable(call) ? this.#recovery : undefined;
+    const sent = !isLocal || recovery !== undefined ? this.#link.send(this.nsp.name, call) : Promise.resolve();
+    recovery?.noteSent(this.nsp.name, call.data.opts);
+    this.#deliver(call, opts);
     return sent;
   }
 
@@ -172,7 +173,7 @@ export class NamespaceAdapter extends Adapter {
 
   #broadcastFor(call: Envelope & Broadcast): void {
     const { packet, opts, requestId } = call.data;
-    if (requestId === undefined) return void super.broadcast(this.#packetOf(call), optionsOf(opts));
+    if (requestId === undefined) return void this.#deliver(call, optionsOf(opts));
     super.broadcastWithAck(
       packet,
       optionsOf(opts),
@@ -194,11 +195,13 @@ export class NamespaceAdapter extends Adapter {
     return flags?.local ? Promise.resolve() : this.#link.send(this.nsp.name, call);
   }
 
-  #packetOf(call: Broadcast): Packet {
+  /** The in-memory adapter encodes a packet before it looks for recipients. With several servers, many have none here. */
+  #deliver(call: Broadcast, options: BroadcastOptions): void {
     const { packet, opts } = call.data;
-    return this.#recovery !== undefined && isRecoverable(call)
-      ? this.#recovery.stamp(this.nsp.name, opts, packet)
-      : packet;
+    const recovery = isRecoverable(call) ? this.#recovery : undefined;
+    const mayBeWanted = opts.rooms.length === 0 || opts.rooms.some((room) => this.rooms.has(room));
+    if (mayBeWanted || recovery?.isCollecting)
+      super.broadcast(recovery?.stamp(this.nsp.name, opts, packet) ?? packet, options);
   }
 }
 

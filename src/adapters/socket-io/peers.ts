@@ -7,8 +7,9 @@ export interface Peer {
   readonly onlyNamespace: string | undefined;
   /** How long the topic has worked without a message from this peer. */
   silentMs: number;
-  /** Whether its last message is older than an outage. */
-  isMissingSinceOutage: boolean;
+  lastSeq: number | undefined;
+  /** Above 0 after an outage or a gap in its messages, until it has had the time to store what waited, and to admit a loss. */
+  heartbeatsOwed: number;
 }
 
 export interface Request {
@@ -23,6 +24,8 @@ export interface Request {
 
 /** A peer that has been silent for this long is forgotten. Servers of 0.4.0 send a heartbeat every five seconds. */
 export const EXPIRY_MS = 10_000;
+/** The first may have been sent before the fault. The second is sent once the first is stored. */
+const HEARTBEATS_AFTER_FAULT = 2;
 
 export class Peers {
   readonly #peers = new Map<string, Peer>();
@@ -51,12 +54,15 @@ export class Peers {
         uid,
         onlyNamespace: seq === undefined ? nsp : undefined,
         silentMs: 0,
-        isMissingSinceOutage: false,
+        lastSeq: seq,
+        heartbeatsOwed: 0,
       });
       return this.#peers.get(uid);
     } else {
       known.silentMs = 0;
-      known.isMissingSinceOutage = false;
+      if (seq !== undefined && seq !== known.lastSeq! + 1) known.heartbeatsOwed = HEARTBEATS_AFTER_FAULT;
+      if (type === Type.Heartbeat && known.heartbeatsOwed > 0) known.heartbeatsOwed--;
+      known.lastSeq = seq;
     }
     return undefined;
   }
@@ -73,7 +79,7 @@ export class Peers {
   noteOutage(): void {
     for (const peer of this.#peers.values()) {
       peer.silentMs = 0;
-      peer.isMissingSinceOutage = true;
+      peer.heartbeatsOwed = HEARTBEATS_AFTER_FAULT;
     }
   }
 

@@ -3,7 +3,8 @@
  * at any moment it has delivered a prefix of the topic, and a prefix of its own messages, of which the last may not be stored yet.
  *
  * Each event carries this position as its last argument, and a client that reconnects presents the last one: `OFFSET.SERVER.SEQ`, or
- * `OFFSET` alone if the topic's prefix holds all of the server's messages. Version 0.4.0 knows only the short form.
+ * `OFFSET` alone if the topic's prefix holds all of the server's messages. Version 0.4.0 knows only the short form. unstored.ts
+ * may append to the long one.
  */
 import type { Envelope } from './messages.js';
 

@@ -8,16 +8,17 @@
  *   4. The missed packets are collected, and written when the socket has passed the middleware.
  *
  * If a step fails, the client starts a new session. A server that does not answer the roll call is presumed killed. If it turns out to be
- * alive, the sessions that were restored on that presumption are ended.
+ * alive, the sessions that were restored on that presumption are ended. What it may have left unstored is learned from the tickets of
+ * its clients (unstored.ts), and announced in the topic before the roll call ends.
  */
 import type { Socket } from 'socket.io';
 import type { Session } from 'socket.io-adapter';
 import type { Span } from '../bus.js';
 import { inRounds } from '../rounds.js';
-import { type Audience, type Message, type Packet, Type } from './messages.js';
+import { type Audience, channelsOfBroadcast, channelsOfSocket, type Message, type Packet, Type } from './messages.js';
 import { Collection, MissedPackets, stamped } from './missed-packets.js';
-import { parsePosition, type Position } from './position.js';
-import { noRoomChanges, noteRoomChange } from './room-changes.js';
+import type { Position } from './position.js';
+import { noRoomChanges, noteRoomChange, recentRooms } from './room-changes.js';
 import type { ServerLink } from './server-link.js';
 import {
   type SessionOrigin,
@@ -26,6 +27,7 @@ import {
   type SocketState,
   type StoredSession,
 } from './session-store.js';
+import { parseTicket, type Ticket, type Trace, UnstoredBroadcasts } from './unstored.js';
 
 /** The session of a connected socket. */
 interface Owned {
@@ -36,6 +38,8 @@ interface Owned {
   /** For a restored session: the servers that answered its roll call, and the server that had it before. */
   readonly present: ReadonlySet<string> | undefined;
   readonly formerServer: string | undefined;
+  /** What its client had received before. */
+  readonly received: Position | undefined;
 }
 
 interface Returning {
@@ -60,6 +64,9 @@ export class Recovery {
   readonly #returning = new Map<string, Returning>();
   /** The servers whose sessions were restored here without their answer. */
   readonly #presumedKilled = new Set<string>();
+  readonly #unstored = new UnstoredBroadcasts();
+  /** The tickets of the clients that wait for a roll call. */
+  readonly #tickets = new Set<Ticket>();
   readonly #rollCall = inRounds(() => this.#callRoll());
   readonly #trimming: NodeJS.Timeout;
   #missed: MissedPackets;
@@ -78,22 +85,39 @@ export class Recovery {
     });
   }
 
+  /** Whether broadcasts are being kept for a client that is not connected yet. */
+  get isCollecting(): boolean {
+    return this.#returning.size > 0;
+  }
+
+  /** Call this when this server has sent a recoverable broadcast to the topic, before it delivers it. */
+  noteSent(nsp: string, audience: Audience): void {
+    // Events for one connected socket concern no other, and would crowd out those that do.
+    if (audience.rooms.length === 1 && this.#owned.has(audience.rooms[0]!)) return;
+    for (const channel of channelsOfBroadcast(nsp, audience)) this.#unstored.add(channel, this.#link.sentSeq);
+  }
+
   /** Call this as a recoverable broadcast is delivered. @returns the packet for the clients */
   stamp(nsp: string, audience: Audience, packet: Packet): Packet {
-    const sent = stamped(packet, this.#link.position);
+    const { bus, outage, position, sentSeq, readSeq } = this.#link;
+    // In an outage the sessions are not stored either. So unless a later message is, not even the clients of this event may recover.
+    if (outage.isStalled) this.#unstored.addForAll(sentSeq + 1);
+    const sent = stamped(packet, this.#unstored.formatTicket(bus.topicId, position, readSeq));
     this.#missed.addLive(nsp, audience, sent);
     return sent;
   }
 
   async restore(nsp: string, pid: string, offset: string): Promise<Session | undefined> {
     const { outage, bus } = this.#link;
-    const received = parsePosition(offset);
-    if (received === undefined || nsp.length + pid.length > MAX_NAME_LENGTH || outage.isStalled) return undefined;
+    await this.#link.ready;
+    const ticket = parseTicket(bus.topicId, offset);
+    if (ticket === undefined || nsp.length + pid.length > MAX_NAME_LENGTH || outage.isStalled) return undefined;
     try {
-      const present = await outage.unlessStalled(this.#rollCall());
+      this.#tickets.add(ticket);
+      const present = await outage.unlessStalled(this.#rollCall()).finally(() => this.#tickets.delete(ticket));
       const session = present && (await outage.unlessStalled(this.#store.find(nsp, pid)));
       if (!session || (session.topicId ?? bus.topicId) !== bus.topicId) return undefined;
-      const isCollected = await this.#collect(nsp, session, received, present);
+      const isCollected = await this.#collect(nsp, session, ticket.received, present);
       return isCollected ? { ...session, missedPackets: [] } : undefined;
     } catch (error) {
       bus.report(error as Error);
@@ -170,9 +194,21 @@ export class Recovery {
       // Servers of 0.4.0 do not answer, and this server must have read all that they have delivered.
       link.roundTrip('/', { type: Type.Heartbeat }),
     ]);
+    await this.#announceLost();
     if (!isStored || timeout || [...answers.values()].some((answer) => answer.hasUnstoredSessions)) return undefined;
-    if (link.peers.of().some((peer) => peer.isMissingSinceOutage && !answers.has(peer.uid))) return undefined;
+    if (link.peers.of().some((peer) => peer.heartbeatsOwed > 0 && !answers.has(peer.uid))) return undefined;
     return new Set([link.bus.id, ...answers.keys()]);
+  }
+
+  /** This includes the tickets that have come during the roll call, so that the clients of a killed server are judged together. */
+  async #announceLost(): Promise<void> {
+    const { bus, peers } = this.#link;
+    const heard = peers.of().filter(({ silentMs }) => silentMs < ROLL_CALL.patienceMs);
+    const alive = new Set([bus.id, ...heard.map(({ uid }) => uid)]);
+    const isOfSilentServer = ({ received: { own, offset } }: Ticket): boolean =>
+      own !== undefined && !alive.has(own.uid) && offset < bus.next;
+    const traces = await this.#missed.findLost([...this.#tickets].filter(isOfSilentServer));
+    if (traces.length > 0) await this.#link.roundTrip('/', { type: Type.Unstored, traces });
   }
 
   async #collect(
@@ -217,6 +253,7 @@ export class Recovery {
   #receive(message: Message, span: Span): void {
     const { uid, type } = message;
     this.#missed.history.add(message, span);
+    if (message.type === Type.Unstored) this.#onUnstored(message.traces, span.offset);
     if (uid === this.#link.bus.id) return;
     if (type === Type.Loss) this.#onLoss(uid);
     if (type !== Type.Goodbye && this.#presumedKilled.delete(uid)) this.#onReturn(uid);
@@ -227,6 +264,17 @@ export class Recovery {
     for (const [sid, { socket, present }] of this.#owned) {
       this.#end(sid);
       if (present?.has(server) === false) dropConnection(socket);
+    }
+  }
+
+  /** As `onLoss`, but only for the clients that these broadcasts were meant for, and did not reach. */
+  #onUnstored(traces: readonly Trace[], offset: number): void {
+    const { lost } = this.#missed.history;
+    for (const [sid, { socket, origin, present, received }] of this.#owned) {
+      const channels = channelsOfSocket(socket.nsp.name, recentRooms(socket.rooms, origin.roomChanges!));
+      if (!lost.affects(this.#link.bus.topicId, channels, offset - 1, received?.own)) continue;
+      this.#end(sid);
+      if (traces.some(({ uid }) => present?.has(uid) === false)) dropConnection(socket);
     }
   }
 
@@ -250,6 +298,7 @@ export class Recovery {
       renewal: setInterval(() => this.#save(socket.id), this.#keepMs),
       present: returning?.present,
       formerServer: returning?.collection.session.server,
+      received: returning?.collection.received,
     });
     this.#save(socket.id);
   }

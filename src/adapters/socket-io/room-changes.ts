@@ -23,6 +23,11 @@ export function noteRoomChange(changes: RoomChanges, room: string, at: Position)
   if (changes.latest.length > MAX_CHANGES) changes.droppedAt = changes.latest.shift()!.at.offset;
 }
 
+/** The rooms that a socket is in, or was in before one of the changes. */
+export function recentRooms(current: Iterable<string>, { latest }: RoomChanges): string[] {
+  return [...new Set([...current, ...latest.flatMap(({ rooms }) => rooms)])];
+}
+
 /** Undoes the changes that came after a message. */
 export function roomsAt(
   current: ReadonlySet<string>,

@@ -33,7 +33,7 @@ interface Events {
   message: [Message, Span];
   /** A message ends at this offset whose parts were not all seen. */
   fragment: [number];
-  /** A server has not returned from an outage, so what it broadcast during the outage is lost. */
+  /** A server has fallen silent during or just after an outage or a failed message, so some of its broadcasts may be lost. */
   vanished: [];
   /** The first server of 0.4.0 has appeared. */
   legacy: [];
@@ -90,6 +90,16 @@ export class ServerLink extends EventEmitter<Events> {
   get position(): Position {
     const own = this.#readSeq < this.#sentSeq ? { uid: this.bus.id, seq: this.#sentSeq } : undefined;
     return { offset: this.bus.next - 1, own };
+  }
+
+  /** The number of this server's last message. */
+  get sentSeq(): number {
+    return this.#sentSeq;
+  }
+
+  /** The number of the last one that it has read from the topic. */
+  get readSeq(): number {
+    return this.#readSeq;
   }
 
   /** Resolves once the message is stored, or its failure reported. @throws at once if it cannot be encoded */
@@ -201,7 +211,7 @@ export class ServerLink extends EventEmitter<Events> {
     // While this server's own heartbeat is late, the silence of the others says nothing about them.
     if (this.outage.isStalled) this.peers.noteOutage();
     if (this.#isHeartbeatInFlight) return;
-    if (this.peers.tick(TICK_MS).some((peer) => peer.isMissingSinceOutage)) this.emit('vanished');
+    if (this.peers.tick(TICK_MS).some((peer) => peer.heartbeatsOwed > 0)) this.emit('vanished');
     if (this.#sinceHeartbeatMs >= HEARTBEAT_MS) void this.#heartbeat();
   }
 
