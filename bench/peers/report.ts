@@ -17,7 +17,7 @@ export const NONE = '–';
 
 const LEGEND = [
   'Rows are grouped by where a record is when it is acknowledged. * marks default settings.',
-  'Figures are medians. Varve ×: how many times faster Varve was in the same round (min–max).',
+  'Figures are medians. Varve ×: how many times faster Varve was (min–max within one round).',
   'server µs, client µs: CPU time per record; the server figure is the sum over all nodes.',
   'MiB: the most resident memory of a server process after any measurement, without mapped files.',
   'fsync: nodes on which strace saw an fsync between each send and its acknowledgement.',

@@ -1,6 +1,6 @@
 /** The result of `varve bench peers`, as `--json` writes it. */
 import type { Environment, LatencyMs } from '../result/result.js';
-import { comparePairs, type PairComparison, type Spread, spread } from '../../harness/statistics.js';
+import { comparePairs, median, type PairComparison, type Spread, spread } from '../../harness/statistics.js';
 import type { Contender, MissingPeer, TailFigures } from './peer.js';
 import type { SyncCheck } from './sync-check.js';
 
@@ -104,5 +104,10 @@ export function besideVarve(
     return ours === undefined ? [] : goodness(ours) / goodness(theirs);
   });
   const times = spread(ratios);
-  return times && { times, verdict: comparePairs(ratios).verdict };
+  if (times === undefined) return undefined;
+  // A reader divides the two medians that the table prints, and the median of the rounds' ratios can be far from that.
+  const [ours, theirs] = [own, contender].map(({ rounds }) =>
+    median(rounds[load]!.map((round) => (single ? round.p50Ms : round.recordsPerSecond))),
+  ) as [number, number];
+  return { times: { ...times, median: single ? theirs / ours : ours / theirs }, verdict: comparePairs(ratios).verdict };
 }

@@ -1,8 +1,9 @@
 /** Formats the Kafka table: first the ratios, then what each entry measured. */
 import { ratioSpread } from '../../harness/report/format.js';
 import { type Cells, markdownTable, plainTable } from '../../harness/report/table.js';
-import { spread } from '../../harness/statistics.js';
+import { median, spread } from '../../harness/statistics.js';
 import { medians, memory, NONE } from './report.js';
+import type { Figures } from './result.js';
 import {
   COLUMNS,
   type Column,
@@ -18,7 +19,8 @@ import type { TableResult } from './table-run.js';
 const RATE_REACHED = 0.95;
 
 const LEGEND = [
-  'Ratios say how many times faster Varve was than Kafka in the same round: median (min–max).',
+  'Figures are medians of the rounds. A ratio divides two of them, and is above 1 where Varve is better.',
+  'In parentheses: the lowest and the highest ratio within one round.',
   "Java: Kafka's Java client on both. Otherwise each system has its own client.",
   'server µs, client µs: CPU time per record; the server figure is the sum over all nodes.',
   "loop µs: the part of it on Varve's event loops, which more cores cannot share.",
@@ -30,13 +32,20 @@ function cell({ works }: TableResult, row: TableRow, column: Column): string {
   const { name } = row.work;
   const { figure = row.work.figure } = row;
   const [varve, kafka] = entriesOf(row, column).map((entry) => works[name]![entry.name]!);
-  const ratios = varve!.flatMap((ours, i) => {
-    const theirs = kafka![i]!;
-    if (ours.recordsPerSecond === 0 || theirs.recordsPerSecond === 0) return [];
-    return figure === 'recordsPerSecond' ? ours[figure] / theirs[figure] : theirs[figure]! / ours[figure]!;
-  });
-  const times = spread(ratios);
-  return times === undefined ? NONE : `${times.min <= 1 && times.max >= 1 ? 'about level: ' : ''}${ratioSpread(times)}`;
+  const times = (ours: number, theirs: number): number =>
+    figure === 'recordsPerSecond' ? ours / theirs : theirs / ours;
+  const byRound = spread(
+    varve!.flatMap((ours, i) => (hasRun(ours) && hasRun(kafka![i]!) ? times(ours[figure]!, kafka![i]![figure]!) : [])),
+  );
+  if (byRound === undefined) return NONE;
+  // The median of the rounds' ratios can be far from the quotient of the two medians that the other table prints.
+  const medianOf = (rounds: readonly Figures[]): number => median(rounds.filter(hasRun).map((round) => round[figure]!));
+  const text = ratioSpread({ ...byRound, median: times(medianOf(varve!), medianOf(kafka!)) });
+  return byRound.min <= 1 && byRound.max >= 1 ? `about level: ${text}` : text;
+}
+
+function hasRun({ recordsPerSecond }: Figures): boolean {
+  return recordsPerSecond > 0;
 }
 
 function ratioCells(result: TableResult, rows: readonly TableRow[]): Cells {
@@ -56,7 +65,7 @@ function detailCells({ works }: TableResult, rows: readonly TableRow[]): Cells {
   const lines = [...entriesByWork(rows)].flatMap(([work, entries]) => [
     [work.name, ...head.slice(1).fill('')],
     ...entries.map(({ name }) => {
-      const rounds = works[work.name]![name]!.filter(({ recordsPerSecond }) => recordsPerSecond > 0);
+      const rounds = works[work.name]![name]!.filter(hasRun);
       const { rate, p50, p99, server, loop, client, endToEnd, device, idle } = medians(rounds);
       return [
         `  ${name}`,

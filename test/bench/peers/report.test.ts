@@ -56,10 +56,10 @@ test('settings with different durability guarantees are not compared', () => {
   expect(tables).toMatch(/fsynced on a majority of 3 nodes\n {2}Varve \*.*\nin memory on one node\n {2}Careless/);
 });
 
-test('the tables give the ratio within a round, the CPU time per record and the fsync check', () => {
+test('the tables give the quotient of the medians, the CPU time per record and the fsync check', () => {
   const result = resultOf(varve, { ...contender('Half', 'peer', [500, 500, 600]), client: 'half-client 2.0' });
   const markdown = peersMarkdown(result);
-  expect(markdown).toContain('| Half * | defaults | 500 | 2.00 (2.00–2.20) | 13 / 1.5 | 2 of 3 |');
+  expect(markdown).toContain('| Half * | defaults | 500 | 2.20 (2.00–2.20) | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('| Varve * | defaults | 1.10k |  | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('Half 1, with half-client 2.0');
   expect(peersTables(result)).toMatch(/Half \* +500 +2\.0 +2\.0 +2\.00 \(2\.00–2\.20\) +13 +1\.5\n/);

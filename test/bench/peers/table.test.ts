@@ -47,6 +47,13 @@ test('ratios compare matching rounds, and exceed 1 where Varve has higher throug
   ]);
 });
 
+test('a ratio is the quotient of the printed rates', () => {
+  const rounds = (...rates) => rates.map((recordsPerSecond) => ({ recordsPerSecond }));
+  const entries = { Varve: rounds(100, 120, 220), Kafka: rounds(50, 100, 110), 'Varve, fsync, Java client': [] };
+  const result = { works: { 'consume 1 KiB': entries }, environment: { loadAverage: 0 }, versions: {} };
+  expect(tableMarkdown(result, rowsNamed(['poll-1k']))).toMatch(/1\.20 \(1\.20–2\.00\).*Varve \| 120 .*Kafka \| 100 /s);
+});
+
 test('the table of a sustained load flags a missed rate and idle retention, and calls a run under 30 s a burst', () => {
   const options = { partitions: [3], rates: [500], rounds: 2, seconds: 30 };
   expect([...entriesByWork(rowsNamed(['sustained'], options))].map(([{ rate }, { length }]) => [rate, length])).toEqual(
