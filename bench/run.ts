@@ -35,7 +35,6 @@ import { RecordSource, runIdentity } from './payload/record-source.js';
 import { type Payload, type PayloadFigures, templatesOf } from './payload/templates.js';
 import { type EnvironmentName, environmentLabel } from './plan/environments.js';
 import { FAULTS, faultKind, faultName } from './plan/fault.js';
-import { lightLoadsOf } from './plan/light-loads.js';
 import {
   type BenchPlan,
   type CellSettings,
@@ -48,7 +47,7 @@ import {
   roundSteps,
   windowOf,
 } from './plan/plan.js';
-import { mainEnvironment, RANKING_ROUNDS, rankingsOf, runningEnvironments } from './plan/rankings.js';
+import { mainEnvironment, runningEnvironments } from './plan/rankings.js';
 import { batchingStrikes, exposes, type Strike, strikesOf } from './plan/strikes.js';
 import { recordBytesFor, workloadOf } from './plan/workload-plan.js';
 import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
@@ -56,6 +55,7 @@ import { remoteTarget } from './remote/replay-target.js';
 import { adviceFor, OWN_WORKLOAD } from './report/advice.js';
 import type { Measurements } from './report/figures.js';
 import type { LatencyLogs } from './report/latency-logs.js';
+import { intentionOf, stepName, strikeName, strikeOutcome } from './report/progress-text.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from './result/comparisons.js';
 import { disagreements, impossibleFigures } from './result/cross-checks.js';
 import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
@@ -75,7 +75,7 @@ import { marksOf, notesOnMarks, quotable } from './result/round-marks.js';
 import { summarizeCell, summarizeFloor } from './result/summary.js';
 import { type MeasuredCell, measureCell, measureFloor, measureRemote } from './round/round.js';
 import { firstLoadSeconds, runRounds, type Step } from './round/rounds.js';
-import { SingleProducer } from './round/single-producer.js';
+import { SingleProducer, singleProducerSteps } from './round/single-producer.js';
 import { brokenBy, measureRisks, riskSettings } from './survival/batching-risks.js';
 import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 
@@ -91,10 +91,10 @@ const STRIKES_BUDGET_SHARE = 0.5;
 /** Estimated duration of the producer kills and the flipped bytes. */
 const RISKS_SECONDS = 17;
 /** A round of the workload is this many times as long as other measurements, since its p99 needs more records. */
-const WORKLOAD_ROUND_FACTOR = 3;
+const WORKLOAD_ROUND_FACTOR = 2;
 const WORKLOAD_ROUND_SECONDS_MAX = 6;
 /** Estimated duration of the advice, in rounds of the workload. */
-const ADVICE_ROUNDS = 17;
+const ADVICE_ROUNDS = 25;
 /** The initial estimate of the extra rounds' duration after each round, for the progress line. */
 const EXTRA_ROUNDS_SECONDS = 20;
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
@@ -193,7 +193,7 @@ class Run {
     await this.#advise(progress);
     const steps = roundSteps(this.#plan).map(
       (step): Step => ({
-        name: stepName(step),
+        name: stepName(this.#plan, step),
         kind: step.kind,
         measure: (round, yardstickMs) => this.#step(step, round, yardstickMs, floors),
       }),
@@ -205,7 +205,9 @@ class Run {
       const left = rounds - round - 1;
       if (round === 0) {
         const single = new SingleProducer(this.#plan, this.#findings, progress, (plan, cell) => this.#load(plan, cell));
-        await single.run(() => this.#elapsed < (this.#plan.budgetSeconds ?? Infinity));
+        await single.run(
+          () => this.#elapsed + (this.#plan.oneChange ? reserved : 0) < (this.#plan.budgetSeconds ?? Infinity),
+        );
       }
       // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.
       const spare =
@@ -274,7 +276,7 @@ class Run {
     const { remote, folder } = this.#options;
     const { name: environment } = mainEnvironment(this.#plan);
     const workload = { ...this.#stated.workload, ...(remote && { brokers: remote.client.nodes }) };
-    const name = 'batching and compression for the workload';
+    const name = 'choosing a linger and codec for the workload';
     progress.begin(name);
     await syncFileSystem(folder);
     const target = await (remote
@@ -296,6 +298,11 @@ class Run {
     }
   }
 
+  /** A round whose rates the report does not show only verifies records and counts costs, for which half of the time is enough. */
+  get #roundPlan(): BenchPlan {
+    return showsCellRates(this.#plan) ? this.#plan : { ...this.#plan, seconds: this.#plan.seconds / 2 };
+  }
+
   get #workloadSeconds(): number {
     return Math.min(WORKLOAD_ROUND_SECONDS_MAX, WORKLOAD_ROUND_FACTOR * this.#plan.seconds);
   }
@@ -311,11 +318,11 @@ class Run {
     const settings = riskSettings(workloadAdvice);
     const { payload } = this.#stated!;
     if (this.#hasRisksLeft) {
-      const name = 'kill -9 of the producer, and flipped bytes';
+      const name = 'killing producers, and corrupting stored bytes';
       progress.begin(name);
       this.#findings.batchingRisks = await measureRisks(this.#options, settings, payload, warnings);
       failures.push(...this.#findings.batchingRisks.flatMap(brokenBy));
-      progress.end('risks', name, `${settings.length} settings`);
+      progress.end('risks', name, `counted the losses of ${settings.length} ways of batching`);
     }
     const cells = settings.map(({ batchBytes: batch, ...rest }) => ({
       ...rest,
@@ -388,11 +395,7 @@ class Run {
         expectedSeconds: ADVICE_ROUNDS * this.#workloadSeconds,
       },
       risks: { count: Number(this.#hasRisksLeft), expectedSeconds: RISKS_SECONDS },
-      light: { count: lightLoadsOf(this.#plan).length - this.#findings.lightLoads.length, expectedSeconds: seconds },
-      ranking: {
-        count: rankingsOf(this.#plan).length - this.#findings.rankings.length,
-        expectedSeconds: 4 * RANKING_ROUNDS * seconds,
-      },
+      ...(this.#findings.rounds === 0 && singleProducerSteps(this.#plan)),
       extra: {
         count: this.#plan.extraRounds ? rounds : 0,
         expectedSeconds: EXTRA_ROUNDS_SECONDS,
@@ -463,7 +466,7 @@ class Run {
     if (step.kind === 'sync-loop') return this.#syncLoops(step.recordBytes, round, yardstickMs);
     if (step.kind === 'floor') {
       const floor = floors.get(step.storage) as FloorCluster;
-      const measured = await measureFloor(floor, this.#plan, this.#source(step.recordBytes));
+      const measured = await measureFloor(floor, this.#roundPlan, this.#source(step.recordBytes));
       const { storage, recordBytes } = step;
       this.#findings.addFloor({ kind: 'server', storage, recordBytes }, { ...measured, round, yardstickMs });
       return `${count(measured.recordsPerSecond)} records/s, p50 ${milliseconds(measured.p50Ms)} ms`;
@@ -474,7 +477,7 @@ class Run {
   async #cell(cell: CellSettings, when: Pick<CellRound, 'round' | 'extra' | 'yardstickMs'>): Promise<string> {
     const { round } = when;
     const name = cellName(cell);
-    const { fault, leaderChanged, latency, ...measured } = await this.#load(this.#plan, cell);
+    const { fault, leaderChanged, latency, ...measured } = await this.#load(this.#roundPlan, cell);
     if (fault !== undefined) this.#findings.failures.push(`${name}, round ${round + 1}: ${fault}`);
     if (leaderChanged)
       this.#findings.warnings.push(`${name}, round ${round + 1}: the leader changed during the measurement`);
@@ -544,8 +547,8 @@ class Run {
   async #strike(test: SurvivalTest, strike: Strike, progress: Progress): Promise<void> {
     const { fault, rate, cells } = strike;
     const [first] = cells as [CellSettings];
-    const how = faultKind(fault).power && this.#power?.isSimulated ? 'simulated ' : '';
-    const name = `${how}${FAULTS[fault].about}, flush=${first.flush}, ${rate} rate`;
+    const isSimulated = faultKind(fault).power && this.#power?.isSimulated === true;
+    const name = `${isSimulated ? 'simulated ' : ''}${strikeName(strike)}`;
     progress.begin(name);
     const results: SurvivalResult[] = [];
     const wasLucky = (cell: CellSettings): boolean =>
@@ -568,14 +571,11 @@ class Run {
     for (const { settings, broken } of results) {
       if (broken === undefined) continue;
       this.#findings.failures.push(
-        `${faultName(fault, settings)}: ${broken}${how === '' ? '' : ' (simulated power cut)'}`,
+        `${faultName(fault, settings)}: ${broken}${isSimulated ? ' (simulated power cut)' : ''}`,
       );
     }
     this.#findings.strikeResults.push(...results);
-    const lost = results.map(({ settings: { acks }, acknowledged, verified }) =>
-      verified ? `acks=${acks} ${whole(verified.lost)} of ${whole(acknowledged)}` : `acks=${acks} everything`,
-    );
-    progress.end('survival', name, `lost ${lost.join(', ')}`);
+    progress.end('survival', name, strikeOutcome(strike, results));
   }
 
   #source(recordBytes: number, payload = this.#templates.get(recordBytes) as Payload): RecordSource {
@@ -657,12 +657,6 @@ function pair(cell: FoundCell, floors: readonly FloorResult[]): CellResult {
   return { settings: cell.settings, floor: storage, rounds, summary: summarizeCell(quotable(rounds)) };
 }
 
-function stepName(step: PlanStep): string {
-  if (step.kind === 'cell') return cellName(step.cell);
-  if (step.kind === 'floor') return `baseline: 3 minimal servers, ${step.storage}, ${bytes(step.recordBytes)}`;
-  return `baseline: write + fsync, ${bytes(step.recordBytes)}`;
-}
-
 export async function runBench(options: RunOptions): Promise<BenchResult> {
   const { plan } = options;
   invariant(!remoteOf(plan) === !options.remote, 'a plan for a running cluster comes with its connection');
@@ -680,15 +674,4 @@ async function statedOf({ workload, ...plan }: BenchPlan): Promise<RunWorkload |
   const records = { ...plan, batch: [2 ** 20], wholeEvents: workload.valueBytes === undefined };
   const payload = await templatesOf(records, recordBytesFor(workload));
   return { payload, workload: workloadOf(workload, payload) };
-}
-
-function intentionOf(plan: BenchPlan): string {
-  const counted = (count: number, what: string): string => `${count} ${what}${count === 1 ? '' : 's'}`;
-  const faults = strikesOf(plan).length + batchingStrikes(plan, []).length;
-  const ranked = rankingsOf(plan).flatMap(({ settings }) => settings).length;
-  return (
-    `varve bench: ${ranked > 0 ? `${ranked} settings ranked in ${RANKING_ROUNDS} rounds, ` : ''}` +
-    `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s, ` +
-    `${counted(faults, 'fault')} of nodes, records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`
-  );
 }

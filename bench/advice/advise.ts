@@ -41,6 +41,8 @@ export interface Advice {
   readonly present: MeasuredPoint;
   /** Absent if nothing should change. */
   readonly advised?: MeasuredPoint;
+  /** The present settings with only the advised codec, if the advice changes more. With an objection, it is no step of its own. */
+  readonly codecStep?: MeasuredPoint & { readonly objection?: Objection };
   /** The settings that were measured and lost, in that order. */
   readonly rejected: readonly (MeasuredPoint & { readonly objection: Objection })[];
   /** Whether the advised settings, or else the present ones, kept the p99 budget. */
@@ -55,7 +57,7 @@ export interface AdviceOptions {
   /** The client that has the present settings. Default: the one that the target's producers batch like. */
   readonly client?: Client;
   readonly axes?: GridAxes;
-  /** The length of one round. A trial takes about 14 times as long. Default: 2. */
+  /** The length of one round. A trial takes about 7 times as long for each of its settings. Default: 2. */
   readonly seconds?: number;
   /** The cores that the nodes and the producers share. If the workload saturates them, the p99 budget cannot be judged. */
   readonly cores?: number;
@@ -80,14 +82,16 @@ export function advise(
     client,
     axes,
     (all) => {
-      say?.(`measuring ${all.toReversed().map(batchingText).join(' against ')}`);
+      const [, candidate, alone] = all;
+      const others = candidate ? ` against ${batchingText(candidate)}` : '';
+      say?.(`measuring the present settings${others}${alone ? `, and ${alone.compression} alone` : ''}`);
       return runTrial(target, workload, all, seconds);
     },
     cores,
   );
 }
 
-/** @param measure runs a trial of the present settings and, if there is one, a candidate */
+/** @param measure runs a trial of the present settings and, if there are any, a candidate and its codec alone */
 export async function adviseBy(
   workload: Workload,
   settings: Batching,
@@ -102,6 +106,7 @@ export async function adviseBy(
   const rejected: Advice['rejected'][number][] = [];
   let measured: TrialMeasurement | undefined;
   let advised: MeasuredPoint | undefined;
+  let codecStep: Advice['codecStep'];
   for (let left = grid; advised === undefined && rejected.length < TRIALS_MAX; ) {
     let point = choose(left, computed, p99BudgetMs);
     if (point === undefined) {
@@ -111,16 +116,22 @@ export async function adviseBy(
       if (measured.p99Ms > p99BudgetMs) point = choose(quicker, computed, p99BudgetMs, true);
     }
     if (point === undefined) break;
-    const both = await measure([settings, point.settings]);
-    measured = both[0]!;
-    const candidate = { ...point, measured: both[1]! };
+    const alone = { ...settings, compression: point.settings.compression };
+    const hasTwoSteps = [settings, point.settings].every((one) => batchingText(one) !== batchingText(alone));
+    const trial = await measure([settings, point.settings, ...(hasTwoSteps ? [alone] : [])]);
+    measured = trial[0]!;
+    const candidate = { ...point, measured: trial[1]! };
     const busyCores = ((candidate.measured.nodesCpuUs ?? 0) * workload.trace.length) / (1000 * workload.durationMs);
     // On saturated cores, latency is the wait for the CPU. Bytes and the peak rate can still be compared.
     const isSaturated = busyCores > Math.min(SATURATED_SHARE * cores, cores - 1);
     const isSlow = !keepsBudget(measured, p99BudgetMs + computed.waitP99Ms);
-    const objection = objectionTo(candidate.measured, measured, isSaturated || isSlow ? Infinity : p99BudgetMs);
-    if (objection === undefined) advised = candidate;
-    else {
+    const budgetMs = isSaturated || isSlow ? Infinity : p99BudgetMs;
+    const objection = objectionTo(candidate.measured, measured, budgetMs);
+    if (objection === undefined) {
+      advised = candidate;
+      if (hasTwoSteps)
+        codecStep = judgedStep({ ...predict(workload, client, alone), measured: trial[2]! }, measured, budgetMs);
+    } else {
       rejected.push({ ...candidate, objection });
       left = left.filter((one) => mayAvoid(objection, one.settings, candidate, settings, p99BudgetMs));
     }
@@ -136,11 +147,22 @@ export async function adviseBy(
     grid,
     present,
     ...(advised && { advised }),
+    ...(codecStep && { codecStep }),
     rejected,
     keepsBudget: keepsBudget((advised ?? present).measured, p99BudgetMs),
     clients: Object.fromEntries(CLIENTS.map((one) => [one, forClient(one)])) as Advice['clients'],
-    ...(advised && { codecAlone: codecAlone(workload, advised.settings) }),
+    ...(advised && { codecAlone: codecStep?.objection ? {} : codecAlone(workload, advised.settings) }),
   };
+}
+
+/** The codec alone must do no harm. Whether it saves enough depends on each client's batches, so `codecAlone` decides that. */
+function judgedStep(
+  step: MeasuredPoint,
+  present: TrialMeasurement,
+  budgetMs: number,
+): NonNullable<Advice['codecStep']> {
+  const objection = objectionTo(step.measured, present, keepsBudget(present, budgetMs) ? budgetMs : Infinity);
+  return objection === undefined || objection === 'no-saving' ? step : { ...step, objection };
 }
 
 /** The grid of the axes and the present settings, with the batch sizes that the client and the topic can take. */

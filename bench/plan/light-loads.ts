@@ -1,5 +1,5 @@
 /** Light loads for measuring latency. At the maximum rate, queueing hides the cost of acks, flush and linger. */
-import { type BenchPlan, type CellSettings, changesOf, referencesOf } from './plan.js';
+import { type BenchPlan, type CellSettings, changesOf, durabilitiesOf, referencesOf } from './plan.js';
 
 const RECORDS_PER_SECOND = 5000;
 const BYTES_PER_SECOND = 5 * 2 ** 20;
@@ -17,7 +17,7 @@ export function lightLoadsOf(plan: BenchPlan): LightLoad[] {
   return referencesOf(plan).flatMap((reference): LightLoad[] => {
     const changes = changesOf(plan, reference);
     // With acks=0 a producer waits for nothing, so it has no latency.
-    const durabilities = [reference, ...changes.acks, ...changes.flush].filter(({ acks }) => acks !== 0);
+    const durabilities = durabilitiesOf(plan, reference).filter(({ acks }) => acks !== 0);
     // A short run takes its latency under load from the workload.
     const steady = plan.oneChange ? [] : [...durabilities, ...changes.lingerMs];
     return [

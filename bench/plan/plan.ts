@@ -45,7 +45,7 @@ export interface MatrixSettings {
   readonly variants?: readonly Variant[];
   /** The environments to measure in. Default: only 'local'. */
   readonly environments?: readonly BenchEnvironment[];
-  /** Measures only the reference setting and the settings that differ from it in acks or in flush. */
+  /** Measures only the acks and flush settings of `durabilitiesOf`, at one batch size and codec. */
   readonly oneChange?: boolean;
 }
 
@@ -244,6 +244,22 @@ export function changesOf(matrix: MatrixSettings, reference: CellSettings): Reco
   };
 }
 
+/**
+ * The acks and flush settings that a report compares, safest first: the reference, each change of one of the two, and acks=1 without
+ * fsync, which is what acks=1 means on Kafka.
+ */
+export function durabilitiesOf(matrix: MatrixSettings, reference: CellSettings): CellSettings[] {
+  const { flush, acks } = changesOf(matrix, reference);
+  const unflushed = flush.filter((one) => one.flush === 'none');
+  const leaderOnly = acks.some((one) => one.acks === 1) ? [reference, ...unflushed] : [];
+  return [
+    reference,
+    ...flush,
+    ...leaderOnly.map((one): CellSettings => ({ ...one, acks: 1 })),
+    ...acks.filter((one) => one.acks === 0),
+  ];
+}
+
 function inEnvironments({ environments = [LOCAL] }: MatrixSettings, cells: CellSettings[]): CellSettings[] {
   return environments.flatMap(({ name }) =>
     name === 'local' ? cells : cells.map((cell) => ({ ...cell, environment: name })),
@@ -255,7 +271,7 @@ export function cellsOf(matrix: MatrixSettings): CellSettings[] {
   const isOneChange = ({ acks, flush, batch, compression }: CellSettings): boolean =>
     batch === reference.batch &&
     compression === reference.compression &&
-    (acks === reference.acks || flush === reference.flush);
+    durabilitiesOf(matrix, reference).some((one) => one.acks === acks && one.flush === flush);
   return inEnvironments(
     matrix,
     crossed(matrix).filter((cell) => !matrix.oneChange || isOneChange(cell)),
@@ -310,6 +326,11 @@ export function roundSteps(matrix: MatrixSettings): PlanStep[] {
 export function cellName(cell: CellSettings): string {
   const where = cell.environment === undefined ? '' : `${environmentLabel(cell.environment)} `;
   return `${where}acks=${cell.acks} ${cell.environment === 'kafka' ? '' : `${cell.flush} `}${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;
+}
+
+/** Kafka's protocol has no flush setting. */
+export function durabilityName({ acks, flush, environment }: CellSettings): string {
+  return environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, flush=${flush}`;
 }
 
 /** The label of a table row: the batch size, and any other settings in which the cell differs. */

@@ -4,7 +4,7 @@
  */
 import type { Limits } from '../../harness/emulation/limits.js';
 import { type BenchEnvironment, LOCAL } from './environments.js';
-import { type BenchPlan, type CellSettings, changesOf, referencesOf } from './plan.js';
+import { type BenchPlan, type CellSettings, durabilitiesOf, referencesOf } from './plan.js';
 
 /** An even number, since every second round runs backward. */
 export const RANKING_ROUNDS = 4;
@@ -12,7 +12,8 @@ export const RANKING_ROUNDS = 4;
 const NARROW_LINK_MBPS = 50;
 
 export interface RankingPlan {
-  readonly subject: 'durability' | 'batch' | 'compression';
+  /** Acks and flush are ranked twice: 'durability' for a producer that waits for each record, and 'pipelined' for one that does not. */
+  readonly subject: 'durability' | 'batch' | 'compression' | 'pipelined';
   /** The first is the one that the others are divided by. */
   readonly settings: readonly CellSettings[];
   /** The producer's records in flight. */
@@ -37,11 +38,12 @@ export function rankingsOf(plan: BenchPlan): RankingPlan[] {
   if (!isRanked(plan)) return [];
   const { name, emulated } = mainEnvironment(plan);
   const reference = referencesOf(plan).find(({ environment = 'local' }) => environment === name)!;
-  const { flush, acks } = changesOf(plan, reference);
+  const durabilities = durabilitiesOf(plan, reference);
   const narrow = runningEnvironments(plan).find((one) => one.name === 'custom');
   const limits = emulated && { emulated };
   return [
-    { subject: 'durability', settings: [reference, ...flush, ...acks.toReversed()], window: 1, ...limits },
+    // With acks=0 there is nothing to wait for.
+    { subject: 'durability', settings: durabilities.filter(({ acks }) => acks !== 0), window: 1, ...limits },
     {
       subject: 'batch',
       settings: plan.batch.map((batch) => ({ ...reference, batch })),
@@ -58,6 +60,7 @@ export function rankingsOf(plan: BenchPlan): RankingPlan[] {
       window: plan.window,
       ...(narrow?.emulated && { emulated: narrow.emulated }),
     },
+    { subject: 'pipelined', settings: durabilities, window: plan.window, ...limits },
   ];
 }
 

@@ -45,11 +45,13 @@ export function strikesOf(plan: BenchPlan): Strike[] {
   const groups = groupsOf(plan);
   const ranked: { readonly rank: number; readonly strike: Strike }[] = [];
   for (const fault of faults) {
-    // A fault of the leader alone has the same effect in every flush mode.
-    for (const cells of plan.oneChange && faultKind(fault).nodes === 'leader' ? groups.slice(0, 1) : groups) {
+    // A short run compares the flush modes under the harshest fault of the leader only.
+    const isOnce = plan.oneChange && faultKind(fault).nodes === 'leader' && fault !== 'cut-off';
+    for (const cells of isOnce ? groups.slice(0, 1) : groups) {
       for (let pass = 0; pass < strikes; pass += 1) {
         const showsLoss = fault === 'power-all' || (fault === 'cut-off' && cells === groups[0]);
-        const isRequired = showsLoss && plan.survival === 'cells' && pass < 2;
+        // A short run has so few faults that its report needs each.
+        const isRequired = plan.oneChange === true || (showsLoss && plan.survival === 'cells' && pass < 2);
         const strike = { fault, rate: pass % 2 === 0 ? 'high' : 'low', cells, isRequired } as const;
         ranked.push({ rank: isRequired ? -1 : pass, strike });
       }

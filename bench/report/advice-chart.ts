@@ -1,4 +1,4 @@
-/** The report's picture: bytes per record against p99 for each codec and linger, with the budget and the records at risk. */
+/** The advice's picture: bytes per record against p99 for each codec and linger, with the budget and the records at risk. */
 import * as Plot from '@observablehq/plot';
 import { legend, type Tone } from '../../harness/report/elements.js';
 import { count, milliseconds, whole } from '../../harness/report/format.js';
@@ -17,10 +17,11 @@ const TONES: Readonly<Record<Compression, Tone>> = {
 const LABEL_DISTANCE = 0.09;
 
 /** @returns an HTML figure */
-export function adviceChart({ grid, present, advised, workload: { p99BudgetMs } }: Advice): string {
+export function adviceChart({ grid, present, advised, codecStep, workload: { p99BudgetMs } }: Advice): string {
   const chosen = advised ?? present;
   const clusterMs = Math.max(0, chosen.measured.p99Ms - chosen.waitP99Ms);
-  const maxMs = 1.1 * Math.max(p99BudgetMs, present.measured.p99Ms, chosen.measured.p99Ms);
+  const maxMs =
+    1.1 * Math.max(p99BudgetMs, present.measured.p99Ms, chosen.measured.p99Ms, codecStep?.measured.p99Ms ?? 0);
   const points = grid
     .filter(({ settings }) => settings.batchBytes === chosen.settings.batchBytes)
     .map((one) => ({
@@ -74,6 +75,7 @@ export function adviceChart({ grid, present, advised, workload: { p99BudgetMs } 
       ...topRow('at risk', -17, 'var(--bad)', ({ unsentRecords }) => count(unsentRecords)),
       Plot.line(points, { ...at, z: 'compression', stroke: colour, marker: 'dot' }),
       ...marked('present', present, 'var(--ink)', -17),
+      ...(codecStep ? marked('codec alone', codecStep, 'var(--sync)', -15) : []),
       ...(advised ? marked('advised', advised, 'var(--good)', 19) : []),
     ],
   });

@@ -8,6 +8,7 @@ import { environmentLabel } from '../plan/environments.js';
 import { type Change, type CellSettings, changesOf, referencesOf } from '../plan/plan.js';
 import type { Answer, BenchResult, Verdict } from '../result/result.js';
 import { type Figures, figuresOf, type Measurements } from './figures.js';
+import { costSentence, riskSentences, safetyCosts } from './safety-cost.js';
 import { batchingVerdict, codecVerdict, settingsOf } from './workload-advice.js';
 
 export const OWN_WORKLOAD =
@@ -18,6 +19,7 @@ const NOT_COMPARED = {
   choice: 'no advice',
   reason: 'No other was compared: give --batch, --linger or --compression several values.',
 };
+const DURABILITY_QUESTION = 'Which acks and flush?';
 const BATCHING_QUESTION = 'Which batch size and linger?';
 const KAFKA_FSYNC = 'On Kafka, acks=all waits for no fsync unless the topic has flush.messages=1.';
 
@@ -56,7 +58,7 @@ export function adviceFor(
   });
   const blocks = result.workloadAdvice ? settingsOf(result.workloadAdvice) : [];
   const answers = [
-    answer('Which acks and flush?', (one) => durability(one, result.rankings !== undefined)),
+    answer(DURABILITY_QUESTION, (one) => durability(result, one)),
     answer(BATCHING_QUESTION, () => batching(result, blocks)),
     answer('Which codec?', () => codec(result)),
   ];
@@ -72,20 +74,33 @@ export function adviceFor(
   };
 }
 
-/** The linger is a second step, so the reports show it after the codec. The JSON keeps its order. */
-export function inReadingOrder(answers: readonly Answer[]): Answer[] {
-  return answers.toSorted(
-    (a, b) => Number(a.question === BATCHING_QUESTION) - Number(b.question === BATCHING_QUESTION),
-  );
+export interface ShownAnswer {
+  readonly question: string;
+  readonly choice: string;
+  readonly reasons: readonly string[];
 }
 
-/** An answer as the reports show it. The choice is the same in every environment, and a reason that is too stands once. */
-export function answerLines({ verdicts }: Answer): { choice: string; reasons: string[] } {
-  const [{ choice, reason, kafka }] = verdicts as [Verdict];
-  const reasons = verdicts.every((one) => one.reason === reason)
-    ? [reason]
-    : verdicts.map((one) => `${environmentLabel(one.environment)}: ${one.reason}`);
-  return { choice, reasons: kafka === 'acks=all' ? [...reasons, KAFKA_FSYNC] : reasons };
+/** The answers as the reports show them. The linger is a second step, so it follows the codec; the JSON keeps its order. */
+export function shownAnswers(result: BenchResult): ShownAnswer[] {
+  const costs = safetyCosts(result);
+  return result.answers
+    .toSorted((a, b) => Number(a.question === BATCHING_QUESTION) - Number(b.question === BATCHING_QUESTION))
+    .map(({ question, verdicts }) => {
+      // The choice is the same in every environment.
+      const { choice } = verdicts[0]!;
+      if (question !== DURABILITY_QUESTION) return { question, choice, reasons: reasonsOf(verdicts) };
+      const reasons = costs
+        ? [costSentence(costs), `${riskSentences(result, costs)} ${KAFKA_FSYNC}`]
+        : [...reasonsOf(verdicts), KAFKA_FSYNC];
+      return { question, choice, reasons };
+    });
+}
+
+/** A reason that holds in every environment stands once. */
+function reasonsOf(verdicts: readonly Verdict[]): string[] {
+  const { reason } = verdicts[0]!;
+  if (verdicts.every((one) => one.reason === reason)) return [reason];
+  return verdicts.map((one) => `${environmentLabel(one.environment)}: ${one.reason}`);
 }
 
 function verdictText({ environment, choice, reason }: Verdict): string {
@@ -100,18 +115,20 @@ export function changeText(change: Change, settings: CellSettings): string {
   return `${change}=${settings[change]}`;
 }
 
-/** @param isRanked whether a table compares the settings, so that the answer need not */
-function durability({ reference, acks, flush }: Candidates, isRanked: boolean): Choice {
+function durability(result: Measurements, { reference, acks, flush }: Candidates): Choice {
   const isKafka = reference.settings.environment === 'kafka';
   const safe = { choice: isKafka ? 'acks=all' : 'acks=all, flush=sync', varve: "acks: 'all'", kafka: 'acks=all' };
   const isSafe = reference.settings.acks === 'all' && (isKafka || reference.settings.flush === 'sync');
+  const costs = safetyCosts(result);
+  if (costs && costs.rows[0]!.settings.environment === reference.settings.environment)
+    return { ...safe, reason: `${costSentence(costs)} ${riskSentences(result, costs)}` };
   const others = (['flush', 'acks'] as const).flatMap((change) => {
     const [{ one, settings } = reference] = { acks, flush }[change];
     return one && one !== reference.one ? `${milliseconds(one.p50Ms)} ms with ${changeText(change, settings)}` : [];
   });
   if (!isSafe || reference.one === undefined)
     return { ...safe, reason: 'Anything weaker can lose acknowledged records.' };
-  const against = isRanked || others.length === 0 ? '' : `, against ${others.join(' and ')}, which can lose records`;
+  const against = others.length === 0 ? '' : `, against ${others.join(' and ')}, which can lose records`;
   return { ...safe, reason: `One write takes ${milliseconds(reference.one.p50Ms)} ms${against}.` };
 }
 

@@ -1,7 +1,6 @@
 /** Computes a setting's throughput, latency and loss, for the recommendations, the overview and the tables. */
 import type { CellSettings } from '../plan/plan.js';
 import { findSetting, type SettingComparison } from '../result/comparisons.js';
-import { worstOf } from '../result/losses.js';
 import type { BenchResult, CellSummary, LightLoadResult, SurvivalResult } from '../result/result.js';
 
 export type Measurements = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings'>;
@@ -38,9 +37,4 @@ export function figuresOf(
 /** The results of all faults injected with this acks and flush setting, at any rate, batch size and codec. */
 export function faultsOf({ survival, lossByBatching }: Measurements, { acks, flush }: CellSettings): SurvivalResult[] {
   return [...survival, ...lossByBatching].filter(({ settings }) => settings.acks === acks && settings.flush === flush);
-}
-
-export function worstLoss(result: Measurements, settings: CellSettings): SurvivalResult | undefined {
-  const faults = faultsOf(result, settings);
-  return faults.length === 0 ? undefined : worstOf(faults);
 }

@@ -8,21 +8,26 @@ import { STYLE } from '../../harness/report/style.js';
 import type { SettingsBlock } from '../clients/client-settings.js';
 import { workloadText } from '../load/workload.js';
 import { remoteOf } from '../plan/plan.js';
-import type { Answer, BenchResult } from '../result/result.js';
+import type { BenchResult } from '../result/result.js';
 import { adviceChart } from './advice-chart.js';
-import { answerLines, inReadingOrder, OWN_WORKLOAD } from './advice.js';
+import { OWN_WORKLOAD, type ShownAnswer, shownAnswers } from './advice.js';
 import { decisionTables, speedTables } from './comparison-tables.js';
 import { lossTables, type TextTable, VIOLATED } from './loss-tables.js';
 import { overviewTables, trialTables } from './overview.js';
+import { safetyChart } from './safety-chart.js';
+import { safetyCosts } from './safety-cost.js';
 import { failoverSection, latencySection } from './speed-sections.js';
 import { gridTable, inSteps } from './workload-advice.js';
 
 export function resultPage(result: BenchResult): string {
   const { workloadAdvice: advice, clientSettings = [], answers } = result;
-  const tables = overviewTables(result).map(figuresHtml);
-  // The two tables of throughput are narrow enough to stand side by side.
-  const ranked = tables.splice(0, result.rankings ? 2 : 0);
+  const [durability, ...batching] = overviewTables(result);
+  const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(answerHtml);
+  const costs = safetyCosts(result);
+  // Only the table of throughput is narrow enough for half of the page.
+  const besideChart = batching.splice(0, result.rankings ? 1 : 0);
   const sections = [
+    ...(costs ? [tableSection(durability)] : []),
     ...trialTables(result).map(tableSection),
     ...(advice ? [tableSection(gridTable(advice))] : []),
     ...decisionTables(result).map(tableSection),
@@ -46,10 +51,12 @@ export function resultPage(result: BenchResult): string {
 <main>
 ${notice('Guarantees were violated', result.failures, 'bad')}
 ${notice('Invalid run: do not quote these figures', result.problems, 'bad')}
+<div class="answers first">${durabilityAnswer}</div>
+${costs ? safetyChart(result, costs) : figuresHtml(durability)}
 ${advice ? `<p class="workload">Workload: <b>${escapeHtml(workloadText(advice.workload))}</b></p><p class="soft">${escapeHtml(OWN_WORKLOAD)}</p>` : ''}
-<div class="columns"><div class="answers">${inReadingOrder(answers).map(answerHtml).join('')}</div>${advice && answers.length > 0 ? adviceChart(advice) : ''}</div>
-<div class="columns">${ranked.join('')}</div>
-${tables.join('\n')}
+<div class="columns answers">${workloadAnswers.join('')}</div>
+<div class="columns">${advice && answers.length > 0 ? adviceChart(advice) : ''}${besideChart.map(figuresHtml).join('')}</div>
+${batching.map(figuresHtml).join('\n')}
 ${notice('Warnings', result.warnings, '')}
 ${clientSettings.length > 0 ? `<h2>Settings to paste</h2><div class="columns">${clientSettings.map(settingsHtml).join('')}</div>` : ''}
 <h2>Details</h2>
@@ -80,10 +87,9 @@ function notice(title: string, lines: readonly string[], kind: string): string {
   return lines.length === 0 ? '' : `<div class="status ${kind}"><b>${title}</b>${list(lines)}</div>`;
 }
 
-function answerHtml(answer: Answer): string {
-  const { choice, reasons } = answerLines(answer);
+function answerHtml({ question, choice, reasons }: ShownAnswer): string {
   const paragraphs = reasons.map((reason) => `<p>${escapeHtml(reason)}</p>`);
-  return `<section><h2>${escapeHtml(answer.question)} <b>${escapeHtml(choice)}</b></h2>${paragraphs.join('')}</section>`;
+  return `<section><h2>${escapeHtml(question)} <b>${escapeHtml(choice)}</b></h2>${paragraphs.join('')}</section>`;
 }
 
 function figuresHtml(figures: TextTable): string {

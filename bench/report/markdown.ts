@@ -4,7 +4,7 @@ import { printable } from '../../src/input/terminal-text.js';
 import { workloadText } from '../load/workload.js';
 import type { BenchResult } from '../result/result.js';
 import { lossTables, type TextTable } from './loss-tables.js';
-import { answerLines, inReadingOrder } from './advice.js';
+import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
 import { overviewTables, trialTables } from './overview.js';
 import { inSteps } from './workload-advice.js';
@@ -16,10 +16,11 @@ export function resultMarkdown(result: BenchResult): string {
     `## varve bench: ${verdictOf(result)}`,
     list([...result.failures, ...result.problems]),
     result.workloadAdvice ? `Workload: ${workloadText(result.workloadAdvice.workload)}` : '',
-    ...inReadingOrder(result.answers).flatMap((answer) => {
-      const { choice, reasons } = answerLines(answer);
-      return [`### ${answer.question}`, `**${escaped(choice)}**`, list(reasons)];
-    }),
+    ...shownAnswers(result).flatMap(({ question, choice, reasons }) => [
+      `### ${question}`,
+      `**${escaped(choice)}**`,
+      list(reasons),
+    ]),
     ...[...overviewTables(result), ...trialTables(result)].flatMap(section),
     ...(result.clientSettings ?? [])
       .flatMap(inSteps)

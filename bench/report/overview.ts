@@ -1,25 +1,25 @@
 /** The tables that every report shows beside its answers: throughput and loss by acks, flush, batching and codec. */
 import { limitsText } from '../../harness/emulation/limits.js';
-import { bytes, count, milliseconds } from '../../harness/report/format.js';
+import { bytes, milliseconds } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';
-import { weakestPromise } from '../plan/guarantee.js';
-import { type CellSettings, remoteOf } from '../plan/plan.js';
-import { offeredRate } from '../plan/strikes.js';
+import { type CellSettings, durabilitiesOf, referencesOf, remoteOf } from '../plan/plan.js';
 import { variantText } from '../plan/variants.js';
-import type { Ranking } from '../result/rankings.js';
-import { candidatesOf, changeText } from './advice.js';
-import { type Figures, type Measurements, worstLoss } from './figures.js';
-import { lostText, NOT_MEASURED, riskTable, type TextTable, VIOLATED } from './loss-tables.js';
-import { batchingTables, durabilityNote, RANKING_HEAD, rankingCells } from './ranking-tables.js';
+import { changeText } from './advice.js';
+import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
+import { type Figures, figuresOf, type Measurements } from './figures.js';
+import { NOT_MEASURED, riskTable, type TextTable } from './loss-tables.js';
+import { batchingTables } from './ranking-tables.js';
+import { type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
 import { rangeText, trialTable } from './workload-advice.js';
 
 const TITLE = 'What acks and flush cost and lose';
 
-export function overviewTables(result: Measurements): TextTable[] {
+/** The table of acks and flush is the first. */
+export function overviewTables(result: Measurements): [TextTable, ...TextTable[]] {
   const { workloadAdvice: advice, rankings = [] } = result;
-  const ranking = rankings.find(({ subject }) => subject === 'durability');
+  const costs = safetyCosts(result);
   return [
-    ranking ? rankedTable(result, ranking) : durabilityTable(result),
+    costs ? rankedTable(result, costs) : durabilityTable(result),
     ...batchingTables(rankings),
     ...(advice ? [riskTable(result, advice)] : []),
   ];
@@ -30,60 +30,65 @@ export function trialTables({ workloadAdvice: advice }: Measurements): TextTable
   return advice ? [trialTable(advice, environmentLabel(advice.environment))] : [];
 }
 
-function rankedTable(result: Measurements, ranking: Ranking): TextTable {
+interface Column {
+  readonly title: string;
+  readonly texts: readonly (string | undefined)[];
+}
+
+/** A row for each setting: its acks and flush, those of `columns` that are not empty, and its losses. */
+function besideLosses(
+  result: Measurements,
+  settings: readonly CellSettings[],
+  columns: readonly Column[],
+): Pick<TextTable, 'title' | 'head' | 'rows'> {
+  const losses = shownFaults(result).map((fault) => ({
+    title: `lost:\n${FAULT_TITLES[fault]}`,
+    texts: settings.map((one) => lossOf(result, one, fault).text),
+  }));
+  const all = [
+    { title: 'acks', texts: settings.map(({ acks }) => `${acks}`) },
+    { title: 'flush', texts: settings.map(({ flush, environment }) => (environment === 'kafka' ? '–' : flush)) },
+    ...columns.filter(({ texts }) => texts.some(Boolean)),
+    ...(losses.length > 0 ? losses : [{ title: 'lost', texts: settings.map(() => NOT_MEASURED) }]),
+  ];
   return {
     title: TITLE,
-    head: ['acks', 'flush', 'acknowledged,\nthen lost', ...RANKING_HEAD],
-    rows: rankingCells(ranking).map((cells, i) => [...lossCells(result, ranking.rows[i]!.settings), ...cells]),
-    leftColumns: 2,
-    note: `${durabilityNote(ranking)} ${lossNote(result, ranking.rows[0]!.settings)}`.trim(),
+    head: all.map(({ title }) => title),
+    rows: settings.map((_, i) => all.map(({ texts }) => texts[i] ?? '–')),
   };
 }
 
-function lossCells(result: Measurements, settings: CellSettings): string[] {
-  return [`${settings.acks}`, settings.environment === 'kafka' ? '–' : settings.flush, lossText(result, settings)];
-}
-
-function lossNote({ survival, powerCutSimulated }: Measurements, { recordBytes }: CellSettings): string {
-  if (survival.length === 0) return '';
-  return `Lost: in the worst fault, at up to ${count(offeredRate('high', recordBytes))} records/s on 3 local replicas${powerCutSimulated ? ' (simulated power cuts)' : ''}.`;
+function rankedTable(result: Measurements, costs: SafetyCosts): TextTable {
+  const { rows } = costs;
+  const settings = rows.map((row) => row.settings);
+  return {
+    ...besideLosses(result, settings, [
+      { title: "as Kafka's", texts: rows.map(({ kafka }) => kafka) },
+      { title: 'a producer\nthat waits:\none write', texts: rows.map(({ writeText }) => writeText) },
+      { title: 'one that does\nnot wait:\nrecords/s', texts: rows.map(({ rateText }) => rateText) },
+    ]),
+    leftColumns: rows.some(({ kafka }) => kafka) ? 3 : 2,
+    note: safetyNote(result, costs),
+  };
 }
 
 function durabilityTable(result: Measurements): TextTable {
-  const environments = candidatesOf(result).map(({ reference, flush, acks }) => [reference, ...flush, ...acks]);
+  const environments = referencesOf(result.plan).map((reference) =>
+    durabilitiesOf(result.plan, reference).map((settings) => figuresOf(result, settings)),
+  );
   const { ratePerSecond } = result.plan;
   const rate = ratePerSecond ?? result.lightLoads?.find(({ load }) => load === 'steady')?.ratePerSecond;
-  const columns = environments
-    .flatMap((all) => {
-      const name = all[0]!.settings.environment ?? 'local';
-      const where = environments.length > 1 ? `${name}:\n` : '';
-      return [
-        { title: `${where}one write, ms`, texts: all.map(({ one }) => latencyText(one)) },
-        { title: `${where}at ${rate}/s, ms`, texts: all.map(({ steady }) => latencyText(steady)) },
-        { title: `${where}${ratePerSecond ? '' : 'peak '}records/s`, texts: all.map(throughputText) },
-      ];
-    })
-    .filter(({ texts }) => texts.some(Boolean));
-  return {
-    title: TITLE,
-    head: ['acks', 'flush', 'acknowledged,\nthen lost', ...columns.map(({ title }) => title)],
-    rows: environments[0]!.map(({ settings }, i) => [
-      ...lossCells(result, settings),
-      ...columns.map(({ texts }) => texts[i] ?? '–'),
-    ]),
-    leftColumns: 2,
-    note: noteOf(result, environments[0]![0]!.settings),
-  };
-}
-
-/** A plain 0 is only for a setting that guarantees it. */
-function lossText(result: Measurements, settings: CellSettings): string {
-  const worst = worstLoss(result, settings);
-  if (worst === undefined) return NOT_MEASURED;
-  if (worst.broken !== undefined) return VIOLATED;
-  return worst.verified?.lost === 0 && weakestPromise(settings).mayLose !== 'nothing'
-    ? '0, but can lose'
-    : lostText(worst);
+  const columns = environments.flatMap((all) => {
+    const name = all[0]!.settings.environment ?? 'local';
+    const where = environments.length > 1 ? `${name}:\n` : '';
+    return [
+      { title: `${where}one write,\nms`, texts: all.map(({ one }) => latencyText(one)) },
+      { title: `${where}at ${rate}/s,\nms`, texts: all.map(({ steady }) => latencyText(steady)) },
+      { title: `${where}${ratePerSecond ? '' : 'peak\n'}records/s`, texts: all.map(throughputText) },
+    ];
+  });
+  const settings = environments[0]!.map((one) => one.settings);
+  return { ...besideLosses(result, settings, columns), leftColumns: 2, note: noteOf(result, settings) };
 }
 
 function throughputText({ summary, settings }: Figures): string | undefined {
@@ -97,7 +102,8 @@ function latencyText(latency: Figures['steady']): string | undefined {
   return latency && `${milliseconds(latency.p50Ms)}/${milliseconds(latency.p99Ms)}`;
 }
 
-function noteOf(result: Measurements, reference: CellSettings): string {
+function noteOf(result: Measurements, settings: readonly CellSettings[]): string {
+  const reference = settings[0]!;
   const { plan, cells } = result;
   const hasRates = cells.some(({ summary }) => summary.recordsPerSecond.count > 1);
   const batching = (['batch', 'compression'] as const).map((name) => changeText(name, reference));
@@ -105,7 +111,6 @@ function noteOf(result: Measurements, reference: CellSettings): string {
     `Records of ${bytes(reference.recordBytes)}, ${batching.join(', ')}${variantText({ partitions: 1, ...reference })}.`,
     'Latency is p50/p99.',
     hasRates && 'Rates are those of the slowest and the fastest round.',
-    lossNote(result, reference),
     hasRates &&
       remoteOf(plan) &&
       cells.some(({ summary }) => summary.limitedBy === 'client') &&
@@ -113,6 +118,7 @@ function noteOf(result: Measurements, reference: CellSettings): string {
     ...(plan.environments ?? []).map(
       ({ name, emulated }) => emulated && `${environmentLabel(name)}: ${limitsText(emulated)}.`,
     ),
+    lossNote(result, settings),
   ];
   return sentences.filter(Boolean).join(' ');
 }

@@ -1,15 +1,15 @@
-/** Shows throughput by setting. A rate is printed only if it differs from the rates above it. */
+/** Shows throughput by batch size and codec. A rate is printed only if it differs from the rates above it. */
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
 import { RANKING_ROUNDS } from '../plan/rankings.js';
-import { RANKED_BEYOND, type RankedSetting, type Ranking } from '../result/rankings.js';
+import { RANKED_BEYOND, type Ranking } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
 import type { TextTable } from './loss-tables.js';
 
-export const RANKING_HEAD = ['records/s', 'gain', 'limit'];
+const RANKING_HEAD = ['records/s', 'gain', 'limit'];
 
-const LIMITS: Readonly<Record<Limit, string>> = {
+export const LIMITS: Readonly<Record<Limit, string>> = {
   client: "client's CPU",
   node: "nodes' CPU",
   disk: 'disk',
@@ -18,10 +18,10 @@ const LIMITS: Readonly<Record<Limit, string>> = {
 };
 
 /** The cells under `RANKING_HEAD`, for each row. */
-export function rankingCells({ subject, rows }: Ranking): string[][] {
+function rankingCells({ subject, rows }: Ranking): string[][] {
   return rows.map((row, i) => {
     const { verdict, like, recordsPerSecond } = row;
-    const limit = limitText(subject, row);
+    const limit = row.limitedBy ? LIMITS[row.limitedBy] : 'batches in flight';
     if (like !== undefined) {
       const other = settingText(subject, rows[like]!.settings);
       return [verdict === 'same' ? `same as ${other}` : 'too noisy to rank', '', limit];
@@ -31,13 +31,8 @@ export function rankingCells({ subject, rows }: Ranking): string[][] {
   });
 }
 
-export function durabilityNote({ emulated, rows }: Ranking): string {
-  const where = emulated ? ` Emulated: ${limitsText(emulated)}.` : '';
-  return `One writer waits for each record of ${bytes(rows[0]!.settings.recordBytes)}.${where}`;
-}
-
 export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
-  const shown = rankings.filter(({ subject }) => subject !== 'durability');
+  const shown = rankings.filter(({ subject }) => subject === 'batch' || subject === 'compression');
   if (shown.length === 0) return [];
   const rows = shown.flatMap((ranking) =>
     rankingCells(ranking).map((cells, i) => {
@@ -58,20 +53,7 @@ export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
   ];
 }
 
-function settingText(
-  subject: Ranking['subject'],
-  { acks, flush, batch, compression, environment }: CellSettings,
-): string {
+function settingText(subject: Ranking['subject'], { batch, compression }: CellSettings): string {
   if (subject === 'compression') return compression;
-  if (subject === 'batch') return batch === 'record' ? '1 record' : bytes(batch);
-  return acks === 'all' && environment !== 'kafka' ? flush : `acks=${acks}`;
-}
-
-function limitText(subject: Ranking['subject'], { limitedBy, settings }: RankedSetting): string {
-  const { acks, flush, replicas, environment, lingerMs } = settings;
-  if (limitedBy !== undefined) return LIMITS[limitedBy];
-  if (acks === 0) return 'replication';
-  if (subject !== 'durability') return 'batches in flight';
-  const trips = acks === 'all' && replicas !== 1 ? '2 round trips' : '1 round trip';
-  return `${lingerMs ? 'linger, ' : ''}${trips}${flush === 'sync' && environment !== 'kafka' ? ', fsync' : ''}`;
+  return batch === 'record' ? '1 record' : bytes(batch);
 }

@@ -4,7 +4,7 @@ import { printableLines } from '../../src/input/terminal-text.js';
 import type { ClientName, SettingsBlock } from '../clients/client-settings.js';
 import { workloadText } from '../load/workload.js';
 import type { BenchResult } from '../result/result.js';
-import { answerLines, inReadingOrder } from './advice.js';
+import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
 import { lossTables, type TextTable } from './loss-tables.js';
 import { overviewTables, trialTables } from './overview.js';
@@ -23,16 +23,18 @@ export function resultText(result: BenchResult, client?: ClientName): string {
   const { workloadAdvice, clientSettings = [] } = result;
   const topic = client === 'varve' ? 'varve-topic' : 'kafka-topic';
   const blocks = client ? clientSettings.filter(({ name }) => name === client || name === topic) : [];
-  const answers = inReadingOrder(result.answers).flatMap((answer) => {
-    const { choice, reasons } = answerLines(answer);
-    return [`${answer.question}  ${choice}`, ...reasons.map((reason) => wrap(reason, '  '))];
-  });
+  const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(({ question, choice, reasons }) =>
+    [`${question}  ${choice}`, ...reasons.map((reason) => wrap(reason, '  '))].join('\n'),
+  );
+  const [durability, ...batching] = overviewTables(result);
+  const workload = workloadAdvice ? [wrap(`Workload: ${workloadText(workloadAdvice.workload)}`, '')] : [];
   const parts = [
     ...(isBrief ? [] : [...lossTables(result), ...speedTables(result), ...trialTables(result)].map(tableText)),
     bulletList('Warnings', result.warnings),
-    ...overviewTables(result).map(tableText),
-    workloadAdvice ? wrap(`Workload: ${workloadText(workloadAdvice.workload)}`, '') : '',
-    answers.join('\n'),
+    // A terminal shows the end of the output, so the main table comes last.
+    ...[...batching, durability].map(tableText),
+    durabilityAnswer,
+    [...workload, ...workloadAnswers].join('\n'),
     ...blocks.flatMap(inSteps).map(settingsText),
     clientSettings.length > 0 && !client
       ? 'The page has the settings to paste for each client. --client prints them here.'

@@ -16,8 +16,9 @@ const OBJECTIONS: Readonly<Record<Objection, string>> = {
   'no-saving': 'saved too little',
 };
 
-export function batchingVerdict({ present, advised, rejected, keepsBudget, workload }: Advice): Choice {
-  const was = present.measured;
+export function batchingVerdict({ present, advised, rejected, keepsBudget, workload, codecStep }: Advice): Choice {
+  // The batching is the second step, so it is compared with the first.
+  const was = (codecStep ?? present).measured;
   if (!keepsBudget && !advised) {
     const how = was.isSustained ? `had a p99 of ${milliseconds(was.p99Ms)} ms` : 'fell behind the rate';
     return {
@@ -41,12 +42,13 @@ export function batchingVerdict({ present, advised, rejected, keepsBudget, workl
   return {
     choice: `${settings.lingerMs === 0 ? 'no' : `${settings.lingerMs} ms`} linger, ${size}`,
     reason:
-      `Records per batch go from ${count(was.recordsPerBatch)} to ${count(measured.recordsPerBatch)}, and p99 from ` +
+      `Records per batch go from ${count(was.recordsPerBatch)} to ${count(measured.recordsPerBatch)}, ` +
+      `bytes per record from ${whole(was.bytesPerRecord)} to ${whole(measured.bytesPerRecord)}, and p99 from ` +
       `${milliseconds(was.p99Ms)} to ${milliseconds(measured.p99Ms)} ms.${keepsBudget ? '' : UNCONFIRMED}${settings.lingerMs > 0 ? risk : ''}`,
   };
 }
 
-export function codecVerdict({ present, advised, rejected, keepsBudget, grid }: Advice): Choice {
+export function codecVerdict({ present, advised, rejected, keepsBudget, codecStep }: Advice): Choice {
   if (!keepsBudget && !advised) return { choice: NO_ADVICE, reason: 'No setting won within the p99 budget.' };
   const { compression } = (advised ?? present).settings;
   const choice = compression === 'none' ? 'no compression' : compression;
@@ -60,16 +62,18 @@ export function codecVerdict({ present, advised, rejected, keepsBudget, grid }: 
       : '';
     return { choice, reason: `This is the present setting, at ${whole(before)} bytes per record.${saving}` };
   }
-  const after = advised.measured.bytesPerRecord;
-  const alone = grid.find((one) => batchingText(one.settings) === batchingText({ ...present.settings, compression }));
+  const { measured } = codecStep ?? advised;
   const lingers = advised.settings.lingerMs !== present.settings.lingerMs;
+  const subject = codecStep ? 'With the codec alone, a' : lingers ? 'With the linger, a' : 'A';
   const sentences = [
-    `${lingers ? 'With the linger, a' : 'A'} record takes ${whole(after)} bytes instead of ${whole(before)}: ${change(after, before)}.`,
+    `${subject} record takes ${whole(measured.bytesPerRecord)} bytes instead of ${whole(before)}: ${change(measured.bytesPerRecord, before)}.`,
   ];
-  if (alone && compression !== present.settings.compression && lingers)
-    sentences.unshift(`The codec alone stores ${change(alone.bytesPerRecord, present.bytesPerRecord)} (computed).`);
-  const [peak, presentPeak] = [advised, present].map(({ measured }) => rangeText(measured.peakRates));
-  if (peak !== NOT_MEASURED) sentences.push(`The peak rate is ${peak} records/s, against ${presentPeak}.`);
+  if (measured.peakRates.length > 0)
+    sentences.push(
+      `The peak rate is ${rangeText(measured.peakRates)} records/s, against ${rangeText(present.measured.peakRates)}.`,
+    );
+  if (codecStep?.objection)
+    sentences.push(`Alone it ${OBJECTIONS[codecStep.objection]}, so set it only with the batching below.`);
   for (const { settings, objection } of rejected)
     if (settings.compression !== compression) sentences.push(`${settings.compression} ${OBJECTIONS[objection]}.`);
   return { choice, reason: sentences.join(' ') };
@@ -86,7 +90,7 @@ export function rangeText(rates: readonly number[]): string {
 }
 
 /** @param where the environment of the measurement */
-export function trialTable({ present, advised, rejected }: Advice, where = 'local'): TextTable {
+export function trialTable({ present, advised, rejected, codecStep }: Advice, where = 'local'): TextTable {
   const row = (name: string, { settings, measured }: MeasuredPoint): string[] => [
     ...[name, `${settings.lingerMs} ms`, bytes(settings.batchBytes), settings.compression],
     ...[measured.bytesPerRecord, measured.computedBytesPerRecord].map(whole),
@@ -111,6 +115,7 @@ export function trialTable({ present, advised, rejected }: Advice, where = 'loca
     rows: [
       row('present', present),
       ...rejected.map((one) => row('rejected', one)),
+      ...(codecStep ? [row('codec', codecStep)] : []),
       ...(advised ? [row('advised', advised)] : []),
     ],
     leftColumns: 4,

@@ -33,7 +33,7 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
   const rows: RankedSetting[] = [];
   for (const [i, own] of rounds.entries()) {
     const rates = own.map(({ recordsPerSecond }) => recordsPerSecond);
-    const verdicts = rows.map((row) => (row.verdict === 'distinct' ? compare(rates, row.rates) : undefined));
+    const verdicts = rows.map((row) => (row.verdict === 'distinct' ? compareRates(rates, row.rates) : undefined));
     const verdict = (['same', 'undecided'] as const).find((one) => verdicts.includes(one));
     const { limitedBy } = groupBy(own, (one) => `${one.limitedBy}`).sort((a, b) => b.length - a.length)[0]![0]!;
     rows.push({
@@ -47,7 +47,7 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
   return { ...plan, rows };
 }
 
-function compare(rates: readonly number[], others: readonly number[]): RankedSetting['verdict'] {
+export function compareRates(rates: readonly number[], others: readonly number[]): RankedSetting['verdict'] {
   const ratio = median(rates) / median(others);
   if (Math.max(ratio, 1 / ratio) < RANKED_BEYOND) return 'same';
   return rates.every((rate, i) => Math.sign(rate - others[i]!) === Math.sign(ratio - 1)) ? 'distinct' : 'undecided';

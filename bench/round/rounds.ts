@@ -42,7 +42,7 @@ export async function runRounds({ folder }: Workspace, options: Rounds): Promise
   for (let round = done; round < rounds; round += 1) {
     const readings: YardstickReading[] = [];
     for (const step of round % 2 === 0 ? steps : steps.toReversed()) {
-      const name = `round ${round + 1}/${rounds}  ${step.name}`;
+      const name = rounds === 1 ? step.name : `round ${round + 1}/${rounds}  ${step.name}`;
       progress.begin(name);
       await options.settle?.();
       await syncFileSystem(folder);

@@ -1,12 +1,14 @@
 /** Measures the loads of a single producer: the light ones for latency, and those that rank the settings by throughput. */
 import { count, milliseconds } from '../../harness/report/format.js';
-import type { Progress } from '../../harness/report/progress.js';
+import type { Progress, StepKinds } from '../../harness/report/progress.js';
 import { mean, PAIRS_MIN } from '../../harness/statistics.js';
+import { environmentLabel } from '../plan/environments.js';
 import { type LightLoad, lightLoadsOf, steadyRate } from '../plan/light-loads.js';
-import { type BenchPlan, type CellSettings, cellName, referencesOf } from '../plan/plan.js';
+import { type BenchPlan, type CellSettings, cellName, durabilityName, referencesOf } from '../plan/plan.js';
 import { RANKING_ROUNDS, type RankingPlan, rankingsOf, runningEnvironments } from '../plan/rankings.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from '../result/comparisons.js';
 import type { Findings } from '../result/findings.js';
+import { groupBy } from '../result/losses.js';
 import { type RankingRound, rank } from '../result/rankings.js';
 import { latencyMs } from '../result/summary.js';
 import { isCpuSaturated } from './cell-costs.js';
@@ -14,9 +16,35 @@ import type { MeasuredCell } from './round.js';
 
 /** The most rounds of the single-writer latency test, which outside the local environment repeats while a confidence interval is wide. */
 const LATENCY_ROUNDS_MAX = 5;
-const SUBJECTS = { durability: 'acks and flush', batch: 'batch size', compression: 'codec' };
 
 type Measure = (plan: BenchPlan, cell: CellSettings) => Promise<MeasuredCell>;
+
+/** What the progress line calls each ranking's load. Rankings of the same load share their rounds. */
+const RANKING_LOADS: Readonly<Record<RankingPlan['subject'], string>> = {
+  durability: 'timing a producer that waits for each record',
+  pipelined: 'timing a producer that does not wait',
+  batch: 'timing a producer that does not wait',
+  compression: 'timing each codec',
+};
+
+/** Whether a ranking measures this light load in passing. */
+function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
+  const waiting = rankingsOf(plan).find(({ subject }) => subject === 'durability');
+  return waiting?.settings.some((one) => cellName(one) === cellName(settings)) === true;
+}
+
+/** The steps that `SingleProducer` reports to the progress line. */
+export function singleProducerSteps(plan: BenchPlan): StepKinds {
+  const seconds = plan.seconds + plan.warmUpSeconds;
+  const loads = groupBy(rankingsOf(plan), ({ subject }) => RANKING_LOADS[subject]).map((group) => [
+    RANKING_LOADS[group[0]!.subject],
+    { count: RANKING_ROUNDS, expectedSeconds: seconds * group.flatMap(({ settings }) => settings).length },
+  ]);
+  return {
+    light: { count: lightLoadsOf(plan).filter((light) => !isRanked(plan, light)).length, expectedSeconds: seconds },
+    ...Object.fromEntries(loads),
+  };
+}
 
 export class SingleProducer {
   readonly #plan: BenchPlan;
@@ -35,9 +63,16 @@ export class SingleProducer {
   }
 
   async run(hasTime: () => boolean): Promise<void> {
-    for (const light of this.#lights) await this.#light(light);
+    for (const light of this.#lights) if (!isRanked(this.#plan, light)) await this.#light(light);
     const rankings = rankingsOf(this.#plan);
-    for (const ranking of rankings) await this.#rank(ranking);
+    for (const group of groupBy(rankings, ({ subject }) => RANKING_LOADS[subject])) {
+      const rounds = await this.#rankingRounds(group);
+      for (const ranking of group)
+        this.#findings.rankings[rankings.indexOf(ranking)] = rank(
+          ranking,
+          ranking.settings.map((cell) => rounds.get(cellName(cell))!),
+        );
+    }
     const { extraRounds, oneChange } = this.#plan;
     if (!extraRounds && !oneChange) return;
     const { cells, lightLoads } = this.#findings;
@@ -48,29 +83,35 @@ export class SingleProducer {
     const needsMore = ({ settings, decision }: SettingComparison): boolean =>
       findSetting(repeated, settings) !== undefined && isWide(decision!, PAIRS_MIN);
     for (let done = 1; done < (oneChange ? 2 : LATENCY_ROUNDS_MAX); done += 1) {
+      // A short run's summary does not show these rounds, so they give way to its faults.
+      if (oneChange && !hasTime()) break;
       if (done >= PAIRS_MIN && !(hasTime() && comparisonsOf(this.#plan, cells, lightLoads).some(needsMore))) break;
       for (const light of repeated.reverse()) await this.#light(light);
     }
   }
 
-  async #rank(ranking: RankingPlan): Promise<void> {
-    const { subject, settings, window } = ranking;
-    const name = `throughput by ${SUBJECTS[subject]}`;
-    this.#progress.begin(name);
-    const rounds = settings.map((): RankingRound[] => []);
-    const order = [...settings.entries()];
-    for (let round = 0; round < RANKING_ROUNDS; round += 1) {
-      for (const [i, cell] of order.reverse()) {
+  /** A setting that is in several of the rankings is measured once, so that all tables agree on it. @returns the rounds by setting's name */
+  async #rankingRounds(rankings: readonly RankingPlan[]): Promise<Map<string, RankingRound[]>> {
+    const { subject, window } = rankings[0]!;
+    const order = groupBy(
+      rankings.flatMap(({ settings }) => settings),
+      cellName,
+    ).map(([cell]) => cell!);
+    const rounds = new Map(order.map((cell): [string, RankingRound[]] => [cellName(cell), []]));
+    for (let round = 1; round <= RANKING_ROUNDS; round += 1) {
+      const name = `${RANKING_LOADS[subject]}, round ${round} of ${RANKING_ROUNDS}`;
+      this.#progress.begin(name);
+      for (const cell of order.reverse()) {
         const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, { window });
         const light = findSetting(this.#lights, cell);
         if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
         const { recordsPerSecond, limitedBy, processes } = measured;
         const isSaturated = limitedBy === 'network' || processes === undefined || isCpuSaturated(processes);
-        rounds[i]!.push({ recordsPerSecond, ...(isSaturated && limitedBy && { limitedBy }) });
+        rounds.get(cellName(cell))!.push({ recordsPerSecond, ...(isSaturated && limitedBy && { limitedBy }) });
       }
+      this.#progress.end(RANKING_LOADS[subject], name, `${order.length} settings`);
     }
-    this.#findings.rankings.push(rank(ranking, rounds));
-    this.#progress.end('ranking', name, `${settings.length} settings, ${RANKING_ROUNDS} rounds`);
+    return rounds;
   }
 
   async #light(light: LightLoad): Promise<void> {
@@ -78,7 +119,9 @@ export class SingleProducer {
     const plan = this.#plan;
     const peaks = referencesOf(plan).map((one) => findSetting(this.#findings.cells, one)!.rounds[0]!.recordsPerSecond);
     const rate = load === 'steady' && { ratePerSecond: steadyRate(settings.recordBytes, Math.min(...peaks)) };
-    const name = `${cellName(settings)}, ${rate ? `at ${count(rate.ratePerSecond)} records/s` : 'one record at a time'}`;
+    const name = plan.oneChange
+      ? `timing one write with ${durabilityName(settings)}, ${environmentLabel(settings.environment)}`
+      : `${cellName(settings)}, ${rate ? `at ${count(rate.ratePerSecond)} records/s` : 'one record at a time'}`;
     this.#progress.begin(name);
     const measured = await this.#load(name, settings, { ...rate, window: rate ? plan.producers * plan.window : 1 });
     if (this.#findings.lightLoads[this.#lights.indexOf(light)] === undefined)
@@ -86,7 +129,7 @@ export class SingleProducer {
         'light',
         name,
         plan.oneChange
-          ? 'first round done'
+          ? `${milliseconds(measured.p50Ms)} ms`
           : `p50 ${milliseconds(measured.p50Ms)} ms, p99 ${milliseconds(measured.p99Ms)} ms`,
       );
     this.#addLatency(light, measured, rate || undefined);

@@ -20,14 +20,16 @@ a { color: var(--sync); }
 .status { border-left: 4px solid var(--floor); background: var(--panel); padding: .6rem .9rem; margin: 1rem 0; }
 .status.bad { border-color: var(--bad); } .status.good { border-color: var(--good); }
 .status ul { margin: .2rem 0 0; padding-left: 1.2rem; }
-.workload { max-width: none; margin: .6rem 0 0; } .workload + p { max-width: none; margin: 0; font-size: .8rem; }
+.workload { max-width: none; margin: 1.6rem 0 0; } .workload + p { max-width: none; margin: 0; font-size: .8rem; }
 .columns { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 28rem), 1fr)); gap: .6rem 1.4rem; margin: .8rem 0 0; }
 .columns pre { margin: 0; user-select: all; } .columns h3 { margin-top: .3rem; }
-.answers { display: grid; gap: .5rem; } .answers section { background: var(--panel); border-radius: 6px; padding: .55rem .9rem; }
+.answers section { background: var(--panel); border-radius: 6px; padding: .55rem .9rem; }
 .answers h2 { margin: 0; font-size: 1rem; font-weight: 400; } .answers p { margin: .15rem 0 0; font-size: .85rem; line-height: 1.4; }
+.answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: .3rem; }
+.safety { margin: 0; } .safety svg.chart { max-width: 40rem; margin: 0; display: block; }
 .advice { margin: 0; } .advice svg.chart { max-width: 40rem; margin: 0; display: block; } .advice .legend { margin: 0; }
 .figures th { white-space: pre-line; vertical-align: bottom; line-height: 1.25; } .figures td { padding-block: .15rem; }
-:is(.figures, .columns) .note { font-size: .8rem; max-width: none; margin: .3rem 0 0; }
+:is(.figures, .columns, .safety) .note { font-size: .8rem; max-width: none; margin: .3rem 0 0; }
 header p { margin: 0; max-width: none; }
 .legend { display: flex; flex-wrap: wrap; gap: .3rem 1.1rem; font-size: .85rem; color: var(--soft); margin: .6rem 0 0; }
 .legend i { display: inline-block; width: .8rem; height: .8rem; border-radius: 2px; margin-right: .35rem; vertical-align: -1px; }

@@ -117,7 +117,7 @@ describe('the advice', () => {
       text: 'compression.type=zstd',
       secondStep: { text: 'linger.ms=100' },
     });
-    expect(codecVerdict(advice).reason).toMatch(/^The codec alone stores 3\d\s% less/);
+    expect(codecVerdict(advice).reason).toMatch(/^With the codec alone, .* 3\d\s% less/);
     expect(JSON.stringify(advice)).not.toMatch(/Buffer|key-\d|earthquake/);
   });
 
@@ -129,6 +129,25 @@ describe('the advice', () => {
     const advice = await adviceOf(({ compression }) => (compression === 'zstd' ? { peakRates } : {}));
     expect(codecVerdict(advice).choice).toBe(codec);
     expect(codecVerdict(advice).reason.includes('zstd lowered the peak rate')).toBe(codec === 'lz4');
+  });
+
+  test("states the codec's measured figures, without the linger", async () => {
+    const advice = await adviceOf(({ compression, lingerMs }) =>
+      compression === 'zstd' && lingerMs === 0 ? { bytesPerRecord: 444, peakRates: [123] } : {},
+    );
+    expect(codecVerdict(advice).reason).toMatch(/takes 444 bytes .* peak rate is 123 records/);
+    expect(batchingVerdict(advice).reason).toContain('bytes per record from 444 to');
+  });
+
+  test('has no step for a codec that lowers the peak rate without the linger', async () => {
+    const advice = await adviceOf(({ compression, lingerMs }) =>
+      compression === 'zstd' && lingerMs === 0 ? { peakRates: [50] } : {},
+    );
+    expect(codecVerdict(advice).reason).toContain('Alone it lowered the peak rate');
+    expect(settingsOf(advice)[0]).toMatchObject({
+      text: '# no change',
+      secondStep: { text: 'compression.type=zstd\nlinger.ms=100' },
+    });
   });
 
   test('takes a shorter linger if the measured p99 misses the budget', async () => {

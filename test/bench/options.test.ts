@@ -11,9 +11,9 @@ describe('flags become a plan', () => {
     expect(new Set(cellsOf(plan).map(cellName)).size).toBe(34);
   });
 
-  test('the start preset measures a reference and four changes of acks and flush in two environments', () => {
+  test('the start preset measures a reference and five changes of acks and flush in two environments', () => {
     const plan = planFrom({ preset: 'start' });
-    expect(cellsOf(plan)).toHaveLength(10);
+    expect(cellsOf(plan)).toHaveLength(12);
     expect([plan.rounds, plan.extraRounds]).toEqual([1, undefined]);
     expect(plan.survival).toBe('cells');
   });

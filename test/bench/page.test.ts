@@ -7,6 +7,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { resultPage } from '../../bench/report/html.js';
 import { cannedResult } from './canned-result.js';
+import { rankedResult } from './ranked-result.js';
 
 /** Returns $CHROMIUM, or the first browser with a common name on the PATH. */
 function findBrowser(): string | undefined {
@@ -41,7 +42,7 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), 'varve-page-'));
     const file = join(folder, 'report.html');
-    writeFileSync(file, resultPage({ ...cannedResult('start'), curves: cannedResult().curves! }));
+    writeFileSync(file, resultPage({ ...(await rankedResult()), curves: cannedResult().curves! }));
     address = pathToFileURL(file).href;
     browser = await chromium.launch({ executablePath: executablePath!, args: ['--no-sandbox'], timeout: 0 });
   });
@@ -83,7 +84,7 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
 
   test('shows the conclusions and the summary chart on its first screen', async () => {
     await open(DESK, 'light', async (page) => {
-      const { y, height } = (await page.locator('figure').boundingBox())!;
+      const { y, height } = (await page.locator('figure.safety').boundingBox())!;
       expect(y + height).toBeLessThan(DESK.height);
     });
   });
@@ -128,7 +129,7 @@ const FOCUSED = `(() => {
 /** A browser script that finds chart labels that overlap each other or stick out of the chart. */
 const OVERLAPS = `(() => {
   const charts = [...document.querySelectorAll('svg.chart')];
-  const overlaps = charts.length === 3 ? [] : ['too few charts'];
+  const overlaps = charts.length === 5 ? [] : ['too few charts'];
   for (const chart of charts) {
     const frame = chart.getBoundingClientRect();
     const boxes = [...chart.querySelectorAll('text')].filter((e) => e.textContent !== '').map((e) => [e.textContent, e.getBoundingClientRect()]);

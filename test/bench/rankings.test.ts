@@ -1,16 +1,13 @@
 import { expect, test } from 'vitest';
-import { latencyHistogram } from '../../bench/load/load.js';
 import { planFrom } from '../../bench/plan/options.js';
+import { cellName } from '../../bench/plan/plan.js';
 import { rankingsOf } from '../../bench/plan/rankings.js';
-import { adviceFor } from '../../bench/report/advice.js';
 import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
 import { resultText } from '../../bench/report/table.js';
-import { Findings } from '../../bench/result/findings.js';
 import { rank } from '../../bench/result/rankings.js';
-import { SingleProducer } from '../../bench/round/single-producer.js';
 import { randomFrom } from '../../harness/statistics.js';
-import { cannedResult } from './canned-result.js';
+import { rankedResult } from './ranked-result.js';
 
 const plan = planFrom({ preset: 'start' });
 const verdictOf = (...rates) =>
@@ -19,39 +16,15 @@ const verdictOf = (...rates) =>
     rates.map((rounds) => rounds.map((recordsPerSecond) => ({ recordsPerSecond }))),
   ).rows.at(-1).verdict;
 
-/** A cluster whose rate is set by the waits of one writer, by five batches in flight, or by the link. */
-async function modelled({ window, environments }, { acks, flush, batch, compression, environment = 'local' }) {
-  const { linkMbps = Infinity } = environments.find(({ name }) => name === environment).emulated ?? {};
-  const p50Ms = acks === 0 ? 0.1 : (acks === 1 ? 1 : 2) + (flush === 'sync' ? 2 : 0);
-  const waiting = (1000 * Math.min(window, batch === 'record' ? 5 : (5 * batch) / 1024)) / p50Ms;
-  const link = 60 * linkMbps * { none: 1, lz4: 4, zstd: 7 }[compression];
-  return {
-    recordsPerSecond: Math.min(waiting, link),
-    limitedBy: link < waiting ? 'network' : 'node',
-    processes: [{ cpuPercent: acks === 0 ? 95 : 20 }],
-    latency: latencyHistogram(),
-    p50Ms,
-    p99Ms: p50Ms,
-  };
-}
-
-async function measured() {
-  const canned = cannedResult('start');
-  const findings = Object.assign(new Findings(), { cells: canned.cells });
-  const start = { ...canned.plan, rounds: 1 };
-  await new SingleProducer(start, findings, { begin() {}, end() {} }, modelled).run(() => true);
-  const result = { ...canned, plan: start, warnings: [], rankings: findings.rankings, lightLoads: findings.lightLoads };
-  return { ...result, ...adviceFor(result) };
-}
-
 test('each setting is ranked under the load that it limits, beside its loss', async () => {
-  const [durability, batching] = overviewTables(await measured());
+  const [durability, batching] = overviewTables(await rankedResult());
   expect(durability.rows.map((row) => row.join('|').replaceAll('\u202f', ''))).toEqual([
-    'all|sync|0|250||2 round trips, fsync',
-    'all|async|200|500|2×|2 round trips',
-    'all|none|5000|same as async||2 round trips',
-    '1|sync|4800|333|1.3×|1 round trip, fsync',
-    "0|sync|5100|10.0k|40×|nodes' CPU",
+    'all|sync|flush.messages=1|4.0 ms|60.0k|0|0',
+    'all|async||2.0 ms|60.0k|0|200 (20 ms)',
+    'all|none|acks=all|2.0 ms|60.0k|0|5000 (500 ms*)',
+    '1|sync||3.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
+    '1|none|acks=1|1.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
+    '0|sync||cannot wait|60.0k|5100 (510 ms*)|5100 (510 ms*)',
   ]);
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
     '1 record|none|1 Gbit/s|1.25k||batches in flight',
@@ -64,16 +37,62 @@ test('each setting is ranked under the load that it limits, beside its loss', as
 });
 
 test('the terminal has about one screen, and settings to paste only for the client that was asked for', async () => {
-  const result = await measured();
+  const result = await rankedResult();
   const text = resultText(result);
-  expect(text.trim().split('\n').length).toBeLessThanOrEqual(50);
+  expect(text.trim().split('\n').length).toBeLessThanOrEqual(55);
   expect(text).not.toContain('compression.type');
   expect(resultText(result, 'java')).toContain('compression.type=zstd');
   expect(resultText(result, 'java')).not.toContain('KafkaJS');
 });
 
+test('the last screen says what safety costs each kind of producer, and what acks=1 risks', async () => {
+  const lines = resultText(await rankedResult())
+    .trim()
+    .split('\n');
+  for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(100);
+  // The paths of two files and the prompt fill up the 24 lines.
+  const screen = lines.slice(-21).join(' ').replace(/\s+/g, ' ');
+  expect(screen).toContain('3 ms per write (4.0 against 1.0 ms) for a producer that waits');
+  expect(screen).toContain('no measurable throughput (60.0k against 60.0k records/s, both limited by the link)');
+  expect(screen).toContain('while it was isolated: 480 ms of writes (4 800 records)');
+});
+
+test.each([
+  [[0.9, 0.9, 0.9, 0.9], '10\u00a0% of the throughput (54.0k against 60.0k'],
+  [[0.9, 0.9, 1.1, 0.9], 'no measurable throughput (54.0k against 60.0k'],
+  [[0.5, 0.5, 1.1, 0.5], 'too noisy to measure (30.0k–66.0k against 60.0k'],
+])('safety at %j of the rate costs "%s"', async (shares, text) => {
+  let round = 0;
+  const result = await rankedResult((cell) =>
+    cellName(cell) === cellName({ ...rankingsOf(plan)[0].settings[0], producers: 1 }) ? shares[round++ % 4] : 1,
+  );
+  expect(result.answers[0].verdicts[1].reason).toContain(text);
+});
+
+test('both tables give the safe setting the same rate', async () => {
+  let measurements = 0;
+  const [durability, batching] = overviewTables(await rankedResult(() => 1 + measurements++ / 100));
+  expect(durability.rows[0][4]).toBe(batching.rows[2][3]);
+});
+
+test.each([
+  ['in one batch', { windowMs: 0 }, 480],
+  ['below the offered rate', { windowMs: 700 }, 700],
+])('a loss %s has the span of its writes', async (_, change, spanMs) => {
+  const { survival, ...result } = await rankedResult();
+  const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
+  expect(overviewTables(changed)[0].rows[4][5]).toBe(`4\u202f800 (${spanMs} ms*)`);
+});
+
+test('a run without faults claims no loss and no safety', async () => {
+  const result = { ...(await rankedResult()), survival: [], lossByBatching: [] };
+  expect(resultText(result)).toContain('acks=1 can lose');
+  expect(resultText(result)).not.toContain('lost nothing');
+  expect(resultPage(result)).not.toContain('What it loses');
+});
+
 test('the rates of a single round at full speed are not shown', async () => {
-  const result = await measured();
+  const result = await rankedResult();
   expect(resultText(result) + resultPage(result)).not.toMatch(/Throughput: |peak records\/s.*\n.*sync/);
 });
 
@@ -95,5 +114,5 @@ test("codecs are ranked on the user's own link or cluster, if there is one", () 
   const own = { ...plan, environments: [{ name: 'custom', emulated: { linkMbps: 10_000 } }] };
   expect(rankingsOf(own)[2].emulated).toEqual({ linkMbps: 10_000 });
   const remote = rankingsOf(planFrom({}, 'kafka')).flatMap(({ settings }) => settings);
-  expect(remote.map(({ environment }) => environment)).toEqual(Array(9).fill('kafka'));
+  expect(remote.map(({ environment }) => environment)).toEqual(Array(11).fill('kafka'));
 });

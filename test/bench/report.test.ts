@@ -18,7 +18,7 @@ function rowsIn(result: BenchResult, label: string): string[][] {
   );
 }
 
-const lossesIn = (result: BenchResult): string[] => rowsIn(result, 'What acks').map((row) => row[2]!);
+const lossesIn = (result: BenchResult): string[] => rowsIn(result, 'What acks').map((row) => row.at(-1)!);
 
 const VOID_ELEMENTS = new Set(['meta', 'br', 'hr', 'img', 'link', 'input']);
 
@@ -69,7 +69,7 @@ describe('the page', () => {
       lossByBatching: [],
       survival: result.survival.map((one) => ({ ...one, verified: CLEAN })),
     });
-    expect(losses).toEqual(['0', ...Array(4).fill('0, but can lose')]);
+    expect(losses).toEqual(['0', ...Array(5).fill('0, but can lose')]);
   });
 
   test('does not show a setting as safe that violated its guarantee', () => {
@@ -91,7 +91,7 @@ describe('the page', () => {
     ]);
     const spared = { ...result, survival: [], lossByBatching: [], batchingRisks: [] };
     const losses = [...lossesIn(spared), ...rowsIn(spared, 'What batching').flatMap((row) => row.slice(1))];
-    expect(losses).toEqual(Array(15).fill('not measured'));
+    expect(losses).toEqual(Array(16).fill('not measured'));
   });
 
   test('says at the top that guarantees were violated, or that the figures are not valid', () => {
@@ -167,7 +167,7 @@ test.each([resultText, resultPage, resultMarkdown, resultJunit, resultCsv])('%o 
 test('latencies at a fixed rate are not labelled as those of the maximum rate', () => {
   const result = cannedResult();
   const paced = resultPage({ ...result, plan: { ...result.plan, ratePerSecond: 20_000 } });
-  expect(paced).toContain('at 20000/s, ms');
+  expect(paced).toContain('at 20000/s,\nms');
   expect(paced).not.toContain('at the maximum rate');
 });
 
@@ -181,30 +181,31 @@ describe.each(['start', 'default'] as const)('the report of the %s preset is con
   });
 
   test('the answers, the picture and the tables have the same figures', () => {
-    const p50 = (row: number): string => summary[row]![3]!.split('/')[0]!;
-    const [present, advised] = rowsIn(result, 'The workload') as [string[], string[]];
+    const p50 = (row: number): string => summary[row]![2]!.split('/')[0]!;
+    const [present, alone, advised] = rowsIn(result, 'The workload') as [string[], string[], string[]];
     const [durability, batching, codec] = result.answers.map(({ verdicts }) => verdicts[0]!.reason);
     expect(durability).toContain(`${p50(0)} ms, against ${p50(1)} ms with flush=async and ${p50(3)} ms`);
-    expect(batching).toContain(`p99 from ${present[7]} to ${advised[7]} ms`);
-    expect(codec).toContain(`${advised[4]} bytes instead of ${present[4]}`);
+    expect(batching).toContain(`p99 from ${alone[7]} to ${advised[7]} ms`);
+    expect(codec).toContain(`${alone[4]} bytes instead of ${present[4]}`);
     for (const row of [present, advised]) expect(resultPage(result)).toContain(`${row[0]}: ${row[4]} B, ${row[7]} ms`);
   });
 
   test('the summary and the loss table both show the worst loss of all faults', () => {
     const details = rowsIn(result, 'Acknowledged');
-    for (const [acks, flush, lost] of summary) {
+    for (const [acks, flush, ...cells] of summary) {
+      const lost = Math.max(...cells.slice(-2).map((text) => Number.parseInt(text.replace('\u202f', ''), 10)));
       const faults = [...result.survival, ...result.lossByBatching].filter(
         ({ settings }) => `${settings.acks}` === acks && settings.flush === flush,
       );
       const worst = Math.max(...faults.flatMap(({ strikes }) => strikes.map((one) => one.lost!)));
       const row = details.find((cells) => cells[0] === acks && cells[1] === flush)!;
       const numbers = row.slice(3, -1).map((text) => Number(text.replace(/\D/g, '')));
-      expect([lost, Math.max(...numbers)]).toEqual([whole(worst), worst]);
+      expect([lost, Math.max(...numbers)]).toEqual([worst, worst]);
     }
   });
 
   test.each([resultText, resultMarkdown])('the output of %o has the same summary and advice as the page', (render) => {
-    const words = (text: string): string => text.replace(/[\s|]+/g, ' ');
+    const words = (text: string): string => text.replaceAll('\\*', '*').replace(/[\s|]+/g, ' ');
     const text = words(['java', 'librdkafka', 'kafkajs', 'varve'].map((client) => render(result, client)).join());
     const { document } = parseHTML(resultPage(result));
     const advice = [...document.querySelectorAll('.answers p, .answers b, pre')].map((one) => one.textContent);

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { planFrom } from '../../bench/plan/options.js';
 import { cellName } from '../../bench/plan/plan.js';
 import { batchingStrikes, exposes, offeredRate, strikesOf } from '../../bench/plan/strikes.js';
+import { strikeOutcome } from '../../bench/report/progress-text.js';
 import { summarizeStrikes } from '../../bench/result/losses.js';
 import { strikeResult } from './canned-result.js';
 
@@ -39,6 +40,19 @@ test.each(['start', 'quick'])(
     expect(new Set(others)).toEqual(new Set(['acks=all sync 256k none 1k']));
   },
 );
+
+test('the preset start drops no fault to save time', () => {
+  expect(strikesOf(planFrom({ preset: 'start' })).map(({ isRequired }) => isRequired)).toEqual(Array(7).fill(true));
+});
+
+test('a progress line names each setting once, however often its fault was tried', () => {
+  const strike = ALL.find(({ fault }) => fault === 'cut-off')!;
+  const attempt = strike.cells.map((cell) => strikeResult({ ...strike, rate: 'low' }, cell));
+  expect(strikeOutcome(strike, [...attempt, ...attempt])).toBe(
+    'acks=0 lost 153 records, acks=1 lost 144 records, acks=all lost nothing',
+  );
+  expect(strikeOutcome({ ...strike, rate: 'moderate' }, attempt)).toBe('3 ways of batching each lost 0 to 153 records');
+});
 
 test('batching is struck under acks=1 and the weakest flush mode, as far as the flags allow', () => {
   const settings = { batch: 1024, lingerMs: 5, compression: 'zstd', recordBytes: 100 } as const;

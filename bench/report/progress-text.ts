@@ -1,0 +1,46 @@
+/** Says in plain words what a run is doing, and what a fault did. */
+import { bytes, count, whole } from '../../harness/report/format.js';
+import { environmentLabel } from '../plan/environments.js';
+import { FAULTS } from '../plan/fault.js';
+import { type BenchPlan, cellName, cellsOf, durabilityName, type PlanStep, showsCellRates } from '../plan/plan.js';
+import { batchingStrikes, offeredRate, type Strike, strikesOf } from '../plan/strikes.js';
+import { groupBy, worstOf } from '../result/losses.js';
+import type { SurvivalResult } from '../result/result.js';
+
+export function intentionOf(plan: BenchPlan): string {
+  const counted = (number: number, what: string): string => `${number} ${what}${number === 1 ? '' : 's'}`;
+  const faults = strikesOf(plan).length + batchingStrikes(plan, []).length;
+  const measured = showsCellRates(plan)
+    ? `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s`
+    : 'the speed of each setting';
+  return `varve bench: ${measured}, then ${counted(faults, 'fault')} of nodes; records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
+}
+
+export function stepName(plan: BenchPlan, step: PlanStep): string {
+  if (step.kind === 'sync-loop') return `baseline: write + fsync, ${bytes(step.recordBytes)}`;
+  if (step.kind === 'floor') return `baseline: 3 minimal servers, ${step.storage}, ${bytes(step.recordBytes)}`;
+  if (showsCellRates(plan)) return cellName(step.cell);
+  return `writing and reading back with ${durabilityName(step.cell)}, ${environmentLabel(step.cell.environment)}`;
+}
+
+export function strikeName({ fault, rate, cells }: Strike): string {
+  const first = cells[0]!;
+  const load =
+    rate === 'moderate'
+      ? durabilityName(first)
+      : `flush=${first.flush}, ${count(offeredRate(rate, first.recordBytes))} records/s`;
+  return `${FAULTS[fault].about} (${load})`;
+}
+
+/** @param results those of all attempts at the fault */
+export function strikeOutcome({ rate }: Strike, results: readonly SurvivalResult[]): string {
+  const worst = groupBy(results, ({ settings }) => cellName(settings)).map(worstOf);
+  if (worst.some(({ verified }) => verified === undefined)) return 'the records could not be read back';
+  const counts = worst.map(({ verified }) => verified!.lost);
+  const records = (lost: number): string => (lost === 0 ? 'nothing' : `${whole(lost)} record${lost === 1 ? '' : 's'}`);
+  if (rate !== 'moderate')
+    return worst.map(({ settings }, i) => `acks=${settings.acks} lost ${records(counts[i]!)}`).join(', ');
+  const least = Math.min(...counts);
+  const most = Math.max(...counts);
+  return `${worst.length} ways of batching each lost ${least < most ? `${whole(least)} to ` : ''}${records(most)}`;
+}
