@@ -62,7 +62,7 @@ test('the tables give the quotient of the medians, the CPU time per record and t
   expect(markdown).toContain('| Half * | defaults | 500 | 2.20 (2.00–2.20) | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('| Varve * | defaults | 1.10k |  | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('Half 1, with half-client 2.0');
-  expect(peersTables(result)).toMatch(/Half \* +500 +2\.0 +2\.0 +2\.00 \(2\.00–2\.20\) +13 +1\.5\n/);
+  expect(peersTables(result)).toMatch(/Half \* +500 +2\.0 +2\.0 +2\.20 \(2\.00–2\.20\) +13 +1\.5\n/);
   expect(peersTables(result)).toMatch(/Half \* +defaults +2 of 3 +1200\n/);
 });
 
