@@ -9,6 +9,7 @@ import type { NodeStatus } from '../../src/cluster/status.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
 import { Failure } from '../../harness/failure.js';
+import { haveJoined } from '../../harness/cluster/hosts.js';
 import { type LaunchedCluster, type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';
 import { type ServerProcess, untilReady } from '../../harness/server-process.js';
 import { deviceWrittenBytes } from '../../harness/process-cost.js';
@@ -91,13 +92,22 @@ export class BenchCluster {
 
   /** Starts the nodes and waits until every partition has a leader. */
   static async start(options: LaunchOptions, limits: Limits = {}): Promise<BenchCluster> {
-    const topics = FLUSH_MODES.flatMap((flush) => ['--topic', `${topicOf(flush)}:flush=${flush}`]);
+    const { nodesPerHost = 1 } = options;
+    // A topic in the nodes' flags has a replica on every node, so a larger cluster creates its topics once it has formed.
+    const [declared, created] = nodesPerHost === 1 ? [FLUSH_MODES, []] : [[], FLUSH_MODES];
+    const topics = declared.flatMap((flush) => ['--topic', `${topicOf(flush)}:flush=${flush}`]);
     // Disable leader balancing, so that leaders stay put during a measurement.
     const flags = ['--balance-after-ms', '0', ...topics, ...(options.flags ?? [])];
-    const machines = Array.from({ length: NODES }, () => [emulatedMachine(limits)]);
+    const machines = Array.from({ length: NODES * nodesPerHost }, () => [emulatedMachine(limits)]);
     const cluster = new BenchCluster(await launchCluster({ machines, ...options, clusterId: CLUSTER_ID, flags }));
+    for (const flush of created) await cluster.#createOnHosts(flush);
     await cluster.settled();
     return cluster;
+  }
+
+  async #createOnHosts(flush: FlushMode): Promise<void> {
+    await this.#until('all nodes to join', async () => (await haveJoined(this.#admin, this.nodes.length)) || undefined);
+    await this.#orFail(this.#admin.createTopic(topicOf(flush), { replicas: NODES, flush }));
   }
 
   /** Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state. */

@@ -1,5 +1,6 @@
 /** `varve bench knee`: finds a setting's highest rate at which p99 latency stays within a limit. */
 import { Command } from 'commander';
+import { HOSTS, nodesPerHostOption } from '../../harness/cluster/hosts.js';
 import { count, milliseconds } from '../../harness/report/format.js';
 import { VarveError } from '../../src/errors.js';
 import { named, parseDuration } from '../../src/input/values.js';
@@ -13,6 +14,13 @@ import { ratePoint } from './curve.js';
 import { findKnee, type Knee } from './search.js';
 
 const EXIT_NOT_HELD = 1;
+/** Several partitions for each node to lead, so that a small imbalance does not double one node's load. */
+const PARTITIONS_PER_NODE = 4;
+
+interface KneeFlags extends CellFlags {
+  readonly p99: string;
+  readonly nodesPerHost?: number;
+}
 
 export function kneeCommand(): Command {
   const command = new Command('knee')
@@ -23,12 +31,17 @@ export function kneeCommand(): Command {
     .option('--payload <file>', 'your events, one per line, cut into records of --size')
     .option('--seed <n>', 'seed for record ids')
     .option('--json <file>', 'write every measurement as JSON')
+    .addOption(nodesPerHostOption('run three hosts of this many nodes, all on this machine'))
     .addHelpText(
       'after',
       `
 The load is an open loop, so a growing queue counts as latency. The result is confirmed twice.
 
   $ varve bench knee --p99 10 --size 1k
+  $ varve bench knee --p99 10 --nodes-per-host 4
+
+With --nodes-per-host n, the load comes from n client processes, and by default goes to
+${PARTITIONS_PER_NODE} partitions for each node. The nodes and clients can use 4 × n cores.
 
 Exit code: 0 found; 1 the limit is exceeded even at 1 % of the maximum rate, or a guarantee was
 violated; 2 invalid flag.`,
@@ -37,22 +50,28 @@ violated; 2 invalid flag.`,
   return withCellOptions(command);
 }
 
-async function knee(flags: CellFlags & { readonly p99: string }): Promise<void> {
+async function knee({ nodesPerHost, ...flags }: KneeFlags): Promise<void> {
   const limitMs = Number(flags.p99) || named('--p99', () => parseDuration(flags.p99, 's')) * 1000;
   if (!(limitMs > 0)) throw new VarveError('INVALID_CONFIG', '--p99: expected a duration above 0');
-  const single = await singleCell('knee', flags);
+  const single = await singleCell('knee', { ...(nodesPerHost && loadForHosts(nodesPerHost, flags)), ...flags });
   const { plan, cell, json } = single;
   await inWorkspace(flags, async (workspace) => {
     const environment = captureEnvironment(workspace.folder);
-    const cluster = await BenchCluster.start(workspace);
+    const cluster = await BenchCluster.start({ ...workspace, nodesPerHost });
     const found = await searchOn(cluster, single, limitMs);
     await cluster.stop();
     process.stdout.write(`${conclusion(found, cell, limitMs)}\n`);
     await writeResult('JSON', json, () =>
-      jsonText({ schema: 'varve-bench-knee', schemaVersion: 1, limitMs, plan, environment, ...found }),
+      jsonText({ schema: 'varve-bench-knee', schemaVersion: 1, limitMs, nodesPerHost, plan, environment, ...found }),
     );
     if (found.ratePerSecond === undefined) process.exitCode = EXIT_NOT_HELD;
   });
+}
+
+/** One partition would reach only three nodes, and one client process would be slower than they are. */
+function loadForHosts(nodesPerHost: number, { producers = `${nodesPerHost}` }: CellFlags): CellFlags {
+  const processes = Math.min(nodesPerHost, Number(producers) || 1);
+  return { partitions: `${PARTITIONS_PER_NODE * HOSTS * nodesPerHost}`, producers, processes: `${processes}` };
 }
 
 interface Found extends Knee {

@@ -2,6 +2,7 @@
 import { Command, Option } from 'commander';
 import { VarveError } from '../../src/errors.js';
 import { named, parseList, parsePath } from '../../src/input/values.js';
+import { nodesPerHostOption } from '../../harness/cluster/hosts.js';
 import { checkDistinct, outputPath, writeOutput } from '../../harness/output-paths.js';
 import { FAULT_NAMES } from '../plan/fault.js';
 import { choicesOf, items, recordBytesOf, seconds, wholeNumber } from '../plan/options.js';
@@ -34,6 +35,7 @@ interface PeersFlags {
   readonly table?: string;
   readonly partitions?: string;
   readonly rate?: string;
+  readonly nodesPerHost?: number;
   readonly faults?: string;
   readonly strikes?: string;
   readonly svg?: string;
@@ -72,6 +74,7 @@ export function peersCommand(): Command {
     )
     .option('--partitions <list>', 'with --table: partitions of the sustained load (default: 12)')
     .option('--rate <list>', 'with --table: records per second of sustained-rate (default: 10000)')
+    .addOption(nodesPerHostOption("with --table: Varve's nodes for each of Kafka's three brokers (default: 1)"))
     .option('--strikes <n>', 'with --faults: how often each fault is injected (default: 1)')
     .option('--svg <file>', 'with --faults: the chart of speed and loss')
     .option(
@@ -108,6 +111,7 @@ Servers and clients are kept in $VARVE_PEERS_DIR (default: ~/.cache/varve/peers)
   $ varve bench peers --table                   Varve ÷ Kafka under sustained load; 29 minutes
   $ varve bench peers --table keyed             Varve ÷ Kafka with small batches; 28 minutes
   $ varve bench peers --table main              Varve ÷ Kafka, producing and consuming
+  $ varve bench peers --table keyed --nodes-per-host 4     twelve nodes ÷ three brokers, on a large host
   $ varve bench peers --faults all              speed and loss; as root for power cuts; 15 minutes
 
 With --faults the systems are ${STRIKE_PEERS.slice(0, 4).join(', ')},
@@ -118,6 +122,7 @@ Exit code: 0 done; 1 a system broke its guarantee, or the run or an installation
     )
     .action((names: string[], flags: PeersFlags) => {
       const rows = tableRows(command, flags);
+      if (flags.nodesPerHost !== undefined) checkSpread(flags.nodesPerHost, rows);
       if (flags.faults !== undefined) return strikePeers(names, flags);
       const stray = ['strikes', 'svg', 'resume'].find((name) => flags[name] !== undefined);
       if (stray !== undefined)
@@ -172,6 +177,7 @@ function planFrom(names: readonly string[], flags: PeersFlags): PeersPlan {
     warmUpSeconds: seconds('--warmup', flags.warmup, 0, 600),
     seed: wholeNumber('--seed', flags.seed, 0, 2 ** 32 - 1),
     ...(flags.payload !== undefined && { payloadFile: parsePath(flags.payload) }),
+    ...(flags.nodesPerHost !== undefined && { nodesPerHost: flags.nodesPerHost }),
   };
 }
 
@@ -195,6 +201,15 @@ function tableRows(command: Command, flags: PeersFlags): TableRow[] | undefined 
   if (rows?.some(({ work }) => work.clients))
     throw new VarveError('INVALID_CONFIG', `--${stray} does not apply to the keyed load or the production load`);
   throw new VarveError('INVALID_CONFIG', `--${stray} needs a sustained load, such as --table sustained`);
+}
+
+/** A partition uses one node of each host, so more nodes than partitions would only idle. @throws VarveError INVALID_CONFIG */
+function checkSpread(nodesPerHost: number, rows: readonly TableRow[] | undefined): void {
+  if (rows?.some(({ work }) => work.partitions >= nodesPerHost)) return;
+  throw new VarveError(
+    'INVALID_CONFIG',
+    `--nodes-per-host ${nodesPerHost} needs --table with a load of as many partitions or more, such as --table keyed`,
+  );
 }
 
 async function compare(plan: PeersPlan, flags: PeersFlags, rows: readonly TableRow[] | undefined): Promise<void> {

@@ -22,6 +22,8 @@ export interface PeersPlan {
   readonly warmUpSeconds: number;
   readonly seed: number;
   readonly payloadFile?: string;
+  /** With `--table`: Varve's nodes for each of Kafka's three brokers. */
+  readonly nodesPerHost?: number;
 }
 
 export interface Figures extends LatencyMs, Partial<TailFigures> {

@@ -57,6 +57,8 @@ export interface TableResult {
   readonly command: string;
   readonly environment: Environment;
   readonly versions: Partial<Record<SystemName, string | undefined>>;
+  /** Varve's nodes for each of Kafka's brokers, if `--nodes-per-host` was given. */
+  readonly nodesPerHost?: number | undefined;
   readonly seconds: number;
   /** Duration of one measurement that is not sustained. */
   readonly burstSeconds: number;
@@ -116,6 +118,7 @@ export class TableRun {
       command: commandLine(),
       environment,
       versions,
+      nodesPerHost: this.#plan.nodesPerHost,
       seconds,
       burstSeconds: this.#plan.seconds,
       works,
@@ -132,7 +135,8 @@ export class TableRun {
     }
     for (const system of needed) {
       say(`starting ${SYSTEMS[system].name}…`);
-      const [session] = await startSessions(SYSTEMS[system], { folder: join(folder, system), cleanup, say });
+      const context = { folder: join(folder, system), cleanup, say, nodesPerHost: this.#plan.nodesPerHost };
+      const [session] = await startSessions(SYSTEMS[system], context);
       this.#sessions.set(system, session!);
     }
     await Promise.all(Array.from(this.#sessions.values(), (session) => session.connect()));
