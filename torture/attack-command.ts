@@ -5,6 +5,7 @@ import { cutsByPackets, examine, faultsOn, missingFrom, possibleOf } from './doc
 import { about, EXIT_HELP, exitCodeOf, NOT_COVERED, versionLine } from './outcome/exit.js';
 import { PASSED } from './outcome/outcome.js';
 import { number, oneOf, positiveTimeOf, rangeOf, type SeedFlags, seedOf, seedsFrom, someOf } from './flags.js';
+import { nodesPerHostOption } from '../harness/cluster/hosts.js';
 import { FILE_SYSTEMS, type FileSystem } from '../harness/power/powered-disk.js';
 import type { Level } from './processes/arena.js';
 import { type Campaign, neverStruck, playCampaign } from './processes/campaign.js';
@@ -20,6 +21,7 @@ interface AttackFlags extends SeedFlags {
   readonly patience?: number;
   readonly records: number;
   readonly nodes?: number;
+  readonly nodesPerHost?: number;
   readonly partitions?: number;
   readonly only?: readonly NemesisName[];
   readonly fs?: FileSystem;
@@ -49,6 +51,11 @@ export function attackCommand(level: Level, about: string): Command {
     .option('--records <n>', 'records per second, over all producers', number(1, 100_000), records)
     .option('--patience <time>', 'timeout for each recovery (default: 90s)', positiveTimeOf)
     .option('--nodes <n>', '1, 3 or 5 (default: 3 or 5, by the seed)', oddNumber)
+    .addOption(
+      nodesPerHostOption('three hosts of this many nodes, which share a disk; faults strike whole hosts').conflicts(
+        'nodes',
+      ),
+    )
     .option('--partitions <n>', 'partitions per topic (default: by the seed)', number(1, 100))
     .option('--only <list>', 'comma-separated faults to inject', someOf(names))
     .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
@@ -129,7 +136,20 @@ function summaryOf(
 
 function optionsFrom(
   level: Level,
-  { strikes, records, nodes, partitions, only, fs, packets, patience, messages, outage, maxWait }: AttackFlags,
+  {
+    strikes,
+    records,
+    nodes,
+    nodesPerHost,
+    partitions,
+    only,
+    fs,
+    packets,
+    patience,
+    messages,
+    outage,
+    maxWait,
+  }: AttackFlags,
 ): PlanOptions {
   const isAll = only === undefined || only.length === nemesesOf(level).length;
   return {
@@ -137,6 +157,7 @@ function optionsFrom(
     strikes,
     records,
     ...(nodes !== undefined && { nodes }),
+    ...(nodesPerHost !== undefined && { nodesPerHost }),
     ...(partitions !== undefined && { partitions }),
     ...(!isAll && { nemeses: only }),
     ...(fs !== undefined && { fileSystem: fs }),

@@ -9,7 +9,7 @@ import { type FileSystem, whyNoPowerCut } from '../harness/power/powered-disk.js
 import { LEVELS, type Level } from './processes/arena.js';
 import { whyNoClock } from './processes/injection/faked-clock.js';
 import { PROXY_HOST } from '../harness/cluster/faulty-network.js';
-import { NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
+import { FOR_HOSTS, NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
 import { whyNoPackets } from '../harness/cluster/packet-network.js';
 import { whyNoTracer } from './processes/injection/tracer.js';
 
@@ -112,13 +112,21 @@ export function faultsOn(
   {
     fs = 'ext4',
     nodes = 3,
+    nodesPerHost,
     only,
-  }: { readonly fs?: FileSystem; readonly nodes?: number; readonly only?: readonly NemesisName[] },
+  }: {
+    readonly fs?: FileSystem;
+    readonly nodes?: number;
+    readonly nodesPerHost?: number;
+    readonly only?: readonly NemesisName[];
+  },
   possible: readonly NemesisName[],
 ): readonly NemesisName[] {
   const whyNot = (name: NemesisName): string | undefined => {
     const { needsOthers, needsThinDisks, needsAllocation } = NEMESES[name];
     if (nodes === 1 && needsOthers) return '--nodes 1: it needs other nodes';
+    if (nodesPerHost !== undefined && !FOR_HOSTS.includes(name))
+      return '--nodes-per-host: it cannot strike a whole host';
     if (fs !== 'ext4' && needsThinDisks) return `--fs ${fs}: it needs ext4`;
     return fs === 'btrfs' && needsAllocation ? '--fs btrfs: allocated space is only a hint there' : undefined;
   };

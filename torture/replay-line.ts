@@ -7,6 +7,7 @@ const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) 
   ['--fault-every', ({ faultEveryMs }) => faultEveryMs / 1000],
   ['--appends', ({ appendsPerSecond }) => appendsPerSecond],
   ['--nodes', ({ nodes }) => nodes],
+  ['--nodes-per-host', ({ nodesPerHost }) => nodesPerHost],
   ['--partitions', ({ partitions }) => partitions],
   ['--clients', ({ clients }) => clients],
   ['--only', ({ faults }) => faults?.join()],

@@ -42,11 +42,11 @@ export async function shrink(players: Players, failed: FailedRun, plan: ShrinkPl
   const passes: (() => Promise<boolean>)[] = [
     () => tries(fewer(best.options.simulatedMs, 100).map((simulatedMs) => ({ simulatedMs }))),
     () => tries([{ clients: 1, partitions: 1 }, { clients: 1 }, { partitions: 1 }, { partitions: 2 }].filter(isLess)),
-    () => tries([{ nodes: 3 }].filter(isLess)),
+    () => tries([best.options.nodesPerHost === undefined ? { nodes: 3 } : { nodesPerHost: 2 }].filter(isLess)),
     () => tries(fewer(best.options.appendsPerSecond, 1).map((appendsPerSecond) => ({ appendsPerSecond }))),
   ];
-  const isLess = (smaller: Partial<Record<'clients' | 'partitions' | 'nodes', number>>): boolean => {
-    const pairs = Object.entries(smaller) as ['clients' | 'partitions' | 'nodes', number][];
+  const isLess = (smaller: Partial<Record<'clients' | 'partitions' | 'nodes' | 'nodesPerHost', number>>): boolean => {
+    const pairs = Object.entries(smaller) as [keyof typeof smaller, number][];
     const now = (name: (typeof pairs)[0][0]): number => best.options[name] ?? Number.POSITIVE_INFINITY;
     return pairs.every(([name, value]) => value <= now(name)) && pairs.some(([name, value]) => value < now(name));
   };

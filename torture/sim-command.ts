@@ -3,6 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
+import { nodesPerHostOption } from '../harness/cluster/hosts.js';
 import { VarveError } from '../src/errors.js';
 import { WORKLOADS } from './brokers/workloads.js';
 import { about, EXIT_HELP, exitCodeOf, INTERRUPTED, NOT_COVERED, versionLine } from './outcome/exit.js';
@@ -25,7 +26,7 @@ import { type Played, playSeeds, type SeedsPlan } from './seeds.js';
 import { shrink } from './shrink.js';
 import { FAULTS, type Fault } from './sim/cluster-faults.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';
-import { type FailedRun, resolveSimulation, SIMULATION_DEFAULTS } from './simulate.js';
+import { type FailedRun, resolveSimulation, SIMULATION_DEFAULTS, SIMULATION_LIMITS } from './simulate.js';
 import { ProgressLine } from '../src/cli/reports/progress-line.js';
 
 const SHRINK_MS = 100_000;
@@ -45,6 +46,7 @@ interface SimFlags {
   readonly faultEvery?: number;
   readonly appends?: number;
   readonly nodes?: number;
+  readonly nodesPerHost?: number;
   readonly partitions?: number;
   readonly clients?: number;
   readonly only?: readonly Fault[];
@@ -81,6 +83,12 @@ export function simCommand(): Command {
     )
     .option('--appends <n>', `batches per second without faults (default: ${appendsPerSecond})`, number(1, 10_000))
     .option('--nodes <n>', 'cluster size (default: by the seed)', number(1, 9))
+    .addOption(
+      nodesPerHostOption(
+        'with --workload: three hosts of this many nodes, which share power, a clock and a disk',
+        SIMULATION_LIMITS.nodesPerHost[1],
+      ).conflicts('nodes'),
+    )
     .option('--partitions <n>', 'partitions of the main topic (default: by the seed)', number(1, 100))
     .option('--clients <n>', 'client processes (default: 2)', number(1, 100))
     .option('--only <list>', `comma-separated kinds of faults to inject: ${FAULTS.join(', ')}`, someOf(FAULTS))
@@ -194,13 +202,14 @@ function firstLine(text: string): string {
 }
 
 function optionsFrom(flags: SimFlags): Partial<SimulationOptions> {
-  const { seconds, faultEvery, appends, nodes, partitions, clients, only, onlyFaults, workload } = flags;
+  const { seconds, faultEvery, appends, nodes, nodesPerHost, partitions, clients, only, onlyFaults, workload } = flags;
   return {
     ...(workload !== undefined && { workload }),
     ...(seconds !== undefined && { simulatedMs: Math.round(1000 * seconds) }),
     ...(faultEvery !== undefined && { faultEveryMs: Math.round(1000 * faultEvery) }),
     ...(appends !== undefined && { appendsPerSecond: appends }),
     ...(nodes !== undefined && { nodes }),
+    ...(nodesPerHost !== undefined && { nodesPerHost }),
     ...(partitions !== undefined && { partitions }),
     ...(clients !== undefined && { clients }),
     ...(only !== undefined && { faults: only }),

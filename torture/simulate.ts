@@ -5,7 +5,7 @@ import { shown } from '../src/shown.js';
 import { decideFailpoints } from '../src/buggify.js';
 import type { StateMachine } from '../src/machine/state-machine.js';
 import { BrokerSimulation } from './brokers/broker-simulation.js';
-import { WORKLOADS } from './brokers/workloads.js';
+import { HOST_WORKLOADS, WORKLOADS } from './brokers/workloads.js';
 import { replayLine } from './replay-line.js';
 import { SimRecording } from './sim-recording.js';
 import { FAULTS } from './sim/cluster-faults.js';
@@ -32,6 +32,7 @@ export const SIMULATION_LIMITS = {
   faultEveryMs: [0, 86_400_000],
   appendsPerSecond: [1, 10_000],
   nodes: [1, 9],
+  nodesPerHost: [1, 8],
   partitions: [1, 100],
   clients: [1, 100],
 } as const satisfies Partial<Record<keyof SimulationOptions, readonly [number, number]>>;
@@ -92,12 +93,22 @@ export function resolveSimulation(seed: number, given: RunOptions): SimulationOp
   }
   for (const number of options.onlyFaults ?? []) checkWhole('onlyFaults', number, 1, Number.MAX_SAFE_INTEGER);
   if (options.faults !== undefined) checkFaults(options.faults);
+  if (options.nodesPerHost !== undefined) checkHosts(options);
   if (options.workload === undefined) return { ...SIMULATION_DEFAULTS, ...options };
   if (!Object.hasOwn(WORKLOADS, options.workload)) {
     const known = Object.keys(WORKLOADS).join(', ');
     throw new VarveError('INVALID_ARGUMENT', `workload: expected one of ${known}, got ${shown(options.workload)}`);
   }
   return { ...SIMULATION_DEFAULTS, ...BROKER_DEFAULTS, ...options };
+}
+
+function checkHosts({ nodes, workload = '' }: Partial<SimulationOptions>): void {
+  if (nodes !== undefined) throw new VarveError('INVALID_ARGUMENT', 'nodes and nodesPerHost are mutually exclusive');
+  if (HOST_WORKLOADS.includes(workload)) return;
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `several nodes per host need one of the workloads ${HOST_WORKLOADS.join(', ')}`,
+  );
 }
 
 function checkFaults(faults: unknown): void {

@@ -286,7 +286,8 @@ export async function stallAndCutPower(
   machines: readonly { readonly disk: PoweredDisk; readonly machine: PoweredMachine }[],
   onCut: (stall: () => Promise<void>) => void,
 ): Promise<void> {
-  const paths = machines.map(({ disk }) => disk.shutDownPath);
+  const disks = [...new Set(machines.map(({ disk }) => disk))];
+  const paths = disks.map((disk) => disk.shutDownPath);
   await shutDown(paths, async (strike, stall) => {
     // Searching for the processes takes milliseconds, which must not pass between `onCut` and the cut.
     const pids = machines.map(({ machine }) => machine.pids);
@@ -295,7 +296,7 @@ export async function stallAndCutPower(
     const struck = strike(pids.flatMap((some) => some ?? []));
     await Promise.all(machines.map(({ machine }, i) => (pids[i] ? machine.kill() : struck.then(() => machine.kill()))));
   });
-  for (const { disk } of machines) await disk.restart();
+  for (const disk of disks) await disk.restart();
 }
 
 /** @param onReady calls `strike` to kill some processes and shut the file systems down */

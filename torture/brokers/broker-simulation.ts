@@ -3,8 +3,11 @@
  *
  *   1. Faults come and go while the workload runs.
  *   2. Everything is healed; the workload reads what is left and checks it.
- *   3. One node freezes, and a client of the others must get through within FROZEN_WAIT_MS.
+ *   3. One host freezes, and a client of the others must get through within FROZEN_WAIT_MS.
+ *
+ * A host has one node, or `nodesPerHost`. Self-healing is then on, and must leave no majority of a partition on one host.
  */
+import { HOSTS, hostOf, nodesBeside, rackOf } from '../../harness/cluster/hosts.js';
 import { Prng } from '../../harness/prng.js';
 import { decideFailpoints } from '../../src/buggify.js';
 import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
@@ -27,6 +30,8 @@ const KIB = 1024;
 const ELECTION_MS = 1000;
 const LIVENESS_MS = 180_000;
 const FROZEN_WAIT_MS = 5000;
+/** Shorter than the longer faults, so that self-healing acts while a host is away. */
+const HEAL_AFTER_MS = 5000;
 const SKEW_MS = 500;
 const LOG_LINES = 60;
 const FIRST_COPY = 50;
@@ -49,6 +54,7 @@ export class BrokerSimulation implements World {
   readonly referee = new CopyReferee(this.#loop, (error) => this.fail(error));
   readonly #network: SimNetwork;
   readonly #nodes: SimNode[];
+  readonly #hosts: readonly (readonly SimNode[])[];
   readonly #clients: SimMachine[] = [];
   readonly #models: ModelClient[] = [];
   readonly #faults: ClusterFaults;
@@ -64,17 +70,24 @@ export class BrokerSimulation implements World {
     this.#options = options;
     this.random = new Prng(seed);
     const count = this.random.pick([3, 3, 4]);
-    this.nodeIds = Array.from({ length: options.nodes ?? count }, (_, i) => i + 1);
+    const { nodesPerHost } = options;
+    const hostCount = nodesPerHost === undefined ? (options.nodes ?? count) : HOSTS;
+    this.nodeIds = Array.from({ length: hostCount * (nodesPerHost ?? 1) }, (_, i) => i + 1);
     const [loop, network] = [this.#loop, new SimNetwork(this.#loop, this.#fork())];
     this.#network = network;
     const faultRandom = this.#fork();
     this.#workload = create(this);
     const nodes = this.nodeIds.map((id) => this.#createNode(id));
     this.#nodes = nodes;
+    this.#hosts = this.nodeIds
+      .slice(0, hostCount)
+      .map((first) => nodesBeside(first, nodesPerHost).map((id) => this.simNode(id)));
+    for (const host of this.#hosts) shareHardware(host.map(({ machine }) => machine));
     const history = new SimHistory(() => loop.now, [], { flush: 'sync', replicas: [] }, witness);
     this.#faults = new ClusterFaults({
       ...{ loop, network, nodes, history, random: faultRandom, clients: this.#clients, electionMs: ELECTION_MS },
       ...{
+        hosts: this.#hosts,
         everyMs: options.faultEveryMs,
         kinds: options.faults ?? this.#workload.faults ?? FAULTS,
         only: options.onlyFaults,
@@ -188,11 +201,29 @@ export class BrokerSimulation implements World {
     await this.#workload.probe(this.nodeIds);
     if (this.#nodes.length < 3) return;
     await this.#untilReplicated();
-    const frozen = this.random.pick(this.#nodes);
-    this.note(`node ${frozen.id} freezes`);
-    frozen.machine.process!.pause();
-    this.#limit(FROZEN_WAIT_MS, () => `node ${frozen.id} is frozen, and a client of the others does not get through`);
-    await this.#workload.probe(this.nodeIds.filter((id) => id !== frozen.id));
+    if (this.#options.nodesPerHost !== undefined) await this.#untilSpread();
+    const frozen = this.random.pick(this.#hosts).map(({ id }) => id);
+    const name = frozen.length === 1 ? `node ${frozen[0]}` : `the host of nodes ${frozen.join(', ')}`;
+    this.note(`${name} freezes`);
+    for (const id of frozen) this.simNode(id).machine.process!.pause();
+    this.#limit(FROZEN_WAIT_MS, () => `${name} is frozen, and a client of the others does not get through`);
+    await this.#workload.probe(this.nodeIds.filter((id) => !frozen.includes(id)));
+  }
+
+  /** Waits until every partition can lose any host. One that was placed or healed while a host was away may have to move first. */
+  async #untilSpread(): Promise<void> {
+    const atRisk = (): string[] =>
+      this.#nodes
+        .flatMap(({ node }) => node?.replicas ?? [])
+        .flatMap(({ name, isLeader, membership }) => {
+          const voters = membership.configuration.voters.map(({ id }) => id);
+          return isLeader && dependsOnOneHost(voters) ? [`${name} on nodes ${voters.join(', ')}`] : [];
+        });
+    this.#limit(LIVENESS_MS, () => `${atRisk().join('; ')}: the voters are not spread over the hosts`);
+    const watcher = this.client('watcher');
+    // A move passes through states that look spread, so the result must last.
+    for (let spreadSince = this.now; this.now - spreadSince < 2 * ELECTION_MS; await watcher.sleep(200))
+      if (atRisk().length > 0) spreadSince = this.now;
   }
 
   /** Waits for full replication: a topic created while nodes were down has too few replicas to survive a node loss. */
@@ -234,7 +265,18 @@ export class BrokerSimulation implements World {
       store: { journalFileBytes: 1024 * KIB, journalMaxBytes: 8192 * KIB, reserveBytes: 64 * KIB },
       ...this.#workload.nodeOptions,
       ...this.#workload.optionsOf?.(id),
+      ...(this.#options.nodesPerHost && { rack: rackOf(id), healAfterMs: HEAL_AFTER_MS, topics: [] }),
     };
+  }
+
+  /** A topic in the nodes' options would have a replica on every node, so hosts create the workload's topics with three. */
+  #listen(node: Node, host: string): Promise<unknown> {
+    const listen = (): Promise<unknown> =>
+      this.#workload.listen(node, { listen: { host, port: BROKER_PORT }, allowAnonymous: true });
+    if (this.#options.nodesPerHost === undefined) return listen();
+    const { topics = [] } = this.#workload.nodeOptions;
+    const created = topics.map(({ name, ...topic }) => node.cluster.ensureTopic(name, { ...topic, replicas: HOSTS }));
+    return Promise.all(created).then(listen);
   }
 
   #createNode(id: number): SimNode {
@@ -247,12 +289,10 @@ export class BrokerSimulation implements World {
       referee: this.referee,
       onStart: (sim, node) => {
         // Listening fails without a majority, or if the node stops first. A real process would exit and be restarted.
-        this.#workload
-          .listen(node, { listen: { host, port: BROKER_PORT }, allowAnonymous: true })
-          .catch((error: Error) => {
-            if (!('code' in error) || error.code === 'INVARIANT_BROKEN') this.fail(error);
-            else if (sim.node === node) this.#faults.restartSoon(sim);
-          });
+        this.#listen(node, host).catch((error: Error) => {
+          if (!('code' in error) || error.code === 'INVARIANT_BROKEN') this.fail(error);
+          else if (sim.node === node) this.#faults.restartSoon(sim);
+        });
       },
       onEvent: (sim, event) => {
         this.#onEvent(sim, event);
@@ -275,4 +315,20 @@ export class BrokerSimulation implements World {
   #fork(): Prng {
     return new Prng(this.random.below(2 ** 32));
   }
+}
+
+/** Gives the machines of one host's nodes the same clock, and the same free space. */
+function shareHardware(machines: readonly SimMachine[]): void {
+  const { clockRate, wallOffsetMs } = machines[0]!;
+  for (const machine of machines) {
+    machine.clockRate = clockRate;
+    machine.wallOffsetMs = wallOffsetMs;
+    machine.fileSystem.neighbours = () =>
+      machines.filter((other) => other !== machine).map(({ fileSystem }) => fileSystem);
+  }
+}
+
+function dependsOnOneHost(voters: readonly number[]): boolean {
+  const hosts = voters.map(hostOf);
+  return hosts.some((lost) => hosts.filter((host) => host !== lost).length <= hosts.length / 2);
 }

@@ -88,3 +88,18 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   table: async () => (await import('./table-workload.js')).tableWorkload,
   tier: async () => (await import('./tier-workload.js')).tierWorkload,
 };
+
+/** The workloads that run with `nodesPerHost`. The others place replicas or stage accidents themselves, node by node. */
+export const HOST_WORKLOADS: readonly string[] = [
+  'amqp',
+  'clients',
+  'kafka',
+  'mqtt',
+  'openwire',
+  'queues',
+  'rocketmq',
+  'rocketmq-grpc',
+  'share',
+  'stomp',
+  'streams',
+];

@@ -172,7 +172,13 @@ class Attack {
     const { folder, cleanup, program, keep = false, onProgress } = this.#context;
     const { hasDisks, ...needs } = needsOf(steps);
     const cluster = await ProcessCluster.start(
-      { nodes, partitions, broker: brokerOf(options.level), isTiered: options.level === 'tier' },
+      {
+        nodes,
+        nodesPerHost: options.nodesPerHost,
+        partitions,
+        broker: brokerOf(options.level),
+        isTiered: options.level === 'tier',
+      },
       {
         folder,
         cleanup,
@@ -189,8 +195,11 @@ class Attack {
       cluster.onBroken = reject;
     });
     broken.catch(() => {});
-    const observer = new Observer(cluster, this.#history, this.#timeline);
-    const attacked = this.#attack(cluster, options.records, onProgress);
+    let observer: Observer | undefined;
+    const attacked = this.#declarePartitions(cluster).then(() => {
+      observer = new Observer(cluster, this.#history, this.#timeline);
+      return this.#attack(cluster, options.records, onProgress);
+    });
     try {
       await Promise.race([broken, attacked]);
       await this.#judge();
@@ -202,20 +211,25 @@ class Attack {
       // Abort any fault in progress, which would otherwise leak nodes and mounts.
       cluster.isGivenUp = true;
       await attacked.catch(() => {});
-      await observer.stop();
+      await observer?.stop();
       // A failure to clean up must not replace the run's own.
       await cluster.close(true).catch(() => {});
       throw cause;
     }
-    await observer.stop();
+    await observer?.stop();
     await cluster.close(keep);
+  }
+
+  /** A history must begin with the settings of its partitions. */
+  async #declarePartitions(cluster: ProcessCluster): Promise<void> {
+    if (cluster.shape.nodesPerHost !== undefined) await cluster.createTopics();
+    for (const { topic, partition } of cluster.partitions) {
+      this.#history.write(partitionOf(topic, partition, cluster.replicasOf(topic, partition)));
+    }
   }
 
   async #attack(cluster: ProcessCluster, records: number, onProgress: (text: string) => void): Promise<void> {
     const history = this.#history;
-    for (const { topic, partition } of cluster.partitions) {
-      history.write(partitionOf(topic, partition, cluster.nodeIds));
-    }
     await cluster.serves();
     const count = (what: string, times = 1): void => {
       if (times === 0) return;

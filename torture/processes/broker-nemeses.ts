@@ -2,6 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { nodesBeside } from '../../harness/cluster/hosts.js';
 import { Prng } from '../../harness/prng.js';
 import { createBackup } from '../../src/backup/create-backup.js';
 import { type Arena, faulted, type Nemesis } from './arena.js';
@@ -33,9 +34,10 @@ export const BROKER_NEMESES = {
       const id = (await cluster.leaderOf(topic, partition)) ?? strike.nodes[0]!;
       const [frozen, other] = [cluster.listeners[id - 1]!, cluster.listeners[id % cluster.listeners.length]!];
       if (holding) await persist(cluster, 'a message to hold', () => holding.hold(frozen));
-      await waits.during([id], async () => {
+      const host = nodesBeside(id, cluster.shape.nodesPerHost);
+      await waits.during(host, async () => {
         const beganMs = performance.now();
-        const paused = PROCESS_NEMESES.pause.strike({ ...arena, count: () => {} }, { ...strike, nodes: [id] });
+        const paused = PROCESS_NEMESES.pause.strike({ ...arena, count: () => {} }, { ...strike, nodes: host });
         const taken = holding && persist(cluster, 'the message that a frozen node held', () => holding.take(other));
         const afterMs = taken?.then(() => performance.now() - beganMs);
         afterMs?.catch(() => {});
@@ -45,7 +47,7 @@ export const BROKER_NEMESES = {
         // Count the redelivery only if the freeze outlasted the session timeout, or the disconnect may have caused it.
         if (ms !== undefined && strike.forMs > SESSION_TIMEOUT_MS) waits.redelivered(ms);
       });
-      count('frozen nodes');
+      count('frozen nodes', host.length);
     },
   },
   'clock-each': {

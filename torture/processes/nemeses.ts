@@ -39,6 +39,14 @@ const FOR_BROKERS: readonly NemesisName[] = [
   ...PROBED,
 ];
 
+/** The faults that can strike whole hosts. The others aim at one process or directory, or need a replica on every node. */
+export const FOR_HOSTS: readonly NemesisName[] = [
+  ...(['kill', 'kill-all', 'kill-leader', 'kill-opening', 'pause', 'rolling-restart'] as const),
+  ...(['split', 'one-way', 'clients-cut', 'delay', 'reorder', 'slow-link', 'reset'] as const),
+  ...(Object.keys(POWER_NEMESES) as NemesisName[]),
+  ...(['slow-disk', 'full', 'dies', 'freeze', 'restore'] as const),
+];
+
 const FOR_TIER: readonly NemesisName[] = [
   'kill',
   'kill-all',

@@ -3,6 +3,7 @@
  * timing or leadership.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { HOSTS, nodesBeside } from '../../harness/cluster/hosts.js';
 import type { FileSystem } from '../../harness/power/powered-disk.js';
 import { Prng } from '../../harness/prng.js';
 import type { Level } from './arena.js';
@@ -16,6 +17,8 @@ export interface PlanOptions {
   readonly strikes: number;
   /** The number of nodes. Default: 3 or 5, by seed. A single node suffers every fault meant for a minority. */
   readonly nodes?: number;
+  /** In place of `nodes`: three hosts with this many nodes each, which share a disk. Faults strike whole hosts. */
+  readonly nodesPerHost?: number;
   /** Partitions per topic. Default: 1 to 4, by seed. */
   readonly partitions?: number;
   /** Records per second over all producers. */
@@ -69,7 +72,13 @@ export function planOf(seed: number, options: PlanOptions): Plan {
   const random = new Prng(seed);
   // Draw these values even if an option overrides them, so that later draws stay the same.
   const drawn = { nodes: random.pick([3, 3, 5]), partitions: 1 + random.below(4) };
-  const { nodes = drawn.nodes, partitions = drawn.partitions } = options;
+  const { nodesPerHost, partitions = Math.max(drawn.partitions, nodesPerHost ?? 1) } = options;
+  const hosts = nodesPerHost === undefined ? (options.nodes ?? drawn.nodes) : HOSTS;
+  const nodes = hosts * (nodesPerHost ?? 1);
+  const strikeOfHosts = (name: NemesisName): Strike => {
+    const strike = strikeOf(random, name, hosts);
+    return { ...strike, nodes: strike.nodes.flatMap((id) => nodesBeside(id, nodesPerHost)) };
+  };
   const names = options.nemeses ?? nemesesOf(options.level);
   const steps: Step[] = [];
   const isBroker = brokerOf(options.level) !== undefined;
@@ -77,10 +86,10 @@ export function planOf(seed: number, options: PlanOptions): Plan {
   for (let left = options.strikes; left > 0; ) {
     const [name = random.pick(names)] = due.length > 0 ? due.splice(random.below(due.length), 1) : [];
     const isOutage = isBroker && (name === 'freeze' || name === 'full');
-    const first = { ...strikeOf(random, name, nodes), ...(isOutage && { forMs: options.outageMs ?? OUTAGE_MS }) };
+    const first = { ...strikeOfHosts(name), ...(isOutage && { forMs: options.outageMs ?? OUTAGE_MS }) };
     const others = names.filter((name) => NEMESES[name].pairs && name !== first.nemesis);
     const isDouble = random.chance(TWO_AT_ONCE) && NEMESES[first.nemesis].pairs && others.length > 0 && left > 1;
-    const strikes = isDouble ? [first, strikeOf(random, random.pick(others), nodes)] : [first];
+    const strikes = isDouble ? [first, strikeOfHosts(random.pick(others))] : [first];
     steps.push({ restMs: between(random, ...REST_MS), strikes });
     left -= strikes.length;
   }

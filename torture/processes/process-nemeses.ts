@@ -1,5 +1,6 @@
 /** Process faults: kill -9, SIGSTOP, restarts. The page cache survives all of it, so nothing acknowledged may be lost. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { nodesBeside } from '../../harness/cluster/hosts.js';
 import { Prng } from '../../harness/prng.js';
 import { type Arena, type BasicArena, caughtAt, crashed, faulted, type Nemesis } from './arena.js';
 import { killAtCall, MOMENTS } from './injection/kill-at-call.js';
@@ -34,13 +35,14 @@ export const PROCESS_NEMESES = {
       const { topic, partition } = new Prng(seed).pick(cluster.busyPartitions);
       // Without a leader, use the first victim.
       const leader = (await cluster.leaderOf(topic, partition)) ?? nodes[0]!;
-      const followers = nodes.filter((id) => id !== leader);
+      const host = nodesBeside(leader, cluster.shape.nodesPerHost);
+      const followers = nodes.filter((id) => !host.includes(id));
       for (const id of followers) cluster.node(id).pause();
       await delay(BLINK_MS);
-      await kill(arena, [leader]);
+      await kill(arena, host);
       for (const id of followers) cluster.node(id).resume();
       await delay(forMs);
-      start(arena, [leader]);
+      start(arena, host);
     },
   },
   'kill-opening': {

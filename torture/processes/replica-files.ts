@@ -27,6 +27,8 @@ export async function recordReplicas(cluster: ProcessCluster, history: HistoryRe
     try {
       for (const { topic, partition } of cluster.partitions) {
         const name = `${topic}-${partition}`;
+        const replicas = cluster.replicasOf(topic, partition);
+        if (!replicas.includes(node)) continue;
         const end = ends.get(name)!;
         // Open as replicated: a standalone log would treat everything as committed, and might append.
         const { flush, compacted = false, retentionBytes = 0, isTiered } = TOPICS[topic];
@@ -53,7 +55,7 @@ export async function recordReplicas(cluster: ProcessCluster, history: HistoryRe
         if (compacted) {
           const difference = (kept.get(name) ?? last).differenceTo(last);
           if (difference !== undefined)
-            throw new RunError('correctness', `${name} on nodes ${cluster.nodeIds[0]} and ${node}: ${difference}`);
+            throw new RunError('correctness', `${name} on nodes ${replicas[0]} and ${node}: ${difference}`);
           kept.set(name, last);
           continue;
         }

@@ -58,7 +58,8 @@ export function attackFailureText({ plan, failure, folder, tally }: FailedAttack
 /** The command that replays a run. It lists every option, so that the plan survives changes of defaults. */
 export function attackReplayLine({ seed, options, nodes, partitions }: Plan): string {
   const { level, strikes, records, nemeses, fileSystem, dropsPackets = false, patienceMs } = options;
-  const flags = [`--strikes ${strikes}`, `--records ${records}`, `--nodes ${nodes}`, `--partitions ${partitions}`];
+  const size = options.nodesPerHost === undefined ? `--nodes ${nodes}` : `--nodes-per-host ${options.nodesPerHost}`;
+  const flags = [`--strikes ${strikes}`, `--records ${records}`, size, `--partitions ${partitions}`];
   if (nemeses !== undefined) flags.push(`--only ${nemeses.join(',')}`);
   if (fileSystem !== undefined) flags.push(`--fs ${fileSystem}`);
   if (dropsPackets) flags.push('--packets');

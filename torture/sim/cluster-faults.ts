@@ -70,6 +70,11 @@ const LEFT_BEHIND_MS = 35_000;
 /** About as long as a node takes to open its store. */
 const OPENING_MS = 40;
 
+/** The faults of what the nodes of a host share. They always strike all of them. */
+const OF_HOSTS: readonly Fault[] = ['power-cut', 'slow-disk', 'disk-full', 'clock-jump'];
+/** The faults that strike one process or, as often, all those of its host. */
+const OF_PROCESSES: readonly Fault[] = ['kill', 'stop', 'pause', 'long-pause'];
+
 /** The faults' names in the history. */
 const NAMES = {
   kill: 'kill',
@@ -102,6 +107,8 @@ export interface ClusterFaultsParts {
   readonly random: Prng;
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
+  /** The nodes of each host. Default: every node has a host of its own. */
+  readonly hosts?: readonly (readonly SimNode[])[];
   readonly clients: readonly SimMachine[];
   readonly electionMs: number;
   readonly rot: DiskRot;
@@ -132,6 +139,7 @@ export interface ClusterFaultsParts {
 
 export class ClusterFaults {
   readonly #parts: ClusterFaultsParts;
+  readonly #hosts: readonly (readonly SimNode[])[];
   readonly #latched = new Set<SimNode>();
   /** For each paused node or stalled disk, callbacks that record the end of the stall in the history. */
   readonly #still = new Map<SimNode, Set<() => void>>();
@@ -148,6 +156,7 @@ export class ClusterFaults {
 
   constructor(parts: ClusterFaultsParts) {
     this.#parts = parts;
+    this.#hosts = parts.hosts ?? parts.nodes.map((node) => [node]);
     this.#schedule = new Prng(parts.random.below(2 ** 32));
   }
 
@@ -264,38 +273,39 @@ export class ClusterFaults {
     this.counts[fault]++;
     this.struck.push([number, fault]);
     const others = nodes.filter((each) => each !== node);
-    const struck =
-      fault === 'power-cut-of-all' || fault === 'idle-power-cut' ? nodes : fault === 'left-behind' ? others : [node];
+    const struck = this.#victimsOf(fault, node);
     history.add({
       op: 'fault',
       fault: NAMES[fault],
       nodes: struck.map(({ id }) => id),
       note: `fault ${number}: ${fault}`,
     });
-    note(`fault ${number}: ${fault} (node ${node.id})`);
+    note(`fault ${number}: ${fault} (node ${struck.map(({ id }) => id).join(', ')})`);
     switch (fault) {
       case 'kill':
-        node.kill();
-        this.#startSoon(node);
+        for (const each of struck) {
+          each.kill();
+          this.#startSoon(each);
+        }
         break;
       case 'power-cut':
-        this.#cutPower(node);
+        this.#cutPower(struck);
         break;
       case 'power-cut-of-all':
       case 'idle-power-cut':
-        for (const each of nodes) this.#cutPower(each);
+        for (const host of this.#hosts) this.#cutPower(host);
         break;
       case 'stop':
-        void node.stop().then(() => this.#startSoon(node));
+        for (const each of struck) void each.stop().then(() => this.#startSoon(each));
         break;
       case 'pause':
-        this.#pause(node, this.#while());
+      case 'long-pause': {
+        const ms = fault === 'pause' ? this.#while() : (2 + 2 * random.next()) * this.#parts.electionMs;
+        for (const each of struck) this.#pause(each, ms);
         break;
-      case 'long-pause':
-        this.#pause(node, (2 + 2 * random.next()) * this.#parts.electionMs);
-        break;
+      }
       case 'partition': {
-        const side = new Set(nodes.filter(() => random.chance(0.5)));
+        const side = new Set(this.#hosts.filter(() => random.chance(0.5)).flat());
         for (const a of nodes) {
           for (const b of nodes) if (side.has(a) !== side.has(b)) network.link(a.machine, b.machine).isCut = true;
         }
@@ -323,12 +333,16 @@ export class ClusterFaults {
         for (const other of others) network.link(other.machine, machine).isRefusing = true;
         this.#after(this.#while(), () => network.heal());
         break;
-      case 'slow-disk':
-        machine.disk = SLOW_DISK;
-        this.#standsStill(node, this.#while(), () => {
-          machine.disk = FAST_DISK;
-        });
+      case 'slow-disk': {
+        const ms = this.#while();
+        for (const each of struck) {
+          each.machine.disk = SLOW_DISK;
+          this.#standsStill(each, ms, () => {
+            each.machine.disk = FAST_DISK;
+          });
+        }
         break;
+      }
       case 'disk-error': {
         const operation = random.pick(['write', 'sync'] as const);
         node.faults = (call) => {
@@ -339,22 +353,24 @@ export class ClusterFaults {
         break;
       }
       case 'disk-full': {
-        const { fileSystem } = machine;
-        fileSystem.foreignBytes += fileSystem.freeSpace().freeBytes - random.pick([0, 4096, 65_536, 300_000]);
+        const bytes = machine.fileSystem.freeSpace().freeBytes - random.pick([0, 4096, 65_536, 300_000]);
+        for (const each of struck) each.machine.fileSystem.foreignBytes += bytes;
         this.#after(this.#while(), () => {
-          machine.fileSystem.foreignBytes = 0;
+          for (const each of struck) each.machine.fileSystem.foreignBytes = 0;
         });
         break;
       }
-      case 'clock-jump':
-        machine.wallOffsetMs += Math.floor((random.next() - 0.5) * 7_200_000);
+      case 'clock-jump': {
+        const ms = Math.floor((random.next() - 0.5) * 7_200_000);
+        for (const each of struck) each.machine.wallOffsetMs += ms;
         break;
+      }
       case 'client-cut':
         this.#cutClient(random.pick(this.#parts.clients), machine);
         break;
       case 'left-behind':
         this.#pause(node, LEFT_BEHIND_MS);
-        for (const each of others) this.#cutPower(each, () => 0);
+        for (const each of others) this.#cutPower([each], () => 0);
         break;
       case 'remount':
         this.#goesOn(node);
@@ -373,6 +389,15 @@ export class ClusterFaults {
         this.#startSoon(node);
         break;
     }
+  }
+
+  #victimsOf(fault: Fault, node: SimNode): readonly SimNode[] {
+    const { nodes, random } = this.#parts;
+    if (fault === 'power-cut-of-all' || fault === 'idle-power-cut') return nodes;
+    if (fault === 'left-behind') return nodes.filter((each) => each !== node);
+    const host = this.#hosts.find((each) => each.includes(node))!;
+    if (host.length === 1 || OF_HOSTS.includes(fault)) return host;
+    return OF_PROCESSES.includes(fault) && random.chance(0.5) ? host : [node];
   }
 
   /** Whether the fault can strike now; file damage is also applied here. Data is destroyed only while other replicas have it. */
@@ -460,15 +485,20 @@ export class ClusterFaults {
     });
   }
 
-  #cutPower(node: SimNode, choose?: Choose): void {
+  #cutPower(host: readonly SimNode[], choose?: Choose): void {
     const { random } = this.#parts;
-    if (!node.machine.isPowered) return;
-    this.#goesOn(node);
-    node.cutPower(choose ?? chooser(random), random.chance(0.3));
-    this.#latched.delete(node);
+    const powered = host.filter(({ machine }) => machine.isPowered);
+    if (powered.length === 0) return;
+    for (const node of powered) {
+      this.#goesOn(node);
+      node.cutPower(choose ?? chooser(random), random.chance(0.3));
+      this.#latched.delete(node);
+    }
     this.#after(this.#while(), () => {
-      if (!node.machine.isPowered) node.powerOn();
-      this.#startSoon(node);
+      for (const node of powered) {
+        if (!node.machine.isPowered) node.powerOn();
+        this.#startSoon(node);
+      }
     });
   }
 

@@ -90,6 +90,8 @@ export interface SimulationOptions {
   readonly appendsPerSecond: number;
   /** The number of nodes, 1 to 9. Default: 3 or 5, by seed. */
   readonly nodes?: number;
+  /** With a `workload`, in place of `nodes`: three hosts with 1 to 8 nodes each, which share power, a clock and a disk. */
+  readonly nodesPerHost?: number;
   /** The number of partitions, 1 to 100. Default: 1 to 3, by seed. */
   readonly partitions?: number;
   /** Client processes; each has one producer per partition. Default 2. */

@@ -87,6 +87,8 @@ export class TwinFileSystem {
   lockedBy: object | undefined;
   /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
+  /** The data directories of other nodes on the same disk, which take from the same free space. */
+  neighbours: () => readonly TwinFileSystem[] = () => [];
   /** The machine's shared memory, which a power cut does not keep. */
   volatileFile = new TwinVolatileFile();
 
@@ -211,6 +213,7 @@ export class TwinFileSystem {
     };
     const left = new TwinFileSystem(copy(this.#root, ''));
     left.foreignBytes = this.foreignBytes;
+    left.neighbours = this.neighbours;
     return left;
   }
 
@@ -242,7 +245,8 @@ export class TwinFileSystem {
   }
 
   freeSpace(): FreeSpace {
-    const freeBytes = Math.max(0, TOTAL_BYTES - usedBytes(this.#root) - this.foreignBytes);
+    const used = [this, ...this.neighbours()].reduce((sum, each) => sum + usedBytes(each.#root), 0);
+    const freeBytes = Math.max(0, TOTAL_BYTES - used - this.foreignBytes);
     return { freeBytes, totalBytes: TOTAL_BYTES, blockBytes: PAGE_BYTES };
   }
 

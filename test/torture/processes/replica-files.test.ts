@@ -36,7 +36,14 @@ function append(log: Log, keys: string): void {
 async function recorded(topic: string, nodeIds: readonly number[], dataFolder: (id: number) => string): Promise<void> {
   const partition = { topic, partition: 0 };
   const allReplicas = async () => [{ ...partition, highWatermark: 4 }];
-  const cluster = { nodeIds, partitions: [partition], allReplicas, stop: async () => {}, dataFolder };
+  const cluster = {
+    nodeIds,
+    partitions: [partition],
+    allReplicas,
+    replicasOf: () => nodeIds,
+    stop: async () => {},
+    dataFolder,
+  };
   await recordReplicas(cluster as unknown as ProcessCluster, { add: () => {} } as unknown as HistoryRecorder);
 }
 

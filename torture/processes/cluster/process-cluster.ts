@@ -1,6 +1,6 @@
 /**
  * The cluster under test: local `varve node` processes, connected by a network that can fail. Each has its own data
- * directory or, as root, a disk that can lose power.
+ * directory or, as root, a disk that can lose power. With `nodesPerHost`, the nodes of a host share that disk.
  *
  * Files and intervals are small, so that journals and segments roll and checkpoints are written constantly.
  */
@@ -10,6 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cleanup } from '../../../harness/cleanup.js';
 import type { ClusterNetwork } from '../../../harness/cluster/cluster-network.js';
 import { FaultyNetwork } from '../../../harness/cluster/faulty-network.js';
+import { HOSTS, haveJoined, hostOf } from '../../../harness/cluster/hosts.js';
 import { type LaunchedCluster, launchCluster } from '../../../harness/cluster/launcher.js';
 import { PacketNetwork } from '../../../harness/cluster/packet-network.js';
 import { compiled } from '../../../harness/package-root.js';
@@ -20,6 +21,7 @@ import type { ServerProcess } from '../../../harness/server-process.js';
 import { Admin } from '../../../src/client/admin/admin.js';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
 import { VarveError } from '../../../src/errors.js';
+import type { CreateTopicOptions } from '../../../src/main.js';
 import { SHARD_TOPIC } from '../../../src/queue/shard-reader.js';
 import { RunError } from '../../outcome/outcome.js';
 import { FakedClock } from '../injection/faked-clock.js';
@@ -28,7 +30,7 @@ import { KeptEnds } from './kept-ends.js';
 import { NodeConnection } from './node-connection.js';
 import { ObjectFolder } from './object-folder.js';
 import { type Opening, Openings } from './openings.js';
-import { PROBE_TOPIC, TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
+import { PROBE_TOPIC, TOPIC_NAMES, type TopicName, topicFlag, topicOptions } from './topics.js';
 
 const CLUSTER_ID = 'varve-torture';
 const POLL_MS = 50;
@@ -49,6 +51,8 @@ const NODE_FLAGS = [
 
 export interface ClusterShape {
   readonly nodes: number;
+  /** The nodes are on three hosts, this many on each. Default: each has its own, and a replica of every partition. */
+  readonly nodesPerHost?: number | undefined;
   /** Partitions per topic. */
   readonly partitions: number;
   /** The broker whose listener the nodes run. Default: they serve only Varve's own clients. */
@@ -91,7 +95,7 @@ export interface ClusterPlace {
   readonly patienceMs?: number;
 }
 
-/** The nodes' disks, clocks and crash-point traps. Each list is empty or has one entry per node. */
+/** The nodes' disks, clocks and crash-point traps. Each list is empty or has one entry per node; `disks` has one per host. */
 interface Machines {
   readonly disks: readonly PoweredDisk[];
   readonly clocks: readonly FakedClock[];
@@ -117,6 +121,9 @@ export class ProcessCluster {
   readonly #machines: Machines;
   readonly #openings: readonly Openings[];
   readonly #keptEnds: readonly KeptEnds[];
+  readonly #topicOptions: ReadonlyMap<string, CreateTopicOptions>;
+  /** The nodes of each partition that `createTopics` has placed. */
+  readonly #placed = new Map<string, readonly number[]>();
   /** Called when a node exits unexpectedly. */
   onBroken: (error: Error) => void = () => {};
   /** Set by the first node that exits unexpectedly. */
@@ -126,11 +133,13 @@ export class ProcessCluster {
 
   private constructor(
     shape: ClusterShape,
-    { folder, program = compiled('src/cli/main.js'), cleanup, patienceMs = PATIENCE_MS }: ClusterPlace,
+    place: ClusterPlace,
     { nodes, brokers, listeners, network }: LaunchedCluster,
     machines: Machines,
   ) {
+    const { folder, program = compiled('src/cli/main.js'), cleanup, patienceMs = PATIENCE_MS } = place;
     this.shape = shape;
+    this.#topicOptions = topicsToCreate(shape, place);
     this.patienceMs = patienceMs;
     this.place = { folder, program, cleanup };
     this.nodeIds = nodes.map((_, i) => i + 1);
@@ -154,20 +163,22 @@ export class ProcessCluster {
   /** Starts the nodes. Use `serves` to wait until they can serve clients. */
   static async start(shape: ClusterShape, place: ClusterPlace): Promise<ProcessCluster> {
     const { folder, program, diskBytes, fileSystem, dropsPackets, random, cleanup } = place;
-    const { nodes, partitions, broker } = shape;
-    const { disks } = await loopDevices(folder, diskBytes === undefined ? 0 : nodes, cleanup, (path) =>
-      place.isThin ? PoweredDisk.createThin(path, diskBytes!) : PoweredDisk.create(path, diskBytes, fileSystem),
+    const { nodes, nodesPerHost, broker } = shape;
+    const hosts = nodesPerHost === undefined ? nodes : HOSTS;
+    const bytes = (diskBytes ?? 0) * (nodesPerHost ?? 1);
+    const { disks } = await loopDevices(folder, diskBytes === undefined ? 0 : hosts, cleanup, (path) =>
+      place.isThin ? PoweredDisk.createThin(path, bytes) : PoweredDisk.create(path, bytes, fileSystem),
     );
     const names = Array.from({ length: nodes }, (_, i) => `node-${i + 1}`);
     const clocks = place.hasClocks ? names.map((name) => new FakedClock(folder, name)) : [];
     const traps = names.map((name) => new Trap(join(folder, `${name}.trap`)));
-    const topics = topicsOf(shape).flatMap((name) => ['--topic', topicFlag(name, partitions)]);
-    if (place.hasProbes && broker?.topics.length)
-      topics.push('--topic', `${PROBE_TOPIC}:partitions=${nodes},offsets=dense`);
+    // A topic in the nodes' flags has a replica on every node, so hosts get theirs from `createTopics`.
+    const declared = nodesPerHost === undefined ? [...topicsToCreate(shape, place)] : [];
+    const topics = declared.flatMap(([name, options]) => ['--topic', topicFlag(name, options)]);
     if (shape.isTiered) topics.push(...new ObjectFolder(folder).create());
     const healing = place.hasHealing ? ['--heal-after-ms', `${HEAL_AFTER_MS}`] : [];
     const launched = await launchCluster({
-      ...{ folder, cleanup, program, nodes, disks, clusterId: CLUSTER_ID, listener: broker?.listener },
+      ...{ folder, cleanup, program, nodes, nodesPerHost, disks, clusterId: CLUSTER_ID, listener: broker?.listener },
       flags: [
         ...topics,
         ...NODE_FLAGS,
@@ -180,6 +191,38 @@ export class ProcessCluster {
         dropsPackets ? new PacketNetwork(ports) : FaultyNetwork.open(ports, random, listenerPorts),
     });
     return new ProcessCluster(shape, place, launched, { disks, clocks, traps });
+  }
+
+  /**
+   * Creates the topics of a cluster of hosts, with three replicas wherever the controller places them.
+   * @throws RunError liveness; correctness if a partition is not on all three hosts
+   */
+  async createTopics(): Promise<void> {
+    const { admin, nodeIds } = this;
+    await this.until('all nodes to join', () => haveJoined(admin, nodeIds.length).catch(() => false));
+    for (const [name, options] of this.#topicOptions) await admin.createTopic(name, { ...options, replicas: HOSTS });
+    await this.whole();
+    const replicas = await this.allReplicas();
+    for (const { topic, partition } of this.partitions) {
+      const nodes = replicas
+        .filter((one) => one.topic === topic && one.partition === partition)
+        .map(({ node }) => node);
+      if (new Set(nodes.map(hostOf)).size < HOSTS)
+        throw new RunError(
+          'correctness',
+          `${topic}-${partition} is not on every host: its nodes are ${nodes.join(', ')}`,
+        );
+      this.#placed.set(`${topic}-${partition}`, nodes);
+    }
+  }
+
+  /** The nodes that hold a partition whenever no fault is moving it. */
+  replicasOf(topic: TopicName, partition: number): readonly number[] {
+    return this.#placed.get(`${topic}-${partition}`) ?? this.nodeIds;
+  }
+
+  get #replicationFactor(): number {
+    return this.shape.nodesPerHost === undefined ? this.nodeIds.length : HOSTS;
   }
 
   get topics(): readonly TopicName[] {
@@ -219,7 +262,8 @@ export class ProcessCluster {
   }
 
   disk(id: number): PoweredDisk {
-    return this.#machines.disks[id - 1]!;
+    const host = this.shape.nodesPerHost === undefined ? id : hostOf(id);
+    return this.#machines.disks[host - 1]!;
   }
 
   /** The recovery reports of the clients' partitions that a node has logged since the last call. */
@@ -229,7 +273,7 @@ export class ProcessCluster {
   }
 
   dataFolder(id: number): string {
-    return join(this.#machines.disks[id - 1]?.path ?? this.place.folder, `node-${id}`);
+    return join(this.#machines.disks.length > 0 ? this.disk(id).path : this.place.folder, `node-${id}`);
   }
 
   /** Cuts power to these nodes at once. They stay down; their disks are remounted. */
@@ -297,7 +341,7 @@ export class ProcessCluster {
 
   /** Waits until every replica has recovered its lost data. @throws RunError liveness */
   async whole(): Promise<void> {
-    const expected = this.partitions.length * this.nodeIds.length;
+    const expected = this.partitions.length * this.#replicationFactor;
     await this.until('all replicas to recover', async () => {
       const replicas = await this.replicas();
       // Count only the run's own topics: a broker's coordinators create further ones.
@@ -329,7 +373,7 @@ export class ProcessCluster {
       () => `all replicas to be in sync: ${behind}`,
       async () => {
         const replicas = await this.replicas();
-        behind = whyUnsettled(replicas, this.partitions, this.nodeIds.length);
+        behind = whyUnsettled(replicas, this.partitions, this.#replicationFactor);
         stopped = replicas.some((replica) => replica.stopped !== '');
         return behind === '';
       },
@@ -373,15 +417,22 @@ export class ProcessCluster {
     for (const connection of this.#connections) connection.close();
     await Promise.all(this.#nodes.map((node) => node.kill()));
     this.network.close();
-    for (const [i, disk] of this.#machines.disks.entries()) {
-      if (keepsData) copyReadable(this.dataFolder(i + 1), join(this.place.folder, `node-${i + 1}`));
-      await disk.remove();
-    }
+    const { disks } = this.#machines;
+    if (keepsData && disks.length > 0)
+      for (const id of this.nodeIds) copyReadable(this.dataFolder(id), join(this.place.folder, `node-${id}`));
+    for (const disk of disks) await disk.remove();
   }
 }
 
 function topicsOf({ broker, isTiered }: ClusterShape): readonly TopicName[] {
   return isTiered ? ['tiered'] : (broker?.topics ?? TOPIC_NAMES);
+}
+
+function topicsToCreate(shape: ClusterShape, { hasProbes }: ClusterPlace): Map<string, CreateTopicOptions> {
+  const topics = new Map<string, CreateTopicOptions>();
+  for (const name of topicsOf(shape)) topics.set(name, topicOptions(name, shape.partitions));
+  if (hasProbes && shape.broker?.topics.length) topics.set(PROBE_TOPIC, { partitions: shape.nodes, offsets: 'dense' });
+  return topics;
 }
 
 /** Matches a node's last output if its port is taken, its file system has turned read-only, or its wrapper command failed. */

@@ -1,6 +1,7 @@
 /** The topics of a torture run, and their settings for the checker. */
 
 import type { FlushMode } from '../../../src/disk/disk.js';
+import type { CreateTopicOptions } from '../../../src/main.js';
 import type { PartitionSettings } from '../../checker/operation.js';
 
 const MIB = 1024 * 1024;
@@ -36,13 +37,22 @@ export const TOPIC_NAMES = Object.keys(ALL) as readonly TopicName[];
 /** The topic for a broker's probes, with one partition per node. */
 export const PROBE_TOPIC = 'probes';
 
-export function topicFlag(name: TopicName, partitions: number): string {
+export function topicOptions(name: TopicName, partitions: number): CreateTopicOptions {
   const { flush, compacted, retentionBytes, hasDenseOffsets, isTiered } = TOPICS[name];
-  const settings = [`partitions=${partitions}`, `flush=${flush}`, 'segmentBytes=1MiB'];
-  if (hasDenseOffsets) settings.push('offsets=dense');
-  if (isTiered) settings.push('segmentMs=700', 'segmentJitterMs=300', 'localRetentionBytes=0');
-  if (compacted) settings.push('cleanup=compact', 'minCleanableDirtyRatio=0.1');
-  if (retentionBytes !== undefined) settings.push(`retentionBytes=${retentionBytes}`);
+  return {
+    partitions,
+    flush,
+    segmentBytes: MIB,
+    ...(hasDenseOffsets && { offsets: 'dense' }),
+    ...(isTiered && { segmentMs: 700, segmentJitterMs: 300, localRetentionBytes: 0 }),
+    ...(compacted && { cleanup: 'compact', minCleanableDirtyRatio: 0.1 }),
+    ...(retentionBytes !== undefined && { retentionBytes }),
+  };
+}
+
+/** The value of `varve node --topic`. */
+export function topicFlag(name: string, options: CreateTopicOptions): string {
+  const settings = Object.entries(options).map(([setting, value]) => `${setting}=${value}`);
   return `${name}:${settings.join()}`;
 }
 
