@@ -11,7 +11,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
-import { WORKLOADS } from '../dist/torture/brokers/workloads.js';
+import { HOST_WORKLOADS, WORKLOADS } from '../dist/torture/brokers/workloads.js';
 
 const torture = 'node dist/src/cli/main.js torture';
 const vitest = 'FULL_SIZE=1 npx vitest run --testTimeout=0';
@@ -79,6 +79,13 @@ const CAMPAIGNS = {
   workloads: {
     about: '2,000 simulated clusters for each broker and for the clients',
     commands: Object.keys(WORKLOADS).map((name) => `${torture} sim --workload ${name} --seeds 1..2000`),
+  },
+  hosts: {
+    about: 'faults of whole hosts with several nodes each, simulated and on real processes (needs root)',
+    commands: [
+      ...HOST_WORKLOADS.map((name) => `${torture} sim --workload ${name} --nodes-per-host 3 --seeds 1..100`),
+      ...['kill', 'net', 'power', 'disk', 'kafka', 'amqp'].map((level) => `${torture} ${level} --nodes-per-host 2`),
+    ],
   },
   'second-faults': {
     about: 'every second fault at every step of a recovery, a move and a refill',

@@ -5,7 +5,7 @@
  *   2. Everything is healed; the workload reads what is left and checks it.
  *   3. One host freezes, and a client of the others must get through within FROZEN_WAIT_MS.
  *
- * A host has one node, or `nodesPerHost`. Self-healing is then on, and must leave no majority of a partition on one host.
+ * A host has one node, or `nodesPerHost`. Self-healing is then on, and no partition may be left depending on one host.
  */
 import { HOSTS, hostOf, nodesBeside, rackOf } from '../../harness/cluster/hosts.js';
 import { Prng } from '../../harness/prng.js';
@@ -210,7 +210,7 @@ export class BrokerSimulation implements World {
     await this.#workload.probe(this.nodeIds.filter((id) => !frozen.includes(id)));
   }
 
-  /** Waits until every partition can lose any host. One that was placed or healed while a host was away may have to move first. */
+  /** Waits until every partition can lose any host. Moves may still be under way. */
   async #untilSpread(): Promise<void> {
     const atRisk = (): string[] =>
       this.#nodes
