@@ -173,8 +173,10 @@ export class Interpreter {
     const [path, inode] = this.#inode(call, descriptor);
     const isSynchronous = file?.isSynchronous || /RWF_D?SYNC/.test(flags);
     if (isSynchronous) this.#noteSync(call, pathOf(descriptor), inode);
-    if (file === undefined || path === undefined || inode?.kind !== 'file' || length === 0) return;
+    if (file === undefined || path === undefined || inode?.kind !== 'file') return;
+    // strace counts an empty write too, on its way to the one that gets an error.
     disk.writes.push({ call, path });
+    if (length === 0) return;
     const offsetAt = { pwrite64: -1, pwritev: -1, pwritev2: -2, copy_file_range: 3 }[name];
     const offset = offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
     // On Linux, O_APPEND overrides the offset of pwrite.

@@ -7,6 +7,7 @@ import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { printableLines } from '../../../dist/src/input/terminal-text.js';
 import { STAGES } from '../../../dist/torture/states/stages.js';
 import { targetText } from '../../../dist/torture/target/report.js';
 import { tortureTarget } from '../../../dist/torture/torture-target.js';
@@ -65,7 +66,7 @@ async function reportOn(bug, version, accept) {
     ),
   );
   const stories = report.findings.filter((one) => one.isAccepted).map((one) => `${one.message}\nfinding  ${one.name}`);
-  fs.writeFileSync(join(out, 'report.txt'), [...stories, targetText(report)].join('\n\n'));
+  fs.writeFileSync(join(out, 'report.txt'), [...stories.map(printableLines), targetText(report)].join('\n\n'));
   console.log(`${title}: ${report.findings.length} findings in ${text}`);
   for (const { fault, reason } of report.inconclusive) console.log(`  inconclusive ${fault}: ${reason}`);
   reports.set(out, report);

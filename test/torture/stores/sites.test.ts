@@ -74,6 +74,21 @@ test('an error reaches a file whose name differs in each run', async () => {
   expect(await verdictOf(file, { only: ['fail-write'], states: 9 })).toMatch(/FAILED.*one write fails with ENOSPC/s);
 });
 
+test('an error reaches its site after an empty write to the same file', async () => {
+  const file = moduleOf(`import fs from 'node:fs';
+  export default {
+    prepare: ({ data }) => fs.writeFileSync(data + '/log', ''),
+    workload({ data, promise }) {
+      const log = fs.openSync(data + '/log', 'a');
+      fs.writeSync(log, Buffer.alloc(0));
+      try { fs.writeSync(log, 'a'); } catch {}
+      promise('a');
+    },
+    check: ({ data, promised }) => fs.statSync(data + '/log').size >= promised.length,
+  };`);
+  expect(await verdictOf(file, { only: ['fail-write'] })).toMatch(/error +in the write of 1 bytes at 0 to log/);
+});
+
 test('a pass counts the sites that it covered', async () => {
   const report = await torture(checkpointing('echo 12345 >>snapshot; sync snapshot'), { only: ['fail-write'] });
   expect(report.sites).toEqual({ failed: { covered: 2, total: 2 } });
