@@ -216,7 +216,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     yielded.catch(() => {});
     const reclaim = async (): Promise<void> => {
       this.#yieldedUpTo = await yielded;
-      await session.whenReceived(await session.submit<'resume'>(['resume', this.#id]));
+      await session.whenPassed(await session.submit<'resume'>(['resume', this.#id]));
     };
     let reclaimed: Promise<void> | undefined;
     this.#call(() => onYield(() => (reclaimed ??= reclaim().catch(() => {}))));

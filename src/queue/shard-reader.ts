@@ -1,20 +1,28 @@
 /**
  * Reads a shard's deliveries and messages. A node with an in-sync replica reads locally, so bodies cross the network
  * only once; other nodes ask the leader.
+ *
+ * In a large cluster most nodes have no replica of a shard, and all of them poll its leader. Such a poll is *patient*: deliveries to
+ * other sessions do not end it, and its answer includes the bodies. A leader of an earlier release ignores that wish.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
 import type { FeedPosition, MessageRow, ScanPosition } from './shard/shard-commands.js';
 import type { FeedPage, ShardMachine } from './shard/shard-machine.js';
 import { joinPieces, type StoredMessage } from './stored-message.js';
-import type { Lifetime } from './contract/waiting.js';
+import type { Lifetime, Signal } from './contract/waiting.js';
 
 export const SHARD_TOPIC = '__queue_shards';
 const POLL_MS = 1000;
 /** The size limit of one response. A single message piece is at most CHUNK_BYTES. */
 const READ_BYTES = 3 * 1024 * 1024;
+/** A longer page leaves no room for bodies in its response. */
+const ROWS_WITH_BODIES = 256;
 
-type Request = readonly ['feed', FeedPosition] | readonly ['scan', ScanPosition] | readonly ['read', offsets: number[]];
-type Response = FeedPage | MessageRow[] | Buffer[];
+/** A page of the feed, perhaps with the first pieces of its messages. */
+type LoadedPage = 'ended' | (Exclude<FeedPage, 'ended'> & { readonly pieces?: Buffer[] });
+
+type Request = readonly ['feed', FeedPosition, isPatient?: boolean] | readonly ['scan', ScanPosition] | readonly ['read', offsets: number[]];
+type Response = LoadedPage | MessageRow[] | Buffer[];
 
 export class ShardReader {
   readonly #node: Node;
@@ -23,6 +31,8 @@ export class ShardReader {
   readonly #lifetime: Lifetime;
   readonly #channel: Channel<Request, Response>;
   readonly #copied = new WeakSet<StoredMessage[]>();
+  /** An interrupted poll stays on the leader for up to a second. No other is patient meanwhile, so that they cannot pile up. */
+  #hasPatientPoll = false;
 
   constructor(node: Node, index: number, lifetime: Lifetime) {
     this.#node = node;
@@ -33,10 +43,24 @@ export class ShardReader {
     this.#channel.serve((request) => this.#serve(request));
   }
 
-  /** Long-polls for a session's next deliveries. */
-  async feed(position: FeedPosition): Promise<FeedPage> {
+  /**
+   * Long-polls for a session's next deliveries.
+   * @param interrupt allows a patient poll, and ends that with undefined
+   */
+  async feed(position: FeedPosition, interrupt?: Signal): Promise<LoadedPage | undefined> {
     const local = this.#local;
-    return local === undefined ? ((await this.#ask(['feed', position])) as FeedPage) : this.#poll(local, position);
+    if (local !== undefined) return this.#poll(local, position);
+    if (interrupt === undefined || this.#hasPatientPoll) return (await this.#ask(['feed', position])) as FeedPage;
+    this.#hasPatientPoll = true;
+    return new Promise((resolve, reject) => {
+      const onInterrupt = (): void => resolve(undefined);
+      const onEnd = (): void => {
+        this.#hasPatientPoll = false;
+        interrupt.waiters.delete(onInterrupt);
+      };
+      interrupt.waiters.add(onInterrupt);
+      (this.#ask(['feed', position, true]) as Promise<LoadedPage>).finally(onEnd).then(resolve, reject);
+    });
   }
 
   /** Long-polls for messages that a consumer's filter must check. */
@@ -47,23 +71,25 @@ export class ShardReader {
       : this.#pollScan(local, position);
   }
 
-  /** Reads encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one was since settled or copied forward */
-  async read(rows: readonly MessageRow[]): Promise<StoredMessage[]> {
-    const offsets: number[] = [];
-    // A message that went to many queues is in consecutive rows, and is read once.
-    const isRepeat = (i: number): boolean => i > 0 && rows[i]![0][0] === rows[i - 1]![0][0];
-    for (let i = 0; i < rows.length; i++) if (!isRepeat(i)) for (const offset of rows[i]![0]) offsets.push(offset);
+  /**
+   * Reads encoded messages.
+   * @param loaded their first pieces, if those came with the rows
+   * @throws VarveError OFFSET_OUT_OF_RANGE if one was since settled or copied forward
+   */
+  async read(rows: readonly MessageRow[], loaded: readonly Buffer[] = []): Promise<StoredMessage[]> {
+    const offsets = offsetsOf(rows);
     const local = this.#local;
     const pieces =
       local !== undefined && offsets.every((offset) => offset < local.next) ? await local.readBodies(offsets) : [];
     const isRemote = pieces.length === 0;
+    if (isRemote) pieces.push(...loaded);
     while (pieces.length < offsets.length) {
       pieces.push(...((await this.#ask(['read', offsets.slice(pieces.length)])) as Buffer[]));
     }
     const messages: StoredMessage[] = [];
     for (let i = 0, at = 0; i < rows.length; i++) {
       const { length } = rows[i]![0];
-      if (isRepeat(i)) messages.push(messages[i - 1]!);
+      if (isRepeat(rows, i)) messages.push(messages[i - 1]!);
       else if (length === 1) messages.push(pieces[at++]!);
       else {
         const own = pieces.slice(at, at + length);
@@ -103,13 +129,25 @@ export class ShardReader {
         `node ${this.#node.options.nodeId} does not lead ${SHARD_TOPIC}-${this.#index}`,
       );
     }
-    if (request[0] === 'feed') return this.#poll(running, request[1]);
+    if (request[0] === 'feed') return request[2] ? this.#pollPatiently(running, request[1]) : this.#poll(running, request[1]);
     if (request[0] === 'scan') return this.#pollScan(running, request[1]);
-    let bytes = 0;
-    return (await running.readBodies(request[1])).filter(({ length }) => {
-      bytes += length;
-      return bytes <= READ_BYTES;
-    });
+    return firstPieces(running, request[1]);
+  }
+
+  async #pollPatiently(running: RunningMachine<ShardMachine>, position: FeedPosition): Promise<LoadedPage> {
+    const { machine } = running;
+    const { environment } = this.#node;
+    const deadline = environment.monotonic() + POLL_MS;
+    let page = machine.feed(position);
+    while (page !== 'ended' && page.rows.length === 0) {
+      const leftMs = Math.floor(deadline - environment.monotonic());
+      if (leftMs <= 0 || this.#lifetime.isClosed) return page;
+      await this.#lifetime.wait(leftMs, machine.delivered);
+      page = machine.feed({ ...position, after: page.after });
+    }
+    if (page === 'ended' || page.rows.length > ROWS_WITH_BODIES) return page;
+    const messages = page.rows.map(([_number, _consumer, _spent, message]) => message);
+    return { ...page, pieces: await firstPieces(running, offsetsOf(messages)) };
   }
 
   async #pollScan({ machine }: RunningMachine<ShardMachine>, position: ScanPosition): Promise<MessageRow[]> {
@@ -125,4 +163,24 @@ export class ShardReader {
     await this.#lifetime.wait(POLL_MS, machine.delivered);
     return machine.feed(position);
   }
+}
+
+/** A message that went to many queues is in consecutive rows, and is read once. */
+function isRepeat(rows: readonly MessageRow[], i: number): boolean {
+  return i > 0 && rows[i]![0][0] === rows[i - 1]![0][0];
+}
+
+function offsetsOf(rows: readonly MessageRow[]): number[] {
+  const offsets: number[] = [];
+  for (let i = 0; i < rows.length; i++) if (!isRepeat(rows, i)) for (const offset of rows[i]![0]) offsets.push(offset);
+  return offsets;
+}
+
+/** As many of these pieces as fit one response. */
+async function firstPieces(running: RunningMachine<ShardMachine>, offsets: number[]): Promise<Buffer[]> {
+  let bytes = 0;
+  return (await running.readBodies(offsets)).filter(({ length }) => {
+    bytes += length;
+    return bytes <= READ_BYTES;
+  });
 }

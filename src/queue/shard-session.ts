@@ -140,6 +140,9 @@ export class ShardSession {
   #attached: Promise<FeedPosition | undefined> | undefined;
   /** Deliveries up to this number have been received, or never will be. */
   #after = 0;
+  /** The highest number that `whenPassed` has waited for. */
+  #awaited = 0;
+  readonly #interruptPoll = new Signal();
   #unsent: Unsent | undefined;
 
   constructor(
@@ -257,6 +260,13 @@ export class ShardSession {
     }
   }
 
+  /** Like `whenReceived`, for a delivery that may be another session's, which a patient poll would not report. */
+  whenPassed(number: number): Promise<void> {
+    this.#awaited = Math.max(this.#awaited, number);
+    if (this.#after < number) this.#interruptPoll.fire();
+    return this.whenReceived(number);
+  }
+
   close(): Promise<void> {
     this.#unsent?.send();
     this.#commands.flush();
@@ -316,13 +326,15 @@ export class ShardSession {
 
   /** @returns false if the shard has ended the session */
   async #receive(position: FeedPosition): Promise<boolean> {
-    const page = await this.#reader.feed(position);
+    const page = await this.#reader.feed(position, this.#after < this.#awaited ? undefined : this.#interruptPoll);
+    if (page === undefined) return true;
     if (page === 'ended') return false;
     this.heldBytes = page.heldBytes ?? 0;
     if (this.receivers.size > 0) this.#onPage();
     const rows = page.rows.filter(([, consumer]) => this.receivers.has(consumer));
+    const loaded = rows.length === page.rows.length ? page.pieces : undefined;
     const messages =
-      rows.length === 0 ? [] : await this.#reader.read(rows.map(([_number, _consumer, _spent, message]) => message));
+      rows.length === 0 ? [] : await this.#reader.read(rows.map(([_number, _consumer, _spent, message]) => message), loaded);
     const copies = this.#reader.areCopies(messages) ? messages : undefined;
     for (let i = 0; i < rows.length; i++) {
       const row = rows[i]!;
