@@ -2,7 +2,8 @@
  * `npm run measure -- amqp-cores`: AMQP at a fixed rate on three hosts, with one node each and then with several. Clients know one
  * address for each host. It compares the CPU time of the busiest event loops, so it needs no core for each node.
  *
- * Each queue has a publisher with confirms and a consumer with acknowledgements, on a connection each.
+ * Each queue has a publisher with confirms and a consumer with acknowledgements, on a connection each. The measurement is one long
+ * interval: in a short one, the busiest of many nodes is whichever has just collected its garbage.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import amqp, { type ChannelModel, type ConfirmChannel } from 'amqplib';
@@ -19,9 +20,8 @@ const HOSTS = 3;
 const QUEUES = 100;
 const BODY = Buffer.alloc(1000);
 const PREFETCH = 100;
-const ROUNDS = 3;
 const TARGET_RATIO = 0.5;
-/** A round in which less than this share of the offered messages is confirmed and delivered did not run at the fixed rate. */
+/** A run in which less than this share of the offered messages is confirmed and delivered did not keep the fixed rate. */
 const KEPT_UP = 0.95;
 
 const { nodesPerHost, rate, warmUp, seconds } = script(
@@ -29,9 +29,9 @@ const { nodesPerHost, rate, warmUp, seconds } = script(
   'how AMQP spreads over the nodes of a host',
 )
   .option('--nodes-per-host <n>', 'nodes of each host in the larger cluster', integerArgument(2, 32), 4)
-  .option('--rate <n>', 'messages a second, over all queues', integerArgument(1, 1_000_000), 500)
-  .option('--warm-up <seconds>', 'load before the first round', integerArgument(1, 600), 25)
-  .option('--seconds <n>', `length of each of the ${ROUNDS} rounds`, integerArgument(1, 600), 5)
+  .option('--rate <n>', 'messages a second, over all queues', integerArgument(1, 1_000_000), 1000)
+  .option('--warm-up <seconds>', 'load before the measurement', integerArgument(1, 600), 25)
+  .option('--seconds <n>', 'length of the measurement', integerArgument(1, 600), 20)
   .parse()
   .opts<{ nodesPerHost: number; rate: number; warmUp: number; seconds: number }>();
 
@@ -105,7 +105,7 @@ async function startNodes(size: number, cleanup: Cleanup): Promise<{ nodes: Serv
   return { nodes, hostPorts };
 }
 
-/** @returns the median CPU time of the busiest event loop, in µs for each message of the whole cluster */
+/** @returns the CPU time of the busiest event loop, in µs for each message of the whole cluster */
 async function measure(size: number): Promise<number> {
   const cleanup = new Cleanup();
   const load = new Load();
@@ -114,20 +114,16 @@ async function measure(size: number): Promise<number> {
     const cpuMs = (): number[] => nodes.map(({ pid }) => mainThreadCpuMs(pid!));
     await load.connect(hostPorts);
     await load.run(warmUp);
-    const busiest: number[] = [];
-    while (busiest.length < ROUNDS) {
-      const before = cpuMs();
-      const share = await load.run(seconds);
-      const loopsUs = cpuMs().map((ms, i) => Math.round((1000 * (ms - before[i]!)) / (rate * seconds)));
-      busiest.push(Math.max(...loopsUs));
-      console.log(
-        `${size} nodes, µs a message in each event loop: ${loopsUs.join(' ')}; in all: ${loopsUs.reduce((sum, us) => sum + us)}`,
-      );
-      if (share >= KEPT_UP) continue;
+    const before = cpuMs();
+    const share = await load.run(seconds);
+    const loopsUs = cpuMs().map((ms, i) => Math.round((1000 * (ms - before[i]!)) / (rate * seconds)));
+    const totalUs = loopsUs.reduce((sum, us) => sum + us);
+    console.log(`${size} nodes, µs a message in each event loop: ${loopsUs.join(' ')}; in all: ${totalUs}`);
+    if (share < KEPT_UP) {
       console.log(`  only ${Math.round(100 * share)} % of the messages arrived in time: lower --rate`);
       process.exitCode = 1;
     }
-    return busiest.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)]!;
+    return Math.max(...loopsUs);
   } finally {
     await load.close();
     await cleanup.finish();
