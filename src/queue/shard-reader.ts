@@ -21,7 +21,10 @@ const ROWS_WITH_BODIES = 256;
 /** A page of the feed, perhaps with the first pieces of its messages. */
 type LoadedPage = 'ended' | (Exclude<FeedPage, 'ended'> & { readonly pieces?: Buffer[] });
 
-type Request = readonly ['feed', FeedPosition, isPatient?: boolean] | readonly ['scan', ScanPosition] | readonly ['read', offsets: number[]];
+type Request =
+  | readonly ['feed', FeedPosition, isPatient?: boolean]
+  | readonly ['scan', ScanPosition]
+  | readonly ['read', offsets: number[]];
 type Response = LoadedPage | MessageRow[] | Buffer[];
 
 export class ShardReader {
@@ -129,7 +132,8 @@ export class ShardReader {
         `node ${this.#node.options.nodeId} does not lead ${SHARD_TOPIC}-${this.#index}`,
       );
     }
-    if (request[0] === 'feed') return request[2] ? this.#pollPatiently(running, request[1]) : this.#poll(running, request[1]);
+    if (request[0] === 'feed')
+      return request[2] ? this.#pollPatiently(running, request[1]) : this.#poll(running, request[1]);
     if (request[0] === 'scan') return this.#pollScan(running, request[1]);
     return firstPieces(running, request[1]);
   }

@@ -34,7 +34,11 @@ import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 const SETTLE_DELIVERIES = 20_000;
 /** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
-const LAZY_MS = 20;
+/**
+ * How long an acknowledgement may wait to share a commit with the session's next command. A node without a replica of the shard is in a
+ * larger cluster, whose commands are divided among many more sessions.
+ */
+const LAZY_MS = { withReplica: 20, withoutReplica: 100 };
 /** The most commands in a batch with delayed messages. Those are read out of order, and each read checks a whole batch. */
 const DELAYED_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
@@ -217,8 +221,12 @@ export class ShardSession {
     else unsent.list.push([outcome, [number]]);
     if (++unsent.count >= SETTLE_DELIVERIES) unsent.send();
     else if (!mayWait) this.hurry();
-    else if (!unsent.isDue) unsent.timer ??= this.lifetime.environment.after(LAZY_MS, unsent.send);
+    else if (!unsent.isDue) unsent.timer ??= this.lifetime.environment.after(this.#lazyMs, unsent.send);
     return unsent.done;
+  }
+
+  get #lazyMs(): number {
+    return this.#handle.local === undefined ? LAZY_MS.withoutReplica : LAZY_MS.withReplica;
   }
 
   /** Sends delayed settlements now, so that they join the session's batch of this event-loop turn. */
@@ -334,7 +342,12 @@ export class ShardSession {
     const rows = page.rows.filter(([, consumer]) => this.receivers.has(consumer));
     const loaded = rows.length === page.rows.length ? page.pieces : undefined;
     const messages =
-      rows.length === 0 ? [] : await this.#reader.read(rows.map(([_number, _consumer, _spent, message]) => message), loaded);
+      rows.length === 0
+        ? []
+        : await this.#reader.read(
+            rows.map(([_number, _consumer, _spent, message]) => message),
+            loaded,
+          );
     const copies = this.#reader.areCopies(messages) ? messages : undefined;
     for (let i = 0; i < rows.length; i++) {
       const row = rows[i]!;

@@ -6,13 +6,18 @@ import { simulate } from './simulate.js';
 test('a delivery costs its node one request, and other nodes none', () =>
   simulate(5, async (cluster) => {
     const { replicas, leader } = cluster.sim(1).node.cluster.view.topic(SHARD_TOPIC).partitions[0];
-    const consumers = [1, 2, 3, 4, 5].filter((id) => !replicas.includes(id)).map(async (id) => {
-      const engine = cluster.engine(id);
-      const { queue } = await engine.declare(`of-${id}`);
-      const bodies: Buffer[] = [];
-      await engine.consume(queue, { prefetch: 100, onDelivery: ({ message }) => bodies.push(Buffer.from(message.body)) });
-      return { engine, queue, bodies, request: vi.spyOn(cluster.sim(id).node.channel('queue-shard-0'), 'request') };
-    });
+    const consumers = [1, 2, 3, 4, 5]
+      .filter((id) => !replicas.includes(id))
+      .map(async (id) => {
+        const engine = cluster.engine(id);
+        const { queue } = await engine.declare(`of-${id}`);
+        const bodies: Buffer[] = [];
+        await engine.consume(queue, {
+          prefetch: 100,
+          onDelivery: ({ message }) => bodies.push(Buffer.from(message.body)),
+        });
+        return { engine, queue, bodies, request: vi.spyOn(cluster.sim(id).node.channel('queue-shard-0'), 'request') };
+      });
     const [busy, idle] = await Promise.all(consumers);
     const deliver = async (body: Buffer) => {
       await cluster.engine(leader).publish([busy.queue], { body });

@@ -227,7 +227,7 @@ export interface ConsumeOptions {
   readonly filter?: MessageFilter | undefined;
   /**
    * While the consumer has at least half of its `prefetch` left, an `ack()` may wait 20 ms for this node's next call to the shard, which
-   * saves a commit. For callers that do not await `ack()`.
+   * saves a commit; 100 ms on a node without a replica of the shard. For callers that do not await `ack()`.
    */
   readonly lazyAcks?: boolean | undefined;
   /** The consumer's client and tag, shown to operators. */
