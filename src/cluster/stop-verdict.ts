@@ -1,12 +1,12 @@
 /**
- * Decides whether a node may be stopped, from the statuses of all nodes (docs/guides/operations.md, "Stopping a node").
+ * Decides whether a node, or several at once, may be stopped, from the statuses of all nodes (docs/guides/operations.md, "Stopping a node").
  *
  * Only evidence counts for a yes: a replica remains if its node has answered and is ready, has the data directory that the partition's
  * configuration names, and has acknowledged all that its leader had when the check began. A leader that remains must have committed
  * that. Since an idle partition shows nothing, each node first tests its disk and connections (health/probe.ts). The verdict reserves nothing.
  */
 import { type Environment, sleep } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors.js';
 import { majority } from '../raft/quorum.js';
 import type { Member } from '../raft/types.js';
 import { listed as namesOf } from './finding.js';
@@ -15,6 +15,8 @@ import type { NodeStatus, PartitionStatus } from './status.js';
 
 export interface StopVerdict {
   readonly node: number;
+  /** All nodes that were asked about, if there are several. `node` is the first. */
+  readonly nodes?: readonly number[];
   readonly canStop: boolean;
   /** Why the node must keep running. */
   readonly reasons: readonly string[];
@@ -47,16 +49,16 @@ const TOO_FEW =
 
 /** Surveys the nodes, and once more after a refusal: under load, a healthy follower is always a little behind. */
 export async function decideStop(
-  node: number,
+  stopping: readonly number[],
   survey: () => Promise<StopSurvey>,
   environment: Environment,
   options: StopOptions = {},
 ): Promise<StopVerdict> {
   const first = await survey();
-  const verdict = judgeStop(node, first, options);
+  const verdict = judgeStop(stopping, first, options);
   if (verdict.canStop) return verdict;
   await sleep(environment, CATCH_UP_MS);
-  return judgeStop(node, await survey(), options, first);
+  return judgeStop(stopping, await survey(), options, first);
 }
 
 /** @throws VarveError INVALID_ARGUMENT if the node is not among `nodes` */
@@ -67,12 +69,13 @@ export function requireNode(node: number, nodes: readonly { readonly id: number 
 }
 
 /** Pure. @param earlier the survey whose log ends the remaining replicas must have reached */
-export function judgeStop(node: number, survey: StopSurvey, options: StopOptions = {}, earlier = survey): StopVerdict {
+export function judgeStop(stopping: readonly number[], survey: StopSurvey, options: StopOptions = {}, earlier = survey): StopVerdict {
+  invariant(stopping.length > 0, 'a verdict is about at least one node');
   const nodes = new Map(survey.statuses.map((status) => [status.nodeId, status]));
   const [partitions, before] = [partitionsOf(survey), partitionsOf(earlier)];
   const listed = new Set(
     survey.topics.flatMap(({ name, partitions }) =>
-      partitions.flatMap(({ replicas }, index) => (replicas.includes(node) ? `${name}-${index}` : [])),
+      partitions.flatMap(({ replicas }, index) => (replicas.some((id) => stopping.includes(id)) ? `${name}-${index}` : [])),
     ),
   );
   const byProblem = new Map<string, string[]>();
@@ -80,12 +83,12 @@ export function judgeStop(node: number, survey: StopSurvey, options: StopOptions
     const replicas: Replicas = partitions.get(name) ?? new Map();
     const leader = leaderOf(replicas);
     const isInvolved = leader
-      ? leader.leader === node || votes(node, leader)
-      : listed.has(name) || [...replicas.values()].some((replica) => votes(node, replica) || isUnconfigured(replica));
+      ? stopping.includes(leader.leader) || votes(stopping, leader)
+      : listed.has(name) || [...replicas.values()].some((replica) => votes(stopping, replica) || isUnconfigured(replica));
     if (!isInvolved) continue;
     const { logEnd = 0 } = leaderOf(before.get(name) ?? replicas) ?? leader ?? {};
     const problem = leader
-      ? problemOf(node, { leader, replicas, nodes, end: Math.min(logEnd, leader.logEnd) })
+      ? problemOf(stopping, { leader, replicas, nodes, end: Math.min(logEnd, leader.logEnd) })
       : 'no leader has answered, so it is unknown which replicas are in sync: see "varve partition list --unhealthy"';
     if (problem === undefined) continue;
     if (!byProblem.has(problem)) byProblem.set(problem, []);
@@ -98,7 +101,7 @@ export function judgeStop(node: number, survey: StopSurvey, options: StopOptions
     if (problem === TOO_FEW && options.allowOffline) warnings.push(`${subject}: no writes until the node is back`);
     else reasons.push(`${subject}: ${problem}`);
   }
-  return { node, canStop: reasons.length === 0, reasons, warnings };
+  return { node: stopping[0]!, ...(stopping.length > 1 && { nodes: stopping }), canStop: reasons.length === 0, reasons, warnings };
 }
 
 function partitionsOf({ statuses }: StopSurvey): Map<string, Replicas> {
@@ -119,8 +122,8 @@ function leaderOf(replicas: Replicas): PartitionStatus | undefined {
   return all.find(({ role, term }) => role === 'leader' && term === latest);
 }
 
-function votes(node: number, { membership: { configuration } }: PartitionStatus): boolean {
-  return [...configuration.voters, ...configuration.outgoing].some(({ id }) => id === node);
+function votes(stopping: readonly number[], { membership: { configuration } }: PartitionStatus): boolean {
+  return [...configuration.voters, ...configuration.outgoing].some(({ id }) => stopping.includes(id));
 }
 
 /** A replica that does not know its voters yet cannot rule out any node. */
@@ -136,14 +139,17 @@ interface Group {
   readonly end: number;
 }
 
-function problemOf(node: number, group: Group): string | undefined {
+function problemOf(stopping: readonly number[], group: Group): string | undefined {
   const { membership, minInSyncReplicas = 1 } = group.leader;
   const { voters, outgoing } = membership.configuration;
   let isTooFew = false;
   // During a membership change, commits need a majority of both sets.
   for (const members of outgoing.length > 0 ? [voters, outgoing] : [voters]) {
-    const others = members.filter(({ id }) => id !== node);
+    const others = members.filter(({ id }) => !stopping.includes(id));
     const wanted = Math.max(majority(members.length), Math.min(minInSyncReplicas, members.length));
+    // This partition could survive the stop if it were placed otherwise, so `allowOffline` does not cover it.
+    if (others.length < wanted && wanted < members.length)
+      return `${members.length - others.length} of ${members.length} replicas are on these nodes: run "varve cluster balance", or stop one node at a time`;
     isTooFew ||= others.length < wanted;
     // Even where an outage is accepted, the other replicas must be sound.
     const needed = Math.min(wanted, others.length);
@@ -160,7 +166,7 @@ function problemOf(node: number, group: Group): string | undefined {
   }
   if (isTooFew) return TOO_FEW;
   const { leader, highWatermark } = group.leader;
-  if (leader !== node && highWatermark < group.end) return `the leader, node ${leader}, has not committed its records`;
+  if (!stopping.includes(leader) && highWatermark < group.end) return `the leader, node ${leader}, has not committed its records`;
   return undefined;
 }
 

@@ -354,20 +354,20 @@ export class Admin {
 
   /**
    * Moves all replicas off a node, preferring racks without a replica, then the least loaded nodes. New partitions may still be
-   * placed on it.
+   * placed on it. The nodes of a list are drained together, and a move fails rather than give one rack the majority of a partition.
    * @returns the node's partitions, with an error for each that failed
    * @throws VarveError TIMEOUT, CLOSED; the signal's reason
    */
-  drainNode(node: number, options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
-    return drainNode(this.#cluster, checkNode(node), options);
+  drainNode(node: number | readonly number[], options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
+    return drainNode(this.#cluster, checkLeaving(node), options);
   }
 
   /**
    * Drains a node and, if every move succeeded, removes it from the cluster. It can then be stopped.
    * @throws VarveError as `drainNode`, and as `addNode`
    */
-  removeNode(node: number, options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
-    return removeNode(this.#cluster, checkNode(node), options);
+  removeNode(node: number | readonly number[], options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
+    return removeNode(this.#cluster, checkLeaving(node), options);
   }
 
   /**
@@ -593,4 +593,8 @@ function checkAllow(allow: unknown): void {
     'INVALID_ARGUMENT',
     `invalid allow ${String(allow)}: expected 'longest-log', 'no-loss' or 'one-copy'`,
   );
+}
+
+function checkLeaving(node: number | readonly number[]): number | number[] {
+  return Array.isArray(node) ? node.map((each) => checkNode(each)) : checkNode(node as number);
 }

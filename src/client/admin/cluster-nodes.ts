@@ -9,6 +9,7 @@ import { isInternalTopic } from '../../topic-name.js';
 import { INTERNAL_LOGS } from '../../cluster/node-options.js';
 import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { isInternal } from '../../controller/internal-topics.js';
+import { Racks } from '../../controller/racks.js';
 import { VarveError } from '../../errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
@@ -18,7 +19,6 @@ import {
   inAllPartitions,
   type ManyMovesOptions,
   type ReplacedPartition,
-  replacing,
 } from './replica-moves.js';
 import type { BrokerAddress } from '../resolved-options.js';
 import { describeCluster, listTopics, type NodeDescription } from './topics.js';
@@ -41,18 +41,24 @@ export async function addNode(
   if (unchecked !== undefined) onUnchecked?.(unchecked);
 }
 
-/** Moves all replicas of a node to other nodes. @param shrinkable topics that lose the replica if no other node can take it */
+/**
+ * Moves all replicas of a node, or of a list of nodes, to other nodes.
+ * @param shrinkable topics that lose the replica if no other node can take it
+ */
 export async function drainNode(
   cluster: ClusterClient,
-  node: number,
+  node: number | readonly number[],
   options: ManyMovesOptions = {},
   shrinkable: ReadonlySet<string> = new Set(),
 ): Promise<ReplacedPartition[]> {
   const { nodes, featureLevel } = await describeCluster(cluster);
-  // Self-healing must not give the node a share of the replicas while it is drained.
-  if (featureLevel >= SAFE_DELETION_LEVEL && nodes.some(({ id }) => id === node))
-    await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node }]);
-  const others = nodes.filter(({ id }) => id !== node);
+  const leaving = new Set([node].flat());
+  // Self-healing must not give a node a share of the replicas while it is drained.
+  for (const { id } of featureLevel >= SAFE_DELETION_LEVEL ? nodes : []) {
+    if (leaving.has(id)) await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node: id }]);
+  }
+  const others = nodes.filter(({ id }) => !leaving.has(id));
+  const racks = new Racks(nodes);
   const load = new Map<number, number>();
   const count = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
   for (const { partitions } of (await cluster.fetchMetadata()).topics) {
@@ -61,37 +67,58 @@ export async function drainNode(
   return inAllPartitions(cluster, options, async (topic, partition, { voters, learners }) => {
     // A learner belongs to an unfinished move, except in the internal logs, which every node follows.
     const isCopying = (id: number): boolean => !isInternalTopic(topic) && learners.some((learner) => learner.id === id);
-    if (voters.every(({ id }) => id !== node)) return isCopying(node) ? replacing(node, []) : undefined;
-    const replacement = replacementOf(voters, others, load, isCopying);
-    const isOnAll = others.length > 0 && others.every(({ id }) => voters.some((voter) => voter.id === id));
-    if (isOnAll && shrinkable.has(topic)) return replacing(node, []);
-    if (replacement === undefined) {
-      const advice = 'every other live node already has a replica. Add a node, or start one that is down';
-      throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${advice}`);
+    if (!voters.some(({ id }) => leaving.has(id)) && ![...leaving].some(isCopying)) return undefined;
+    const successors = new Map<number, readonly NodeDescription[]>();
+    const replaced = (members: Configuration['voters']): Configuration['voters'] =>
+      members.flatMap((member): Configuration['voters'] => successors.get(member.id) ?? [member]);
+    for (const from of leaving) {
+      const planned = replaced(voters);
+      const ids = planned.map(({ id }) => id);
+      if (!ids.includes(from)) continue;
+      if (others.length > 0 && others.every(({ id }) => ids.includes(id)) && shrinkable.has(topic)) {
+        successors.set(from, []);
+        continue;
+      }
+      const allowed = others.filter(({ id }) => typeof node === 'number' || ids.includes(id) || !endangers(racks, ids, from, id));
+      const replacement = replacementOf(planned, allowed, load, isCopying);
+      if (replacement === undefined) {
+        const advice = allowed.length < others.length
+          ? 'one rack would get the majority of its replicas. Add a host first, or start the nodes that are down'
+          : 'every other live node already has a replica. Add a node, or start one that is down';
+        throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${advice}`);
+      }
+      count(replacement.id);
+      successors.set(from, [replacement]);
     }
-    count(replacement.id);
-    return replacing(node, [replacement]);
+    return async (present) => replaced(present.voters);
   });
 }
 
-/** Drains the node, and removes it if every move succeeded. */
+/** Whether a move concentrates the voters in a rack whose failure would then take their partition offline. */
+function endangers(racks: Racks, voters: readonly number[], from: number, to: number): boolean {
+  const after = voters.map((id) => (id === from ? to : id));
+  return racks.gain(voters, from, to) < 0 && racks.critical(after) !== '';
+}
+
+/** Drains the nodes, and removes them if every move succeeded. */
 export async function removeNode(
   cluster: ClusterClient,
-  node: number,
+  node: number | readonly number[],
   options: ManyMovesOptions = {},
 ): Promise<ReplacedPartition[]> {
+  const leaving = [node].flat();
   const all: ReplacedPartition[] = [];
   for (
     let deadlineMs = cluster.environment.monotonic() + REFUSED_MAX_MS;
     ;
     await sleep(cluster.environment, REFUSED_PAUSE_MS)
   ) {
-    const moved = await drainNode(cluster, node, options, await shrinkableTopics(cluster, node));
+    const moved = await drainNode(cluster, node, options, await shrinkableTopics(cluster, leaving));
     all.push(...moved);
     if (moved.some(({ error }) => error !== undefined)) return all;
     if (moved.length > 0) deadlineMs = cluster.environment.monotonic() + REFUSED_MAX_MS;
     try {
-      await cluster.requestAny('the controller', FrameType.Command, [{ type: 'remove-node', node }]);
+      for (const id of leaving) await cluster.requestAny('the controller', FrameType.Command, [{ type: 'remove-node', node: id }]);
       return all;
     } catch (error) {
       // A partition was created on the node meanwhile, or the controller has not yet seen the last move.
@@ -103,18 +130,19 @@ export async function removeNode(
 
 /**
  * The topics that may lose a replica when a node is removed: internal topics, which grow and shrink with the cluster.
- * Empty if an ordinary topic has a replica on every node, since the removal then fails anyway.
+ * Empty if an ordinary topic has more replicas than nodes remain, since the removal then fails anyway.
  */
-async function shrinkableTopics(cluster: ClusterClient, node: number): Promise<Set<string>> {
+async function shrinkableTopics(cluster: ClusterClient, leaving: readonly number[]): Promise<Set<string>> {
   const growing = (await listTopics(cluster)).filter(
     // Third-party brokers opt in with a "__" prefix and `targetReplicas`: docs/reference/broker-api.md.
     ({ name, settings }) => isInternal(name, settings.machine) || (name.startsWith('__') && settings.targetReplicas),
   );
   const names = new Set([...INTERNAL_LOGS, ...growing].map(({ name }) => name));
   const { nodes, topics } = await cluster.fetchMetadata();
+  const remaining = nodes.filter(({ id }) => !leaving.includes(id)).length;
   const isStuck = topics.some(({ name, partitions }) => {
     return (
-      !names.has(name) && partitions.some(({ replicas }) => replicas.includes(node) && replicas.length >= nodes.length)
+      !names.has(name) && partitions.some(({ replicas }) => replicas.some((id) => leaving.includes(id)) && replicas.length > remaining)
     );
   });
   return isStuck ? new Set() : names;

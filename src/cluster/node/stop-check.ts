@@ -12,15 +12,16 @@ const ANSWER_MS = 5000;
 /** Each node's survey in progress. Concurrent callers share it, since the metrics port asks for no login. */
 const surveys = new WeakMap<Node, Promise<StopSurvey>>();
 
-/** @param id the node to be stopped; default: this one @throws VarveError INVALID_ARGUMENT for an unknown node */
-export async function checkStop(node: Node, id = node.options.nodeId, options: StopOptions = {}): Promise<StopVerdict> {
-  requireNode(id, node.cluster.view.nodes);
+/** @param ids the nodes to be stopped; default: this one @throws VarveError INVALID_ARGUMENT for an unknown node */
+export async function checkStop(node: Node, ids: number | readonly number[] = node.options.nodeId, options: StopOptions = {}): Promise<StopVerdict> {
+  const stopping = [ids].flat();
+  for (const id of stopping) requireNode(id, node.cluster.view.nodes);
   const shared = (): Promise<StopSurvey> => {
     const running = surveys.get(node) ?? survey(node).finally(() => surveys.delete(node));
     surveys.set(node, running);
     return running;
   };
-  return decideStop(id, shared, node.environment, options);
+  return decideStop(stopping, shared, node.environment, options);
 }
 
 async function survey(node: Node): Promise<StopSurvey> {

@@ -129,10 +129,10 @@ test.each([{ replicas: 1 }, { replicas: 2 }, { minInSyncReplicas: 3 }])(
 
 test('what is unknown, and remaining nodes that cannot reach each other, forbid a stop', async () => {
   const cluster = await simulateCluster(3);
-  expect(judgeStop(1, { statuses: [cluster.node(2).status()], topics: [] }).canStop).toBe(false);
+  expect(judgeStop([1], { statuses: [cluster.node(2).status()], topics: [] }).canStop).toBe(false);
   await sleep(3000);
   const statuses = cluster.nodes.map((node) => node.status());
-  const reasons = (survey) => judgeStop(1, { statuses, topics: [], ...survey }, { allowOffline: true }).reasons.join();
+  const reasons = (survey) => judgeStop([1], { statuses, topics: [], ...survey }, { allowOffline: true }).reasons.join();
   expect(reasons({})).toBe('');
   expect(reasons({ statuses: statuses.map(({ health, ...old }) => old) })).toBe('');
   expect(reasons({ statuses: [] })).toContain('no node has answered');
@@ -150,7 +150,7 @@ test('a stop needs a majority of the outgoing voters too, and the word of the la
   const reasons = (change) => {
     const statuses = cluster.nodes.map((node) => node.status());
     for (const { partitions } of statuses) Object.assign(partitions[0], change(partitions[0]));
-    return judgeStop(1, { statuses, topics: [] }).reasons.join();
+    return judgeStop([1], { statuses, topics: [] }).reasons.join();
   };
   expect(reasons(() => ({}))).toBe('');
   const moving = ({ membership: { configuration } }) => {
