@@ -16,9 +16,12 @@ export function memoryLimitFor(oldSpaceBytes: number, containerBytes: number): n
   return Math.floor(Math.max(MIN_BYTES, Math.min((oldSpaceBytes - IDLE_BYTES) / 2, containerBytes / 4)));
 }
 
-/** The default memory limit, which all nodes of this process share. */
-export function defaultMemoryLimitBytes(): number {
-  return memoryLimitFor(oldSpaceLimitBytes(), Math.min(process.constrainedMemory() || Infinity, totalmem()));
+/**
+ * The default memory limit, which all nodes of this process share.
+ * @param nodesOnHost the nodes that divide the machine's memory. A container's limit is taken to be this process's own.
+ */
+export function defaultMemoryLimitBytes(nodesOnHost = 1): number {
+  return memoryLimitFor(oldSpaceLimitBytes(), Math.min(process.constrainedMemory() || Infinity, totalmem() / nodesOnHost));
 }
 
 /** V8's `heap_size_limit` includes the young generation, which holds nothing for long, and may be most of a small heap. */

@@ -104,7 +104,7 @@ async function prepare(
         for (const node of replicas)
           needed.set(node, (needed.get(node) ?? 0) + localBytes(source.settings, source.partitions[partition]!.bytes));
     }
-    for (const [node, bytes] of needed) await requireRoom(cluster, node, bytes, 'restore fewer topics');
+    await requireRoom(cluster, needed, () => 'restore fewer topics');
   } catch (error) {
     // These topics are still empty. One that cannot be deleted is continued by the next attempt.
     for (const name of created) await deleteTopic(cluster, name).catch(() => {});

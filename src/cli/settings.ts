@@ -280,7 +280,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'memoryLimitBytes',
     flag: '--memory-limit-bytes <size>',
-    help: 'memory for queues, groups and sessions; the alarm begins at 80% (default: about half of the heap, at most a quarter of the container)',
+    help: 'memory for queues, groups and sessions; the alarm begins at 80% (default: about half of the heap, at most a quarter of the container or of its share of the host)',
     ...size(),
   },
   {
@@ -292,7 +292,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'scrubBytesPerSecond',
     flag: '--scrub-bytes-per-second <size>',
-    help: 'read rate of that scan (default: 16MiB)',
+    help: 'read rate of that scan (default: 16MiB for all nodes of a disk)',
     ...size(),
   },
   {

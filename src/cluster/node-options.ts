@@ -155,6 +155,7 @@ export interface NodeOptions {
   /**
    * The memory that stored state may take: queues, groups, sessions and the like. The memory alarm begins at 80 % of it. Default: half
    * of the heap limit beyond 32 MiB, at most a quarter of the container's or machine's memory, divided among the nodes of this process.
+   * The nodes of one rack on one machine divide the machine's memory.
    */
   readonly memoryLimitBytes?: number;
   /** Limit on client connections. Default 4096. */
@@ -164,9 +165,9 @@ export interface NodeOptions {
    * first pass begins when the node is started.
    */
   readonly scrubIntervalMs?: number;
-  /** The scrubber's read rate. Default 16 MiB/s. */
+  /** The scrubber's read rate. Default 16 MiB/s, which the nodes of one disk divide. */
   readonly scrubBytesPerSecond?: number;
-  /** Rate limit for fetching repair data from peers, and for self-healing's copies to one node. Default 32 MiB/s; 0: no limit. */
+  /** Rate limit for fetching repair data from peers, and for self-healing's copies to one node, or at the default of 32 MiB/s to one disk. 0: no limit. */
   readonly repairBytesPerSecond?: number;
   /**
    * Where tiered topics keep their old records: `s3://bucket/prefix`, `file:///path`, or a store of your own. It must be the same on
@@ -239,6 +240,8 @@ const MAX_NODE_ID = 2 ** 31 - 1;
 /** The longest timer: 24 days. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const MIB = 1024 * 1024;
+/** The default rates, which hold for all nodes of a disk together. Any other value holds for each node. */
+export const DISK_RATES = { scrubBytesPerSecond: 16 * MIB, repairBytesPerSecond: 32 * MIB };
 const MAX_RACK = 100;
 const MAX_LISTENERS = 32;
 export const MAX_PARTITIONS = 10_000;
@@ -347,9 +350,9 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   checkSetting('maxConnections', maxConnections, 1, 1_000_000);
   const scrubIntervalMs = options.scrubIntervalMs ?? 7 * 24 * 3600 * 1000;
   checkSetting('scrubIntervalMs', scrubIntervalMs, 0, MAX_TIMER_MS);
-  const scrubBytesPerSecond = options.scrubBytesPerSecond ?? 16 * MIB;
+  const scrubBytesPerSecond = options.scrubBytesPerSecond ?? DISK_RATES.scrubBytesPerSecond;
   checkSetting('scrubBytesPerSecond', scrubBytesPerSecond, 64 * 1024, 1024 ** 4);
-  const repairBytesPerSecond = options.repairBytesPerSecond ?? 32 * MIB;
+  const repairBytesPerSecond = options.repairBytesPerSecond ?? DISK_RATES.repairBytesPerSecond;
   checkSetting('repairBytesPerSecond', repairBytesPerSecond, 0, 1024 ** 4);
 
   const tiered = topics.find(({ partitionSettings = {} }) => isTiered(partitionSettings));

@@ -24,6 +24,8 @@ export interface NodeStatus {
    * earlier releases do not report them.
    */
   readonly accessDigests?: { readonly users: string; readonly acls: string; readonly tokens?: string };
+  /** The node's machine: an id that lasts until it reboots, its cores, and its load average over a minute. Earlier releases omit it. */
+  readonly host?: { readonly machine: string; readonly cores: number; readonly loadAverage: number };
   /** The process's memory usage in bytes. */
   readonly memory: { readonly rss: number; readonly heapUsed: number; readonly external: number };
   /** The memory that stored state takes. Nodes of earlier releases do not report it. */

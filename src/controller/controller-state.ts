@@ -12,6 +12,7 @@
  * `apply` returns the error of a refused command instead of throwing it.
  */
 
+import type { DiskLocation } from '../disk/disk-location.js';
 import type { StoredChange } from '../access/access-model.js';
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
 import { invariant, VarveError } from '../errors.js';
@@ -68,6 +69,8 @@ export interface NodeRecord {
   readonly port: number;
   /** The node's rack; empty if unknown. Nodes of one rack fail together. */
   readonly rack: string;
+  /** From feature level 9 on: see neighbors.ts. */
+  readonly location?: DiskLocation;
 }
 
 /** Settings of a topic's logs (LogOptions); what is left out has its default. */

@@ -10,7 +10,7 @@ import { readFileSync, readlinkSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { diskError } from './disk-errors.js';
 
-const BOOT_ID = '/proc/sys/kernel/random/boot_id';
+export const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
  * An id for the current boot and mount of the directory's file system. An unchanged id means that its page cache has survived.

@@ -8,6 +8,9 @@
  *   without the kernel's read-ahead. Readers take turns by piece.
  * - The rate has a floor, which exceeds the rate of writes, so a reader that lags can always catch up.
  *
+ * The stores of one disk all see its latency, so they need no messages to divide it. They divide the floor and the bytes in flight. And
+ * they measure the baseline together, at fixed times of the clock: otherwise each would take the others' reads for the disk's own latency.
+ *
  * Data in the page cache is neither charged nor delayed. The budget has no timer unless a read waits.
  */
 import type { Environment, Timer } from '../environment.js';
@@ -24,6 +27,8 @@ const NO_WRITES_MS = 5000;
 const MIN_DELAY_MS = 2;
 /** While the baseline matters, it is measured at least this often, in one window at the floor rate. */
 const PROBE_MS = 5000;
+/** A probe on a shared disk. All stores slow down within its first window, and each then measures a window of its own. */
+const JOINT_PROBE_MS = 3 * WINDOW_MS;
 /** The weight of a new measurement of the baseline. It is high, since measurements are rare. */
 const BASELINE_WEIGHT = 0.75;
 const CUT = 0.7;
@@ -55,6 +60,7 @@ interface Waiter {
 export class DiskBudget {
   readonly #environment: Environment;
   readonly #journal: () => JournalTimes;
+  readonly #stores: () => number;
   /** The rate that the latency allows; Infinity if there is no limit. */
   #target = Number.POSITIVE_INFINITY;
   /** The rate in force, which is the floor during a probe. */
@@ -71,7 +77,9 @@ export class DiskBudget {
   readonly #waiting = new Set<Waiter>();
   #timer: Timer | undefined;
 
-  constructor(environment: Environment, journal: () => JournalTimes) {
+  /** @param stores the number of stores on the disk, including this one */
+  constructor(environment: Environment, journal: () => JournalTimes, stores: () => number = () => 1) {
+    this.#stores = stores;
     this.#environment = environment;
     this.#journal = journal;
     this.#baselineAtMs = environment.monotonic();
@@ -81,7 +89,7 @@ export class DiskBudget {
   /** Loads a range of a segment into the page cache. @see SegmentFile.touch */
   load(segment: LoadedSegment, position: number, length: number): Promise<void> {
     this.#adjust();
-    if (this.#isLimited || this.#waiting.size > 0 || this.#inflightBytes + length > UNLIMITED_PIECE_BYTES) {
+    if (this.#isLimited || this.#waiting.size > 0 || this.#inflightBytes + length > this.#pieceBytes) {
       return this.#loadPieces(segment, position, position + length);
     }
     const loading = segment.file.touch(position, length);
@@ -134,8 +142,9 @@ export class DiskBudget {
 
   /** A write waits for half of a piece on average. */
   get #pieceBytes(): number {
+    const mostUnits = Math.floor(UNLIMITED_PIECE_BYTES / MIN_PIECE_BYTES / this.#stores());
     const units = Math.floor((2 * this.#delayMs * this.#rate) / MIN_PIECE_BYTES);
-    return Math.min(UNLIMITED_PIECE_BYTES, Math.max(1, units) * MIN_PIECE_BYTES);
+    return Math.max(1, Math.min(units, mostUnits)) * MIN_PIECE_BYTES;
   }
 
   #hasRoomFor(bytes: number): boolean {
@@ -159,7 +168,9 @@ export class DiskBudget {
       if (!this.#hasRoomFor(bytes)) return;
       const waitMs = this.#isLimited ? this.#paidAtMs - this.#environment.monotonic() : 0;
       if (waitMs > 0) {
-        this.#timer = this.#environment.after(Math.ceil(waitMs), () => this.#serve());
+        // On a shared disk, windows must end on time to fall within a probe.
+        const sleepMs = this.#stores() > 1 ? Math.min(waitMs, this.#adjustAtMs - this.#environment.monotonic()) : waitMs;
+        this.#timer = this.#environment.after(Math.max(1, Math.ceil(sleepMs)), () => this.#serve());
         return;
       }
       this.#waiting.delete(waiter);
@@ -201,10 +212,14 @@ export class DiskBudget {
 
     const latencyMs = (busyMs(journal) - busyMs(before)) / syncs;
     const readRate = readBytes / elapsedMs;
-    const floor = MIN_RATE + (2 * (journal.payloadBytes - before.payloadBytes)) / elapsedMs;
+    const stores = this.#stores();
+    const floor = MIN_RATE / stores + (2 * (journal.payloadBytes - before.payloadBytes)) / elapsedMs;
     // Latency that remains at the floor has another cause, and becomes the baseline.
-    const isQuiet = this.#rate < this.#target || Math.min(readRate, this.#rate / FAST_RAISE) <= floor;
-    this.#baselineMs ??= isQuiet ? latencyMs : 0;
+    const isAtFloor = this.#rate < this.#target || Math.min(readRate, this.#rate / FAST_RAISE) <= floor;
+    const phaseMs = this.#environment.now() % PROBE_MS;
+    const isWithinProbe = phaseMs - elapsedMs >= WINDOW_MS && phaseMs < JOINT_PROBE_MS + WINDOW_MS / 2;
+    const isQuiet = isAtFloor && (stores === 1 || isWithinProbe);
+    this.#baselineMs ??= isAtFloor ? latencyMs : 0;
     if (isQuiet) this.#baselineMs += BASELINE_WEIGHT * (latencyMs - this.#baselineMs);
     if (isQuiet || latencyMs <= MIN_DELAY_MS) this.#baselineAtMs = nowMs;
 
@@ -213,11 +228,13 @@ export class DiskBudget {
     let target = this.#target;
     if (isSlow && !this.#isLimited) target = CUT * Math.min(readRate, MAX_RATE);
     else if (isSlow && this.#wasSlow) target *= CUT;
-    else if (addedMs <= this.#delayMs / 2) target *= addedMs <= this.#delayMs / 8 ? FAST_RAISE : RAISE;
+    else if (addedMs <= this.#delayMs / 2 && (stores === 1 || this.#rate === target)) target *= addedMs <= this.#delayMs / 8 ? FAST_RAISE : RAISE;
     target = Math.max(floor, target);
     this.#wasSlow = isSlow;
     this.#target = target < MAX_RATE ? target : Number.POSITIVE_INFINITY;
-    this.#rate = nowMs - this.#baselineAtMs < PROBE_MS ? this.#target : floor;
+    const ageMs = nowMs - this.#baselineAtMs;
+    const isProbing = stores === 1 ? ageMs >= PROBE_MS : phaseMs < JOINT_PROBE_MS && (this.#isLimited || ageMs >= PROBE_MS / 2);
+    this.#rate = isProbing ? floor : this.#target;
   }
 }
 

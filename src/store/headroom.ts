@@ -41,6 +41,7 @@ export interface HeadroomParts {
   readonly path: string;
   readonly options: StoreOptions;
   readonly reserve: DiskReserve;
+  readonly storesOnDisk: () => number;
   readonly logs: () => Iterable<{ readonly topic: string; readonly sizeBytes: number }>;
 }
 
@@ -82,11 +83,13 @@ export class Headroom {
     const { freeBytes, totalBytes } = await disk.freeSpace();
     const usable = Math.max(0, totalBytes - options.reserveBytes - JOURNAL_FILES * options.journalFileBytes);
     const part = Math.min(MAX_PART_BYTES, Math.floor(usable / PARTS));
+    // The stores of one disk divide the space for headroom and journals. The threshold for 'low' is the same for all.
+    const stores = this.#parts.storesOnDisk();
     // Copying old messages forward never needs more space than the logs hold.
-    const wanted = Math.min(part, options.journalFileBytes + this.#logBytes);
+    const wanted = Math.min(part, Math.floor(usable / PARTS / stores), options.journalFileBytes + this.#logBytes);
     const floor = wanted / 8;
     const isFull = reserve.shortage === 'space';
-    this.journalMaxBytes = journalLimit(options, totalBytes);
+    this.journalMaxBytes = journalLimit(options, totalBytes / stores);
     let free = freeBytes;
     if (this.#heldBytes > 0 && (isFull || free < 2 * floor)) {
       disk.dropFile(HEADROOM_FILE);

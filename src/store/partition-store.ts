@@ -81,6 +81,8 @@ export class Store {
   readonly options: StoreOptions;
   /** Called once, when the store fails. */
   onFailure: ((error: Error) => void) | undefined;
+  /** The number of stores that share this file system, including this one. A node keeps it current. @internal */
+  storesOnDisk = 1;
 
   readonly #runtime: ResolvedRuntime;
   readonly #turns = new SerialQueue();
@@ -130,7 +132,7 @@ export class Store {
       onLack: () => this.#queueCheckpoint(),
     });
     const logs = () => this.#registry.logs.values();
-    this.#headroom = new Headroom({ disk, path: runtime.path, options, reserve: this.#reserve, logs });
+    this.#headroom = new Headroom({ disk, path: runtime.path, options, reserve: this.#reserve, logs, storesOnDisk: () => this.storesOnDisk });
     const isUrgent = (): boolean => this.#reserve.isFull || this.#headroom.level !== 'ample';
     this.#reclaimer = new Reclaimer({ environment, disk, mapped: this.#mapped, isUrgent });
     disk.onShortage = (shortage) => {
@@ -436,7 +438,7 @@ export class Store {
     return {
       disk: this.#runtime.disk,
       journal: this.#journal,
-      budget: new DiskBudget(this.#runtime.environment, () => this.#journal.stats()),
+      budget: new DiskBudget(this.#runtime.environment, () => this.#journal.stats(), () => this.storesOnDisk),
       witness,
       queue: this.#queue,
       environment: this.#runtime.environment,

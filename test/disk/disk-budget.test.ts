@@ -58,11 +58,16 @@ class Model {
   }
 
   /** Reads a cold segment for a while. @returns MiB/s */
-  async read(ms: number): Promise<number> {
+  async read(ms: number, budget = this.budget): Promise<number> {
     const [segment, endMs] = [this.segment(), this.loop.now + ms];
     let count = 0;
-    while (this.loop.now < endMs) await this.budget.load(segment, MIB * count++, MIB);
+    while (this.loop.now < endMs) await budget.load(segment, MIB * count++, MIB);
     return (1000 * count) / ms;
+  }
+
+  /** The budgets of several stores on the disk. Their journals all have the same latency. */
+  share(stores: number): DiskBudget[] {
+    return Array.from({ length: stores }, () => new DiskBudget(this.environment, () => ({ ...this.journal }), () => stores));
   }
 
   /** The producer's p99 since the previous call. */

@@ -14,6 +14,7 @@ import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.j
 import { plural } from '../reports/plural.js';
 import { remarksOf } from '../reports/status-report.js';
 import { type Probe, probe } from './address-probe.js';
+import { judgeCores } from './core-checks.js';
 import {
   type Finding,
   failure,
@@ -161,7 +162,8 @@ export function judgeCluster(survey: Survey): Finding[] {
     ...judgeNodes(survey),
     ...judgeHealth(statuses),
     ...judgeLevels(cluster),
-    ...judgeRacks(cluster.nodes),
+    ...judgeRacks(cluster.nodes, statuses),
+    ...judgeCores(statuses),
     ...judgeListeners(cluster.nodes),
     ...judgeAddresses(survey),
     ...judgeCertificates(endpoints),
@@ -215,9 +217,14 @@ function servesAll(status: NodeStatus): boolean {
   return !findingsOf(status).some(({ severity }) => severity === 'unready' || severity === 'fault');
 }
 
-function judgeRacks(nodes: readonly NodeDescription[]): Finding[] {
-  return [...new Set(nodes.map(({ host }) => host))].flatMap((host) => {
-    const here = nodes.filter((node) => node.host === host);
+function judgeRacks(nodes: readonly NodeDescription[], statuses: readonly NodeStatus[]): Finding[] {
+  // Containers on one machine have different addresses.
+  const machines = new Map(statuses.map(({ nodeId, host }) => [nodeId, host?.machine]));
+  const isKnown = nodes.every(({ id }) => machines.get(id) !== undefined);
+  const machineOf = ({ id, host }: NodeDescription): string => (isKnown ? machines.get(id)! : host);
+  return [...new Set(nodes.map(machineOf))].flatMap((machine) => {
+    const here = nodes.filter((node) => machineOf(node) === machine);
+    const { host } = here[0]!;
     if (here.length === 1 || isLoopback(host)) return [];
     if (here.every(({ rack }) => rack !== '' && rack === here[0]!.rack)) return [];
     const message = `nodes ${idsOf(here)} share the host ${host} but not a rack, so it may hold a majority of a partition`;

@@ -56,7 +56,8 @@ export function doctorCommand(): Command {
       `
 On a node's host, it checks the configuration, certificates, disk, fsync latency, limits, /dev/shm and clock, and then the
 cluster, with that node's peers and certificate. With --broker or VARVE_BROKERS, it checks the cluster as a client on this
-machine sees it: nodes, replicas, listeners, advertised addresses, certificates, users, ACLs, clocks and fsync latency.
+machine sees it: nodes, replicas, listeners, advertised addresses, certificates, users, ACLs, clocks, fsync latency,
+and busy nodes with idle cores beside them.
 
 Exit code: 0 nothing failed (there may be warnings), 1 a check failed, 2 invalid flags.
 

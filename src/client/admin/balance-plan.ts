@@ -112,8 +112,8 @@ export async function planBalance(
     });
   }
   const plan = { ...makePlan(nodes, partitions, new Racks(all)), skipped };
-  for (const { id, before, after } of plan.nodes)
-    await requireRoom(cluster, id, after.bytes - before.bytes, `balance with --exclude ${id}`);
+  const needed = new Map(plan.nodes.map(({ id, before, after }) => [id, after.bytes - before.bytes]));
+  await requireRoom(cluster, needed, (id) => `balance with --exclude ${id}`);
   return { plan, nodes };
 }
 

@@ -2,6 +2,7 @@
 import { BOUNDED_STATE_LEVEL, ControllerState } from '../../controller/controller-state.js';
 import { isInternal, isReservedTopicName } from '../../controller/internal-topics.js';
 import { PositionState } from '../../controller/position-state.js';
+import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
 import type { Store } from '../../store/store.js';
 import { stackOf } from '../../machine/mistakes.js';
@@ -55,6 +56,7 @@ export interface ControlPlaneParts {
   readonly links: ReadonlyMap<NodeId, PeerLink>;
   /** The port that this node listens on. */
   port(): number;
+  readonly location: DiskLocation | undefined;
   /** The cluster's initial voters; undefined until known. */
   initialVoters(): readonly Member[] | undefined;
   /** Called when a partition's leader, replicas or in-sync replicas may have changed. */

@@ -106,7 +106,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'change-access': { changes: checkStoredChanges },
   'change-quotas': { changes: checkQuotaChanges },
   'register-node': {
-    node: (value) => checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text }),
+    node: (value) => checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text, location }),
   },
   'add-node': { node, host: address, port: integer(1, 65_535, 'port') },
   'remove-node': { node },
@@ -217,6 +217,10 @@ function checkFields(value: unknown, checks: Readonly<Record<string, Check>>): v
   const names = Object.keys(checks);
   must(Object.keys(value).every((name) => names.includes(name)));
   for (const name of names) checks[name]!((value as Record<string, unknown>)[name]);
+}
+
+function location(value: unknown): void {
+  if (value !== undefined) checkFields(value, { machine: text, device: text });
 }
 
 /** Returns a range check. With the `name` of a user-supplied value it fails as an invalid argument, otherwise as a protocol error. */

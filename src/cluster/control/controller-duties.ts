@@ -17,6 +17,7 @@ import {
   type StoredMember,
 } from '../../controller/controller-state.js';
 import { isLater } from '../../controller/placements.js';
+import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { isJoint, isMember, membersOf, sameMembers } from '../../raft/membership.js';
@@ -36,6 +37,7 @@ export interface ControllerDutiesParts {
   readonly environment: Environment;
   readonly options: ResolvedNodeOptions;
   readonly self: Member;
+  readonly location: DiskLocation | undefined;
   readonly controller: Controller;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
   readonly addresses: NodeAddresses;
@@ -172,7 +174,8 @@ export class ControllerDuties {
     const commands: ControllerCommand[] = [];
     const move = addresses.moveCommand();
     if (move !== undefined) commands.push(move);
-    const node = { ...self, ...addresses.own, rack: options.rack };
+    const location = state.hasBegunLevel9 && options.rack !== '' ? this.#parts.location : undefined;
+    const node = { ...self, ...addresses.own, rack: options.rack, ...(location && { location }) };
     const known = state.nodes.find(({ id }) => id === self.id);
     if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
     const members = initialVoters();

@@ -3,12 +3,16 @@
  * receiver's room is what its disk can spare, less what the moves ahead in the controller's table have yet to write. So a repair takes
  * the room of less urgent copies. A node that cannot tell its free space passes.
  *
+ * Moves to other nodes on the same disk count in full, since their progress is unknown here. A copy that has begun ignores those of its
+ * own priority, which were counted when it began: what they have written since would count twice, and end a copy that fits.
+ *
  * Below feature level 8, or without a controller, the table lacks the requests or their sizes. The receiver then also counts the copies
  * that it has approved.
  */
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
 import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
-import { type Place, partitionKey } from '../../controller/moves.js';
+import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
+import { nodesOnDisk } from '../../controller/neighbors.js';
 import { VarveError } from '../../errors.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -91,9 +95,25 @@ export class CopyRoom {
       if (move.topicId === copy.topicId && move.partition === copy.partition) break;
       if (!move.obstacle) room -= this.#owed(move, move.bytes);
     }
+    room -= this.#bytesForNeighbors(key, owed < copy.sizeBytes);
     const lack = lackOfRoom(self.id, owed, Math.max(0, room));
     if (lack === '' && !isInTable) this.#approved.set(key, { ...copy, owed, at });
     return lack;
+  }
+
+  /** The size of the moves ahead of a partition's that go to other nodes on this disk. */
+  #bytesForNeighbors(key: string, hasBegun: boolean): number {
+    const { controller, self } = this.#parts;
+    const neighbors = nodesOnDisk(controller.state.nodes, self.id).filter((id) => id !== self.id);
+    if (neighbors.length === 0) return 0;
+    const { all } = controller.state.moves;
+    const own = all.find((move) => partitionKey(move) === key);
+    let bytes = 0;
+    for (const move of all) {
+      if (move === own || (hasBegun && own && PRIORITIES[move.reason] === PRIORITIES[own.reason])) break;
+      if (!move.obstacle) bytes += (move.bytes ?? 0) * move.receivers.filter((id) => neighbors.includes(id)).length;
+    }
+    return bytes;
   }
 
   /** What the approved copies have yet to write. Forgets those that have ended or stopped. */

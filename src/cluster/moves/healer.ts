@@ -16,6 +16,7 @@ import {
 import type { StoredMember } from '../../controller/controller-state.js';
 import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
+import { nodesOnDisk } from '../../controller/neighbors.js';
 import { VarveError } from '../../errors.js';
 import { inParallel } from '../../in-parallel.js';
 import type { HealingDescription, HealingMoveDescription } from '../healing.js';
@@ -222,13 +223,13 @@ export class Healer {
       const isSettled = report.directory === directory && report.uptimeMs >= Math.min(SETTLE_MS, afterMs || SETTLE_MS);
       return isSettled && mayReceive(id) ? 'up' : 'alive';
     };
-    const nodes = records.map(({ id, rack, directory }): NodeFacts => {
+    const nodes = records.map(({ id, rack, directory, location }): NodeFacts => {
       const { disk = null, reaches = [] } = reports.get(id) ?? {};
       // A node's share is counted once the copies that others have asked for have arrived.
       const isNewcomer =
         healing.newcomers.includes(id) &&
         !reassignments.some(({ receivers, obstacle }) => !obstacle && receivers!.includes(id));
-      return { id, rack, directory, state: stateOf(id, directory), disk, reaches, isNewcomer, releasable: new Map() };
+      return { id, rack, location, directory, state: stateOf(id, directory), disk, reaches, isNewcomer, releasable: new Map() };
     });
     // The halt outlasts the conflict, since the rightful process may be the one that has stopped, for a restart.
     const claims = [...reports.values()].flatMap(({ twins }) => twins);
@@ -277,7 +278,7 @@ export class Healer {
     }
     const nodes = survey.nodes.map((node) => ({
       ...node,
-      releasable: new Map(this.#isFreeing(node.id) ? [] : reports.get(node.id)?.releasable),
+      releasable: new Map(nodesOnDisk(survey.nodes, node.id).some((id) => this.#isFreeing(id)) ? [] : reports.get(node.id)?.releasable),
     }));
     return { ...survey, nodes, partitions };
   }

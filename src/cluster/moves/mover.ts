@@ -7,6 +7,8 @@
 import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
+import { nodesOnDisk } from '../../controller/neighbors.js';
+import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';
 import { impossible, includes, sameMember } from '../../raft/membership.js';
@@ -391,6 +393,7 @@ export class Mover {
     return rateOf(move, {
       running,
       repairBytesPerSecond: options.repairBytesPerSecond,
+      sharersOf: (node) => options.repairBytesPerSecond === DISK_RATES.repairBytesPerSecond ? nodesOnDisk(controller.state.nodes, node) : [node],
       producedPerSecond: (recordsPerSecond * log.sizeBytes) / Math.max(1, log.end - log.start),
       leaderRate: kafkaRate('leader', self.id) / (sent.length || 1),
       followerRate: (node) => kafkaRate('follower', node),

@@ -1,4 +1,5 @@
 /** Answers the activity channel (cluster/activity.ts) from the brokers' sources, and with what the node knows itself. */
+import { nodesOnDisk } from '../../controller/neighbors.js';
 import { checkCallback, invalid } from '../../arguments.js';
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -35,6 +36,8 @@ export interface LoadActivity {
   readonly eventLoopUtilization?: number | undefined;
   readonly memoryBytes: number;
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | null;
+  /** The nodes on that disk, including this one. Earlier releases omit it. */
+  readonly nodesOnDisk?: readonly number[];
 }
 
 /** The kinds of activity that the node reports itself, without a broker. */
@@ -138,6 +141,7 @@ export class NodeActivity {
       eventLoopUtilization,
       memoryBytes: memory.rss,
       disk: space && { freeBytes: space.freeBytes, totalBytes: space.totalBytes },
+      nodesOnDisk: nodesOnDisk(reported.plane.controller.state.nodes, reported.options.nodeId),
     };
   }
 

@@ -31,6 +31,7 @@ export interface ReportedNode {
   readonly plane: ControlPlane;
   readonly health: HealthMonitor;
   readonly load: ReturnType<NodeRuntime['createLoad']>;
+  readonly machine: string | undefined;
   readonly memory: MemoryAccount;
   /** The node's listener; undefined before the port is open. */
   readonly listener: Listener | undefined;
@@ -56,6 +57,7 @@ export function ownStatus(node: ReportedNode): Omit<NodeStatus, 'partitions'> {
     incarnation: node.store.incarnationId,
     version: VERSION,
     ...node.load.take(),
+    ...(node.machine !== undefined && node.load.host && { host: { machine: node.machine, ...node.load.host() } }),
     memoryAccount: node.memory.usage(),
     uptimeMs: node.uptimeMs,
     clockSkewMs: node.clockSkewMs,

@@ -1,5 +1,6 @@
 /** A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them directly. */
 import { FEATURE_LEVEL } from '../../controller/controller-state.js';
+import { locate } from '../../disk/disk-location.js';
 import { type Environment, systemEnvironment } from '../../environment.js';
 import type { Log } from '../../log/log.js';
 import { openNodeStore, readOwner } from '../../store/store.js';
@@ -12,6 +13,7 @@ import { type LoadFigures, ProcessLoad } from './process-load.js';
 export interface NodeStorage {
   readonly readOwner: typeof readOwner;
   readonly openStore: typeof openNodeStore;
+  readonly locate?: typeof locate;
 }
 
 export interface NodeRuntime {
@@ -29,6 +31,8 @@ export interface NodeRuntime {
     start(): void;
     stop(): void;
     take(): LoadFigures;
+    shareHost?(nodes: number): void;
+    host?(): { readonly cores: number; readonly loadAverage: number };
     readonly memoryShareBytes?: number;
     readonly heap?: { shortage(now: number): string | undefined };
   };
@@ -37,7 +41,7 @@ export interface NodeRuntime {
 export const systemRuntime: NodeRuntime = Object.freeze({
   environment: systemEnvironment,
   transport: tcpTransport,
-  storage: { readOwner, openStore: openNodeStore },
+  storage: { readOwner, openStore: openNodeStore, locate },
   createCore: (options: RaftOptions) => new Raft(options),
   codecFor,
   featureLevel: FEATURE_LEVEL,

@@ -5,6 +5,8 @@
  * node closes every connection, and `stopped` resolves with the error.
  */
 
+import { nodesOnDisk, nodesOnHost } from '../../controller/neighbors.js';
+import type { DiskLocation } from '../../disk/disk-location.js';
 import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
 import { checkCallback, checkOptionNames } from '../../arguments.js';
@@ -111,6 +113,8 @@ export class Node {
   readonly #wallClock: ClusterClock;
   readonly #load: ReturnType<NodeRuntime['createLoad']>;
   readonly #startedAt: number;
+  readonly #location: DiskLocation | undefined;
+  #nodesOnHost = 1;
   #listener: Listener | undefined;
   /** The object behind `node.cluster`; undefined only while the node starts. */
   #cluster: Cluster | undefined;
@@ -150,6 +154,7 @@ export class Node {
     this.#security = security;
     this.addMetrics(() => security.metrics);
     this.security = brokerSecurity(security, (topic) => this.#handles.isMachineTopic(topic));
+    this.#location = runtime.storage.locate?.(options.dataDirectory);
     this.#load = runtime.createLoad();
     const limitBytes = (): number => options.memoryLimitBytes ?? this.#load.memoryShareBytes ?? SIMULATED_MEMORY_BYTES;
     const heapShortage = (now: number): string | undefined => this.#load.heap?.shortage(now);
@@ -497,7 +502,9 @@ export class Node {
   async #openReplicas(): Promise<void> {
     await this.#replication.open({
       port: () => this.port,
+      location: this.#location,
       onNodes: () => {
+        if (this.#cluster !== undefined) this.#shareHost();
         this.#cluster?.stateChanged();
         this.#tiering?.look();
         this.#access?.look();
@@ -506,6 +513,7 @@ export class Node {
       onPartition: (topicId, partition) => this.#cluster?.partitionChanged(topicId, partition),
       onOpened: (replica) => this.#machines?.opened(replica),
     });
+    this.#shareHost();
     const { environment, transport, codecFor } = this.#runtime;
     const tiering = new Tiering({
       self: this.options.nodeId,
@@ -562,6 +570,15 @@ export class Node {
     this.#security.isInternal = (topic) => this.#plane.isInternal(topic);
     this.#watchHealth(healer);
     this.#replication.peers.bringLinks();
+  }
+
+  /** Takes this node's part of the memory and the disk that it shares with its neighbors. */
+  #shareHost(): void {
+    const { nodes } = this.#plane.controller.state;
+    this.#store.storesOnDisk = nodesOnDisk(nodes, this.options.nodeId).length;
+    const count = nodesOnHost(nodes, this.options.nodeId).length;
+    if (count !== this.#nodesOnHost) this.#load.shareHost?.(count);
+    this.#nodesOnHost = count;
   }
 
   /** Adds the findings of the parts above replication to the health report. */
@@ -687,6 +704,7 @@ export class Node {
       plane: this.#plane,
       health: this.#replication.health,
       load: this.#load,
+      machine: this.#location?.machine,
       memory: this.memory,
       listener: this.#listener,
       refusals: this.#refusals,

@@ -1,4 +1,5 @@
 /** Measures the process's memory, CPU time, event-loop delay and utilization, and garbage collection pauses. */
+import { cpus, loadavg } from 'node:os';
 import {
   constants,
   type IntervalHistogram,
@@ -30,15 +31,28 @@ export class ProcessLoad {
   readonly #memoryLimitBytes = defaultMemoryLimitBytes();
   readonly #loopDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: PROBE_MS });
   readonly #collections = new PerformanceObserver((list) => this.#count(list.getEntries()));
+  #hostShareBytes = Number.POSITIVE_INFINITY;
+  #cores: number | undefined;
   #collectionCount = 0;
   #collectionMs = 0;
   #periodStart = performance.eventLoopUtilization();
   #lastPeriodStart = this.#periodStart;
   #periods: Timer | undefined;
 
-  /** This node's part of the process's default memory limit. */
+  /** This node's part of the process's default memory limit, and of its host's memory. */
   get memoryShareBytes(): number {
-    return Math.floor(this.#memoryLimitBytes / Math.max(1, running.size));
+    return Math.min(this.#hostShareBytes, Math.floor(this.#memoryLimitBytes / Math.max(1, running.size)));
+  }
+
+  /** @param nodes the number of nodes on this machine, including this one */
+  shareHost(nodes: number): void {
+    this.#hostShareBytes = defaultMemoryLimitBytes(nodes);
+  }
+
+  /** Both figures are those of the whole machine, even in a container. */
+  host(): { readonly cores: number; readonly loadAverage: number } {
+    this.#cores ??= cpus().length;
+    return { cores: this.#cores, loadAverage: loadavg()[0]! };
   }
 
   start(): void {

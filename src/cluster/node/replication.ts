@@ -54,7 +54,7 @@ export interface ReplicationParts {
   onFatal(error: unknown): void;
 }
 
-type PlaneCallbacks = Pick<ControlPlaneParts, 'port' | 'onNodes' | 'onCurrent' | 'onPartition' | 'onOpened'>;
+type PlaneCallbacks = Pick<ControlPlaneParts, 'port' | 'location' | 'onNodes' | 'onCurrent' | 'onPartition' | 'onOpened'>;
 
 export class Replication {
   readonly self: Sender;
@@ -140,6 +140,7 @@ export class Replication {
       options,
       partitions: this.partitions,
       files: store.sideFiles,
+      storesOnDisk: () => store.storesOnDisk,
       links: () => this.links.values(),
       event,
       onFatal,

@@ -15,7 +15,7 @@ import type { SideFiles } from '../../store/side-files.js';
 import { checkCopy } from './copy-check.js';
 import { isReadable, readLostBatches } from './lost-batches.js';
 import type { NodeEvent } from '../../node-event.js';
-import type { ResolvedNodeOptions } from '../node-options.js';
+import { DISK_RATES, type ResolvedNodeOptions } from '../node-options.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { RepairPeer } from './peer-batches.js';
 import type { PeerLink } from '../wire/peer-link.js';
@@ -32,6 +32,7 @@ export interface LogCareHost {
   readonly options: ResolvedNodeOptions;
   readonly partitions: Partitions;
   readonly files: SideFiles;
+  storesOnDisk(): number;
   links(): Iterable<PeerLink>;
   event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
   onFatal(error: unknown): void;
@@ -51,7 +52,10 @@ export class LogCare {
     this.#scrubber = new Scrubber({
       environment,
       intervalMs: options.scrubIntervalMs,
-      bytesPerSecond: options.scrubBytesPerSecond,
+      get bytesPerSecond(): number {
+const rate = options.scrubBytesPerSecond;
+return rate === DISK_RATES.scrubBytesPerSecond ? Math.ceil(rate / host.storesOnDisk()) : rate;
+},
       logs: () => host.partitions.replicas.map(({ log }) => log),
       files: host.files,
       onFatal,

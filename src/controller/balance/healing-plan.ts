@@ -13,7 +13,8 @@ import { isInternalTopic } from '../../topic-name.js';
 import { DEFAULT_REPLICAS } from '../controller-state.js';
 import { fromHealing, type HealingMove, type NamedPlace, partitionKey } from '../moves.js';
 import { addReplicas, type Candidate } from '../placement.js';
-import { type RackedNode, Racks } from '../racks.js';
+import { type LocatedNode, nodesOnDisk } from '../neighbors.js';
+import { Racks } from '../racks.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';
 import { type DiskSpace, roomOn } from './room.js';
@@ -25,7 +26,7 @@ const FILLING_FREE = 0.15;
 /** Only a repair may leave a disk with less than this share free. The gap to FILLING_FREE keeps replicas from moving back and forth. */
 const AMPLE_FREE = 0.2;
 
-export interface NodeFacts extends RackedNode {
+export interface NodeFacts extends LocatedNode {
   readonly directory: string;
   /** A node that answers is 'up' if it may receive replicas, and else 'alive'. A silent one is 'absent' until the set time has passed. */
   readonly state: 'up' | 'alive' | 'absent' | 'gone';
@@ -115,6 +116,8 @@ class Planner {
   readonly #facts = new Map<Slot, PartitionFacts>();
   /** The partitions with a running or planned move. */
   readonly #moving = new Set<Slot>();
+  /** By node id: the nodes on its disk, and the bytes that moves bring to that disk. */
+  readonly #onDisk: ReadonlyMap<number, readonly number[]>;
   readonly #incomingBytes = new Tally<number>();
   /** The targets of the running and planned moves. */
   readonly #receivers = new Set<number>();
@@ -125,6 +128,7 @@ class Planner {
 
   constructor({ nodes, partitions, running }: ClusterFacts) {
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
+    this.#onDisk = new Map(nodes.map(({ id }) => [id, nodesOnDisk(nodes, id)]));
     this.#racks = new Racks(nodes);
     const placed = partitions.map(({ topic, partition, bytes, voters: replicas, isPinned: isFixed }) => {
       return { topic, partition, bytes, replicas, learners: [], isFixed, isInternal: isInternalTopic(topic) };
@@ -190,11 +194,7 @@ class Planner {
     const freedBy = (slot: Slot): number => releasable.get(partitionKey(this.#facts.get(slot)!)) ?? 0;
     const held = this.#layout.slots.filter((slot) => freedBy(slot) > 0);
     let lack = FILLING_FREE * disk!.totalBytes - disk!.freeBytes;
-    // Replicas that are leaving, or have just left, will free their space soon.
-    for (const slot of held) {
-      const mayBeArriving = this.#facts.get(slot)!.isBusy && !this.#moving.has(slot);
-      if (!slot.replicas.includes(id) && !mayBeArriving) lack -= freedBy(slot);
-    }
+    for (const each of this.#onDisk.get(id)!) lack -= this.#leavingBytes(this.#nodes.get(each)!);
     const movable = held.filter(
       (slot) => slot.replicas.includes(id) && slot.replicas.length < this.#nodes.size && this.#isSound(slot, id),
     );
@@ -213,6 +213,16 @@ class Planner {
     if (lack <= 0 || placeable.size > 0) return;
     const cause = `the disk of node ${id} is filling, and no node with room can take its replica within the rack rules. Free some space, or add a node`;
     for (const slot of movable) if (!this.#moving.has(slot)) this.#block(slot, cause);
+  }
+
+  /** Replicas that are leaving a node, or have just left, will free their space soon. */
+  #leavingBytes({ id, releasable }: NodeFacts): number {
+    let bytes = 0;
+    for (const [slot, facts] of this.#facts) {
+      const mayBeArriving = facts.isBusy && !this.#moving.has(slot);
+      if (!slot.replicas.includes(id) && !mayBeArriving) bytes += releasable.get(partitionKey(facts)) ?? 0;
+    }
+    return bytes;
   }
 
   /** @returns the new nodes that can get no more replicas */
@@ -287,7 +297,7 @@ class Planner {
 
   #count(slot: Slot, { from, to, bytes }: Pick<HealingMove, 'from' | 'to' | 'bytes'>): void {
     this.#moving.add(slot);
-    this.#incomingBytes.add(to, bytes);
+    for (const id of this.#onDisk.get(to) ?? []) this.#incomingBytes.add(id, bytes);
     this.#receivers.add(to);
     const isPending = slot.replicas.includes(from) && !slot.replicas.includes(to);
     if (isPending && this.#nodes.has(from) && this.#nodes.has(to))

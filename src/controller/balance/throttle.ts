@@ -33,6 +33,8 @@ export interface RateFacts {
   readonly running: readonly Move[];
   /** @see NodeOptions.repairBytesPerSecond */
   readonly repairBytesPerSecond: number;
+  /** The nodes that share a receiver's repair rate. Default: the receiver alone. */
+  sharersOf?(node: number): readonly number[];
   readonly producedPerSecond: number;
   /** Kafka's throttles, Infinity if unset: this copy's share of its leader's rate, and the whole rate of a receiver. */
   readonly leaderRate: number;
@@ -46,7 +48,8 @@ export function rateOf(move: Move, facts: RateFacts): number {
   const limits = move.bytesPerSecond ? [move.bytesPerSecond] : [];
   for (const node of move.receivers) {
     const incoming = facts.running.filter(({ receivers }) => receivers.includes(node));
-    const healing = incoming.filter((other) => isHealing(other) && isLarge(other));
+    const sharers = facts.sharersOf?.(node) ?? [node];
+    const healing = facts.running.filter((other) => isHealing(other) && isLarge(other) && other.receivers.some((id) => sharers.includes(id)));
     const repairs = healing.filter(isRepair);
     if (repairs.length > 0 && !isRepair(move)) limits.push(automatic(0));
     if (isHealing(move) && facts.repairBytesPerSecond > 0)

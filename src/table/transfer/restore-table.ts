@@ -91,7 +91,8 @@ async function create(admin: Admin, cluster: ClusterClient, name: string, source
 async function requireRoomFor(admin: Admin, cluster: ClusterClient, name: string, source: TableSource): Promise<void> {
   const advice = `delete the unfinished table "${name}" and restore into another cluster`;
   const [topic] = await admin.describeTopics([name]);
-  for (const node of topic!.partitions[0]!.replicas) await requireRoom(cluster, node, source.log.bytes, advice);
+  const needed = new Map(topic!.partitions[0]!.replicas.map((node) => [node, source.log.bytes]));
+  await requireRoom(cluster, needed, () => advice);
 }
 
 async function stageOf(cluster: ClusterClient, name: string, source: TableSource): Promise<Stage> {
