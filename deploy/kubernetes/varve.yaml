@@ -48,6 +48,8 @@
 #
 #   admin node remove 4 && kubectl scale statefulset varve --replicas 3 && kubectl delete pvc data-varve-4
 #
+# A pod uses about one core. For several pods on each machine, see "On Kubernetes" in docs/guides/hosts.md.
+#
 # A change of this file, or "kubectl rollout restart", restarts no pod. Follow it with:
 #
 #   sh rollout.sh

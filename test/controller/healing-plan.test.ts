@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { movesToStart, planHealing } from '../../src/controller/balance/healing-plan.js';
 import { ControllerState } from '../../src/controller/controller-state.js';
+import { partitionKey } from '../../src/controller/moves.js';
 
 const GIB = 2 ** 30;
 const free = (gib) => ({ disk: { freeBytes: gib * GIB, totalBytes: 100 * GIB } });
@@ -139,4 +140,17 @@ test('a snapshot keeps the moves and the pause, and a paused controller refuses 
   restored.restore(state.snapshot());
   expect(restored.apply({ type: 'start-healing', ...move, partition: 1 })).toMatchObject({ code: 'CHANGE_FAILED' });
   expect(restored.snapshot().healing).toEqual({ isPaused: true, newcomers: [3], moves: [move] });
+});
+
+const onDisk = (device, gib) => ({ rack: 'a', location: { machine: 'm', device }, ...free(gib) });
+
+test('nodes on one disk are refilled only as far as it has room for both', () => {
+  const lost = [3, 4, 3, 4].map((id) => ({ voters: [1, 2, id], lost: [id] }));
+  expect(movesOf(4, { 3: onDisk('1', 4.5), 4: onDisk('1', 4.5) }, lost)).toEqual(['0: 3>3', '1: 4>4']);
+  expect(movesOf(4, { 3: onDisk('1', 4.5), 4: onDisk('2', 4.5) }, lost)).toHaveLength(4);
+});
+
+test('a filling disk is relieved once, and not once for each of its nodes', () => {
+  const filling = (partition) => ({ ...onDisk('1', 14.5), releasable: new Map([[partitionKey({ topicId: 't', partition }), GIB]]) });
+  expect(movesOf(5, { 3: filling(0), 4: filling(1) }, [{ voters: [1, 2, 3] }, { voters: [1, 2, 4] }])).toEqual(['0: 3>5']);
 });

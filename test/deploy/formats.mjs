@@ -42,7 +42,7 @@ function write(name, text) {
   return join(folder, name);
 }
 
-check('systemd-analyze verify systemd/varve@.service');
+check('systemd-analyze verify systemd/varve@.service systemd/varve.target');
 check('systemd-analyze security --offline=true --threshold=20 systemd/varve@.service');
 check('shellcheck systemd/install.sh kubernetes/rollout.sh');
 check('docker-compose --file docker/compose.yaml config --quiet');

@@ -13,16 +13,21 @@ function createHost({ folder, base, npmCache }, name) {
   host.mountVolume('/npm', npmCache);
   host.mountVolume('/var/lib/varve');
   host.shell('mkdir -p /etc/systemd/system');
-  const standIns = { sudo: 'exec "$@"', systemctl: 'echo "$@" >/run/systemctl' };
+  // The guide uses ssh only to ask for the number of cores.
+  const standIns = { sudo: 'exec "$@"', ssh: 'echo 2', systemctl: 'echo "$@" >/run/systemctl' };
   for (const [program, text] of Object.entries(standIns)) {
     writeFileSync(host.path(`/usr/bin/${program}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
   }
   return host;
 }
 
-/** Starts the unit that was enabled, as its user and with a read-only root. Its other restrictions need systemd. */
-function startUnit(host) {
-  const [, instance] = /^enable --now varve@(\d+)\.service$/m.exec(readFileSync(host.path('/run/systemctl'), 'utf8'));
+function startUnits(host) {
+  const [started] = /^start .*/m.exec(readFileSync(host.path('/run/systemctl'), 'utf8'));
+  return started.match(/\d+/g).map((instance) => startUnit(host, instance));
+}
+
+/** Starts a unit as its user and with a read-only root. Its other restrictions need systemd. */
+function startUnit(host, instance) {
   const unit = readFileSync(host.path('/etc/systemd/system/varve@.service'), 'utf8').replaceAll('%i', instance);
   const setting = (name) => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)[1];
   const user = `${setting('User')}:${setting('Group')}`;
@@ -59,7 +64,7 @@ export async function checkGuide(context) {
   copyFileSync(context.tarball, own.path(`/root/${basename(context.tarball)}`));
   console.log(own.shell(init, { env }));
   for (const host of hosts) installOn(host, install);
-  const stops = hosts.map(startUnit);
+  const stops = hosts.flatMap(startUnits);
   console.log(own.shell(found, { env }));
   // The brokers create internal topics after the cluster has formed, so retry on each host, not only the first.
   for (const host of hosts) console.log(await eventually(() => host.shell(doctor)));
@@ -97,10 +102,10 @@ export async function checkGuide(context) {
   const added = createHost(context, 'host4');
   const [add] = /varve node add .*/.exec(own.shell('varve cluster init host4'));
   installOn(added, install);
-  stops.push(startUnit(added));
+  stops.push(...startUnits(added));
   await eventually(() => asAdmin(add));
-  await eventually(() => assert.match(asAdmin('varve doctor'), /4 nodes, all connected/));
-  assert.deepEqual(await Promise.all(stops.map((stop) => stop())), [0, 0, 0, 0]);
+  await eventually(() => assert.match(asAdmin('varve doctor'), /8 nodes, all connected/));
+  assert.deepEqual(await Promise.all(stops.map((stop) => stop())), Array(8).fill(0));
 }
 
 /** Every metric that an alert or a panel names must have samples on some node. */
@@ -108,7 +113,7 @@ async function checkMetricNames(hosts) {
   const { alerts, panels } = queries();
   const names = new Set([...alerts, ...panels].join(' ').match(/\b(varve|nodejs|process)_\w+/g));
   await eventually(() => {
-    const text = hosts.map((host) => host.run(['curl', '-fsS', 'http://127.0.0.1:9464/metrics'])).join('');
+    const text = hosts.map((host) => host.run(['curl', '-fsS', 'http://127.0.0.1:[9464-9465]/metrics'])).join('');
     const missing = [...names].filter((name) => !new RegExp(`^${name}[ {]`, 'm').test(text));
     assert.deepEqual(missing, []);
   });

@@ -22,19 +22,45 @@ async function changeTemplateWithOnePodDown() {
   kubectl('rollout', 'restart', 'statefulset/varve');
 }
 
+/** Without a kubelet nothing can run in a pod, so a shell function gives the nodes' answer: yes, if the URL matches `allowed`. */
+function startScript(allowed = '*', env = {}) {
+  const source = `kubectl() { case $* in *" exec "${allowed}) echo 200 ;; *" exec "*) echo 503 no ;; *) command kubectl "$@" ;; esac; }; . "$0"`;
+  const script = spawn('sh', ['-c', source, join(root, 'deploy/kubernetes/rollout.sh')], { env: { ...process.env, ...env } });
+  script.output = '';
+  for (const stream of [script.stdout, script.stderr]) stream.on('data', (chunk) => (script.output += chunk));
+  return script;
+}
+
+/** Pods 1 and 3 share a machine. A pod that is bound to a machine stays until a kubelet confirms its end. */
+async function checkMachines() {
+  const create = (object) => run('kubectl', ['create', '--filename=-'], { input: JSON.stringify({ apiVersion: 'v1', ...object }) });
+  const stopping = () => pods().flatMap(({ metadata }) => (metadata.deletionTimestamp ? metadata.name : []));
+  const together = ['varve-1', 'varve-3'];
+  create({ kind: 'Node', metadata: { name: 'big' }, spec: { unschedulable: true } });
+  for (const env of [{ MACHINE: 'big' }, {}]) {
+    for (const name of together) create({ kind: 'Binding', metadata: { name }, target: { name: 'big' } });
+    if (!env.MACHINE) kubectl('rollout', 'restart', 'statefulset/varve');
+    const refused = startScript('never', env);
+    await eventually(() => assert.match(refused.output, /kept varve-1 varve-3: no/));
+    refused.kill();
+    assert.deepEqual(stopping(), []);
+    const allowed = startScript('*"node=1,3&"*', env);
+    await eventually(() => assert.match(allowed.output, /evicted varve-1 varve-3/));
+    allowed.kill();
+    assert.deepEqual(stopping(), together);
+    kubectl('delete', 'pod', ...together, '--force', '--wait=false');
+    for (const name of together) await eventually(() => setReady(name, true));
+  }
+  console.log('passed: the pods of one machine stop together, and only if the cluster agrees');
+}
+
 export async function checkRollout() {
   const flags = ['--controllers=statefulset,disruption,serviceaccount', '--leader-elect=false', '--secure-port=0'];
   spawn('kube-controller-manager', ['--kubeconfig', process.env.KUBECONFIG, ...flags], { stdio: 'ignore' }).unref();
   await changeTemplateWithOnePodDown();
   const old = pods().map(({ metadata }) => metadata.uid);
-  // Without a kubelet nothing can run in a pod, so a shell function gives the nodes' answer.
-  const source = 'kubectl() { case $* in *" exec "*) echo 200 ;; *) command kubectl "$@" ;; esac; }; . "$0"';
-  const script = spawn('sh', ['-c', source, join(root, 'deploy/kubernetes/rollout.sh')], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  let output = '';
-  script.stdout.on('data', (chunk) => (output += chunk));
-  await eventually(() => assert.match(output, /kept varve-3: .*disruption budget/));
+  const script = startScript();
+  await eventually(() => assert.match(script.output, /kept varve-3: .*disruption budget/));
   assert.equal(readyCount(), 2);
   console.log('passed: while one pod is not ready, a rollout keeps the other two');
 
@@ -44,11 +70,13 @@ export async function checkRollout() {
     const all = pods();
     fewest = Math.min(fewest, all.filter(isReady).length);
     for (const pod of all) if (!isReady(pod)) setReady(pod.metadata.name, true);
-    assert.equal(script.exitCode, 0, output);
+    assert.equal(script.exitCode, 0, script.output);
   });
   assert.equal(fewest, 2);
   assert.equal(pods().filter(({ metadata }) => !old.includes(metadata.uid)).length, 3);
   console.log('passed: it then replaces every pod, with two ready throughout');
+
+  await checkMachines();
 
   // Control case: this check fails once Kubernetes no longer needs the script.
   kubectl(

@@ -1,6 +1,7 @@
 /**
  * The folder that `varve cluster init` writes. A file that exists is kept, so a second run completes an interrupted one or adds
  * hosts. Only the layout, the hosts' unedited copies of the users and ACLs and, on request, certificates and the password are replaced.
+ * A change of the number of nodes appends to the configurations, and deletes no key.
  *
  *   cluster.json                 the layout
  *   ca.key, ca.pem               the CA; its key goes to no host
@@ -8,9 +9,10 @@
  *   copied.sha256                the versions of those two that hosts' folders were given
  *   admin/                       its key, certificate and password, and the variables for a shell
  *   hosts/<host>/                all that one host needs
+ *   hosts/<host>/retired         the ids of the nodes that install.sh stops, once the cluster has removed them
  */
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { replaceFile } from '../../backup/files.js';
 import { parseAccessRules } from '../../access/access-rules.js';
@@ -23,7 +25,7 @@ import { nodeName } from '../../rpc/peer-certificate.js';
 import { setFileUser } from '../brokers/users-file.js';
 import { type Authority, issue, issueAuthority, missingHosts, newKey, reissue, type Subject } from './certificates.js';
 import { hostFolder, type Layout, type PlannedNode } from './layout.js';
-import { addressOf } from './node-config.js';
+import { addressOf, sharingLines } from './node-config.js';
 
 const ADMIN = 'admin';
 const LAYOUT_FILE = 'cluster.json';
@@ -71,12 +73,14 @@ export class ClusterFolder {
     const text = readTextFile(join(this.#root, LAYOUT_FILE));
     try {
       const layout = JSON.parse(text) as Layout;
-      const { clusterId, data, nodesPerHost, ports, hosts, names = [] } = layout;
+      const { clusterId, data, nodesPerHost, ports, hosts, roster, names = [] } = layout;
       if (
         clusterId.length > 0 &&
         data.length > 0 &&
         nodesPerHost > 0 &&
         ports['varve'] &&
+        hosts.length > 0 &&
+        (roster === undefined || (roster.initialNodes > 0 && roster.nodesWithOwnPorts > 0 && roster.hosts.every((host) => hosts.flat().includes(host)))) &&
         [...hosts, names].every(Array.isArray)
       )
         return layout;
@@ -102,12 +106,42 @@ export class ClusterFolder {
       const hosts = [...new Set([nodeName(id, layout.clusterId), host, ...(layout.names ?? [])])];
       await this.#certify(ca, `${folder}/node-${id}`, { commonName: `node-${id}`, hosts }, layout.names);
       this.#create(`${folder}/node-${id}.yaml`, config);
+      await this.#appendMissing(`${folder}/node-${id}.yaml`, sharingLines(layout));
+    }
+    for (const host of layout.hosts.flat()) {
+      const folder = hostFolder(host);
       this.#create(`${folder}/ca.pem`, ca.certificate);
       for (const name of SHARED_FILES) this.#copy(name, `${folder}/${name}`);
-      for (const name of ['install.sh', 'varve@.service']) {
-        this.#create(`${folder}/${name}`, readFileSync(join(VARVE_PACKAGE!.root, 'deploy/systemd', name), 'utf8'));
-      }
+      this.#writeInstaller(folder);
+      const retired = [...configs.keys()].filter((node) => node.host === host && node.isRetired);
+      // The list is emptied and not deleted, since the folder may be copied over an earlier copy.
+      if (retired.length > 0 || this.#has(`${folder}/retired`))
+        await this.#replace(`${folder}/retired`, retired.map(({ id }) => `${id}\n`).join(''));
     }
+  }
+
+  #writeInstaller(folder: string): void {
+    const script = `${folder}/install.sh`;
+    // The script of an earlier release would start retired nodes. It is kept beside the new one, in case it was edited.
+    if (this.#has(script) && !this.#read(script).includes('varve.target'))
+      renameSync(join(this.#root, script), join(this.#root, `${script}.old`));
+    for (const name of ['install.sh', 'varve@.service', 'varve.target']) {
+      this.#create(`${folder}/${name}`, readFileSync(join(VARVE_PACKAGE!.root, 'deploy/systemd', name), 'utf8'));
+    }
+  }
+
+  /** Appends the `key: value` lines whose keys a configuration lacks. */
+  async #appendMissing(name: string, lines: readonly string[]): Promise<void> {
+    if (lines.length === 0) return;
+    const text = readTextFile(join(this.#root, name));
+    const missing = lines.filter((line) => !text.includes(`\n${line.split(' ')[0]}`));
+    if (missing.length > 0) await this.#replace(name, `${text}\n${missing.join('\n')}\n`);
+  }
+
+  async #replace(name: string, text: string): Promise<void> {
+    if (this.#has(name) && this.#read(name) === text) return;
+    await replaceFile(join(this.#root, dirname(name)), basename(name), text);
+    this.written.push(name);
   }
 
   /**
@@ -207,9 +241,7 @@ export class ClusterFolder {
       this.#create(key, newKey());
       this.#create(pem, await issue(ca, subject, this.#read(key), days));
     } else if (renew || (required.length > 0 && missingHosts(this.#read(pem), required).length > 0)) {
-      const renewed = await reissue(ca, this.#read(pem), subject.hosts, days);
-      await replaceFile(join(this.#root, dirname(pem)), basename(pem), renewed);
-      this.written.push(pem);
+      await this.#replace(pem, await reissue(ca, this.#read(pem), subject.hosts, days));
     }
   }
 

@@ -1,30 +1,28 @@
-/** `varve cluster init`: writes the certificates and configuration of a new cluster, or of hosts to add. It contacts no host. */
+/** `varve cluster init`: writes the certificates and configuration of a new cluster, or of hosts and nodes to add. It contacts no host. */
 import { randomBytes } from 'node:crypto';
 import { isIP } from 'node:net';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { onFiles } from '../../backup/files.js';
 import { resolveNodeOptions } from '../../cluster/node-options.js';
 import { VarveError } from '../../errors.js';
 import { isWildcard } from '../../input/address.js';
 import { argument, integerArgument } from '../../input/argument.js';
-import { shellWord } from '../../input/terminal-text.js';
 import { invalidValue, parseList } from '../../input/values.js';
 import { print } from '../broker-command.js';
 import { parseConfig } from '../config-file.js';
 import { LISTENERS, NATIVE, PROTOCOLS, parseHost } from '../dev-settings.js';
-import { plural } from '../reports/plural.js';
-import { newTable } from '../reports/topic-report.js';
 import { nodeSettings } from '../settings.js';
 import type { ClusterFolder } from './cluster-folder.js';
-import { type ClusterSettings, hostFolder, type Layout, type PlannedNode, planNodes } from './layout.js';
-import { addressOf, CONFIG_DIRECTORY, METRICS, nodeConfig } from './node-config.js';
+import { initReport } from './init-report.js';
+import { type ClusterSettings, type Layout, planNodes, rosterOf } from './layout.js';
+import { METRICS, nodeConfig } from './node-config.js';
 
 interface InitFlags {
   readonly out: string;
   readonly clusterId?: string;
   readonly data?: readonly string[];
+  readonly cores?: number;
   readonly nodesPerHost?: number;
   readonly port?: number;
   readonly metricsPort?: number;
@@ -73,9 +71,10 @@ export function initCommand(): Command {
       `where the hosts store data; with several, each gets a node (default: ${DEFAULT_DATA})`,
       argument(parseFolders),
     )
+    .addOption(new Option('--cores <n>', `the cores of each host; each of up to ${MAX_NODES_PER_HOST} gets a node, and the nodes share the ports that they can`).argParser(integerArgument(1, 4096)).conflicts('nodesPerHost'))
     .option(
       '--nodes-per-host <n>',
-      'a node uses about one core (default: one for each folder of --data)',
+      'the number of nodes instead; in a new cluster, each has its own ports (default: one for each folder of --data)',
       integerArgument(1, MAX_NODES_PER_HOST),
     )
     .option(
@@ -97,12 +96,13 @@ export function initCommand(): Command {
       'after',
       `
 Every port has TLS, and only the administrator has access. Each host is a rack, so a partition's replicas go to different hosts.
-Run it again on the same folder to add hosts. It updates the hosts' copies of users.yaml and access.yaml,
-keeps all other files, and never replaces a key.
+Run it again on the same folder to add hosts, or to change their number of nodes. It updates the hosts' copies of
+users.yaml and access.yaml, keeps your changes to other files, and never replaces a key.
 
 Examples:
-  $ varve cluster init host1 host2 host3 --kafka --amqp --http
-  $ varve cluster init host1 host2 host3 --kafka --data /mnt/a,/mnt/b --nodes-per-host 4
+  $ varve cluster init host1 host2 host3 --cores 4 --kafka --amqp --http
+  $ varve cluster init host1 host2 host3 --kafka --data /mnt/a,/mnt/b --cores 4
+  $ varve cluster init --cores 8
   $ varve cluster init host4
   $ varve cluster init --renew
   $ varve cluster init --new-password`,
@@ -142,7 +142,8 @@ function settingsOf(flags: InitFlags, known: ClusterSettings | undefined): Clust
     else if (wanted === true) ports[name] ??= standardPort(name);
   }
   const data = flags.data ?? known?.data ?? [DEFAULT_DATA];
-  const nodesPerHost = flags.nodesPerHost ?? known?.nodesPerHost ?? data.length;
+  const forCores = flags.cores && Math.min(MAX_NODES_PER_HOST, Math.max(flags.cores, data.length));
+  const nodesPerHost = forCores ?? flags.nodesPerHost ?? known?.nodesPerHost ?? data.length;
   if (nodesPerHost < data.length)
     throw invalid(`--data has ${data.length} folders, but a node uses only one: raise --nodes-per-host`);
   const clusterId = flags.clusterId ?? known?.clusterId ?? `varve-${randomBytes(4).toString('hex')}`;
@@ -156,9 +157,11 @@ function layoutOf(hosts: readonly string[], flags: InitFlags, known: Layout | un
     if (flags.renew || flags.newPassword)
       throw invalid(`${flags.out} holds no cluster to renew: name its folder with --out`);
     if (hosts.length === 0) throw invalid('name the hosts, as in: varve cluster init host1 host2 host3');
-    return { ...settings, hosts: [hosts], ...names, virtualTopicAcls: true };
+    const layout = { ...settings, hosts: [hosts], ...names, virtualTopicAcls: true };
+    return flags.cores === undefined ? layout : { ...layout, roster: { ...rosterOf(layout), nodesWithOwnPorts: 1 } };
   }
-  for (const [key, value] of Object.entries(settings)) {
+  const { nodesPerHost, ...fixed } = settings;
+  for (const [key, value] of Object.entries(fixed)) {
     const before = known[key as keyof ClusterSettings];
     if (isDeepStrictEqual(value, before)) continue;
     throw invalid(
@@ -166,7 +169,9 @@ function layoutOf(hosts: readonly string[], flags: InitFlags, known: Layout | un
     );
   }
   const added = hosts.filter((host) => !known.hosts.flat().includes(host));
-  return { ...known, ...names, ...(added.length > 0 && { hosts: [...known.hosts, added] }) };
+  const layout = { ...known, nodesPerHost, ...names, ...(added.length > 0 && { hosts: [...known.hosts, added] }) };
+  if (known.roster === undefined && nodesPerHost === known.nodesPerHost) return layout;
+  return { ...layout, roster: rosterOf({ ...layout, roster: rosterOf(known) }) };
 }
 
 async function init(hosts: readonly string[], flags: InitFlags): Promise<void> {
@@ -190,53 +195,8 @@ async function init(hosts: readonly string[], flags: InitFlags): Promise<void> {
   const { written } = folder;
   for (const copy of folder.differing) process.stderr.write(`warning: ${differenceOf(flags.out, copy)}\n`);
   print(
-    flags.json === true ? { clusterId: layout.clusterId, nodes, written } : report(layout, nodes, folder, flags.out),
+    flags.json === true ? { clusterId: layout.clusterId, nodes, written } : initReport(layout, known, folder, flags.out),
   );
-}
-
-function report(
-  layout: Layout,
-  nodes: readonly PlannedNode[],
-  { written, updated }: ClusterFolder,
-  out: string,
-): string {
-  if (written.length === 0) return `${out} is complete; nothing was written`;
-  const names = Object.keys(layout.ports);
-  const table = newTable(['node', 'host', 'data', 'ports'], ['right', 'left', 'left', 'left']);
-  for (const { id, host, data, ports } of nodes) {
-    table.push([id, host, data, names.map((name) => `${name}=${ports[name]}`).join(' ')]);
-  }
-  const path = (name: string): string => shellWord(join(out, name));
-  const changed = layout.hosts.flat().filter((host) => written.some((name) => name.startsWith(`${hostFolder(host)}/`)));
-  const joining = nodes.filter(
-    ({ id, host, isInitial }) => !isInitial && written.includes(`${hostFolder(host)}/node-${id}.yaml`),
-  );
-  const hasNewPassword = written.includes('admin/password');
-  const hostCount = layout.hosts.flat().length;
-  return [
-    `Wrote ${plural(written.length, 'file')} for the cluster ${layout.clusterId} to ${out}.`,
-    table.toString(),
-    ...(hostCount < 3
-      ? [`Warning: with ${plural(hostCount, 'host')}, the cluster cannot survive the loss of one. Use three.`]
-      : []),
-    '',
-    'Copy each of these folders to its host, and run its install.sh there as root:',
-    ...changed.map((host) => `  ${path(hostFolder(host))}`),
-    ...(updated.size > 0
-      ? [
-          'The script keeps the users and ACLs that a host has. Replace them too, from that folder:',
-          `  sudo install -m 640 -g varve ${[...updated].join(' ')} ${CONFIG_DIRECTORY}`,
-        ]
-      : []),
-    'Then, on this machine:',
-    `  . ${path('admin/env')}`,
-    ...(written.includes('ca.key') ? ['  varve cluster found'] : []),
-    ...joining.map((node) => `  varve node add ${node.id}@${addressOf(node)}`),
-    '  varve doctor',
-    ...(updated.has('users.yaml') && hasNewPassword ? ['  varve user disconnect admin'] : []),
-    ...(hasNewPassword ? [`The password of the user admin is in ${path('admin/password')}.`] : []),
-    `Keep ${path('ca.key')} safe, and off the hosts.`,
-  ].join('\n');
 }
 
 function invalid(message: string): VarveError {

@@ -1,10 +1,11 @@
-/** The cluster layout: each host's nodes, ports and directories. Adding hosts never changes existing nodes. */
+/** The cluster layout: each host's nodes, ports and directories. Later changes never give a node another id, port or directory. */
 import { posix } from 'node:path';
 import { isLoopback } from '../../brokers/shared/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';
 import { VarveError } from '../../errors.js';
 import { quoted } from '../../input/terminal-text.js';
 import { nodeName } from '../../rpc/peer-certificate.js';
+import { SETTINGS } from '../settings.js';
 
 /** The settings that all hosts share. */
 export interface ClusterSettings {
@@ -19,6 +20,8 @@ export interface ClusterSettings {
 export interface Layout extends ClusterSettings {
   /** The hosts in groups: first the initial hosts, then one group for each later addition. */
   readonly hosts: readonly (readonly string[])[];
+  /** Missing while every host has had `nodesPerHost` nodes from the start, each with its own ports. */
+  readonly roster?: Roster;
   /** Additional host names to put in every node's certificate. */
   readonly names?: readonly string[];
   /**
@@ -28,6 +31,15 @@ export interface Layout extends ClusterSettings {
   readonly virtualTopicAcls?: boolean;
 }
 
+/** Every node that was ever planned. A host's nodes beyond `nodesPerHost` are retired, and return if that is raised again. */
+export interface Roster {
+  /** The host of each node, in the order of their ids. */
+  readonly hosts: readonly string[];
+  readonly initialNodes: number;
+  /** This many nodes of a host have ports of their own. The others use the first node's, for the listeners that can share a port. */
+  readonly nodesWithOwnPorts: number;
+}
+
 export interface PlannedNode {
   readonly id: number;
   readonly host: string;
@@ -35,12 +47,32 @@ export interface PlannedNode {
   readonly ports: Readonly<Record<string, number>>;
   /** The node is one of the cluster's initial nodes. */
   readonly isInitial: boolean;
+  /** Set if the node's host should no longer run it. */
+  readonly isRetired?: true;
 }
 
 const MAX_PORT = 65_535;
 
+/** The layout's roster, extended by the nodes that its hosts lack. Consecutive ids are on different hosts. */
+export function rosterOf({ hosts: groups, nodesPerHost, roster }: Layout): Roster {
+  const hosts = [...(roster?.hosts ?? [])];
+  for (const group of groups) {
+    for (let slot = 0; slot < nodesPerHost; slot++) hosts.push(...group.filter((host) => countOf(host, hosts) === slot));
+  }
+  return { initialNodes: groups[0]!.length * nodesPerHost, nodesWithOwnPorts: nodesPerHost, ...roster, hosts };
+}
+
+function countOf(host: string, hosts: readonly string[]): number {
+  return hosts.filter((each) => each === host).length;
+}
+
+export function canSharePort(listener: string): boolean {
+  return SETTINGS.some(({ key }) => key === `${listener}.sharePort`);
+}
+
 /** @throws VarveError INVALID_CONFIG */
-export function planNodes({ clusterId, data, nodesPerHost, ports, hosts, names = [] }: Layout): PlannedNode[] {
+export function planNodes(layout: Layout): PlannedNode[] {
+  const { clusterId, data, nodesPerHost, ports, hosts, names = [] } = layout;
   checkClusterId(clusterId);
   const local = hosts.flat().find(isLoopback);
   if (local !== undefined && !hosts.flat().every(isLoopback))
@@ -49,18 +81,17 @@ export function planNodes({ clusterId, data, nodesPerHost, ports, hosts, names =
     (name) => name === nodeName(Number(/^node-(\d+)\./.exec(name)?.[1]), clusterId).toLowerCase(),
   );
   if (identity !== undefined) throw invalid(`--names: ${quoted(identity)} would let every node pass for that node`);
-  const slots = portsOfSlots(ports, nodesPerHost);
-  const nodes: PlannedNode[] = [];
-  for (const [step, added] of hosts.entries()) {
-    // Consecutive ids are on different hosts.
-    for (const [slot, own] of slots.entries()) {
-      for (const host of added) {
-        const id = nodes.length + 1;
-        const directory = posix.join(data[slot % data.length]!, `node-${id}`);
-        nodes.push({ id, host, data: directory, ports: own, isInitial: step === 0 });
-      }
-    }
-  }
+  const roster = rosterOf(layout);
+  const slots = roster.hosts.map((host, i) => countOf(host, roster.hosts.slice(0, i)));
+  const portsBySlot = portsOfSlots(ports, Math.max(...slots) + 1, roster.nodesWithOwnPorts);
+  const nodes = slots.map((slot, i): PlannedNode => ({
+    id: i + 1,
+    host: roster.hosts[i]!,
+    data: posix.join(data[slot % data.length]!, `node-${i + 1}`),
+    ports: portsBySlot[slot]!,
+    isInitial: i < roster.initialNodes,
+    ...(slot >= nodesPerHost && { isRetired: true }),
+  }));
   for (const { id, host } of nodes) {
     const [, named] = /^node-(\d+)\./.exec(host) ?? [];
     if (Number(named) === id || host !== nodeName(Number(named), clusterId)) continue;
@@ -77,7 +108,7 @@ export function hostFolder(host: string): string {
 }
 
 /** Assigns ports to each node of a host. Nodes after the first get the next ports that no listener uses. */
-function portsOfSlots(first: Readonly<Record<string, number>>, count: number): Readonly<Record<string, number>>[] {
+function portsOfSlots(first: Readonly<Record<string, number>>, count: number, nodesWithOwnPorts: number): Readonly<Record<string, number>>[] {
   const taken = new Map<number, string>();
   for (const [name, port] of Object.entries(first)) {
     if (taken.has(port)) throw invalid(`${taken.get(port)} and ${name} have the same port, ${port}: choose another`);
@@ -91,7 +122,10 @@ function portsOfSlots(first: Readonly<Record<string, number>>, count: number): R
     taken.set(port, name);
     return [name, port];
   };
-  return [first, ...Array.from({ length: count - 1 }, () => Object.fromEntries(Object.entries(first).map(next)))];
+  return Array.from({ length: count }, (_, slot) => {
+    const own = Object.entries(first).filter(([name]) => slot > 0 && (slot < nodesWithOwnPorts || !canSharePort(name)));
+    return { ...first, ...Object.fromEntries(own.map(next)) };
+  });
 }
 
 function invalid(message: string): VarveError {

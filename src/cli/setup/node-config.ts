@@ -6,7 +6,7 @@ import { formatAddress } from '../../input/address.js';
 import { LISTENERS, NATIVE } from '../dev-settings.js';
 import { wrapped } from '../reports/fitted-table.js';
 import { SETTINGS, type Setting } from '../settings.js';
-import type { Layout, PlannedNode } from './layout.js';
+import { canSharePort, type Layout, type PlannedNode } from './layout.js';
 
 /** Where deploy/systemd/install.sh and the StatefulSet put a host's files. */
 export const CONFIG_DIRECTORY = '/etc/varve';
@@ -17,11 +17,17 @@ export function addressOf({ host, ports }: PlannedNode, listener: string = NATIV
   return formatAddress({ host, port: ports[listener]! });
 }
 
+/** The lines that make a host's nodes share ports. Their keys are dotted, so they can be appended to a file that an operator has edited. */
+export function sharingLines({ ports, roster }: Layout): string[] {
+  return roster === undefined ? [] : Object.keys(ports).filter(canSharePort).map((name) => `${name}.sharePort: true`);
+}
+
 export function nodeConfig(
-  { clusterId, virtualTopicAcls }: Layout,
+  layout: Layout,
   node: PlannedNode,
   all: readonly PlannedNode[],
 ): string {
+  const { clusterId, virtualTopicAcls } = layout;
   const { id, host, data, ports } = node;
   const wildcard = isIP(host) === 6 ? '::' : '0.0.0.0';
   const bound = (name: string): string =>
@@ -29,7 +35,7 @@ export function nodeConfig(
   const chosen = LISTENERS.filter(({ name }) => name in ports).map(({ name }) => name);
   const others = LISTENERS.filter(({ name }) => !(name in ports)).map(({ name }) => name);
   // A node's peers are the initial nodes, plus any added nodes up to its own id.
-  const peers = all.filter((peer) => peer.isInitial || peer.id <= id);
+  const peers = all.filter((peer) => peer.id === id || (!peer.isRetired && (peer.isInitial || peer.id < id)));
   const values = new Map<string, unknown>([
     ['id', id],
     ['clusterId', clusterId],
@@ -51,13 +57,15 @@ export function nodeConfig(
     ...chosen.map((name): [string, string] => [`${name}.listen`, bound(name)]),
   ]);
   if (virtualTopicAcls) values.set('virtualTopicAcls', true);
-  const settings = SETTINGS.filter(({ key }) => !others.some((name) => key.startsWith(`${name}.`)));
+  const sharing = sharingLines(layout);
+  const settings = SETTINGS.filter(({ key }) => !others.some((name) => key.startsWith(`${name}.`)) && !sharing.includes(`${key}: true`));
   return [
     `# Node ${id} of the Varve cluster ${clusterId}. Restart the node after a change; "varve doctor" checks this file.`,
     ...(others.length > 0
       ? [`# "varve node --help" lists the settings of other listeners: ${others.join(', ')}.`]
       : []),
     ...section('', settings, values),
+    ...(sharing.length > 0 ? ['', "# The kernel spreads these listeners' clients over the nodes of this host.", ...sharing] : []),
     '',
   ].join('\n');
 }

@@ -232,3 +232,32 @@ test('a repeated flag causes a warning if it drops a value', async () => {
   );
   expect(stderr.match(/\S+(?= is given more than once)/g)).toEqual(['--data', '--port']);
 });
+
+test('--cores gives each core a node, and those of a host share the AMQP port', async () => {
+  const { init, node } = folder();
+  await init('a,b', '--cores', '3', '--kafka', '--amqp');
+  expect([2, 4, 6].map((id) => node('b', id).brokers.map(({ options }) => options))).toMatchObject(
+    [9093, 9094, 9095].map((port) => [{ listen: { port } }, { listen: { port: 5671 }, sharePort: true }]),
+  );
+});
+
+test('nodes keep their ids, ports and keys while their number changes and hosts are added', async () => {
+  const { out, init, read } = folder();
+  const plan = async (...args: string[]) => JSON.parse((await init('--json', ...args)).stdout).nodes;
+  await init('a', '--nodes-per-host', '2', '--amqp');
+  const first = await plan('b');
+  const key = read('hosts/b/node-4.key');
+  writeFileSync(join(out, 'hosts/a/install.sh'), 'of an earlier release');
+  expect((await init('--cores', '3')).stdout.match(/node add .*/g)).toEqual(['node add 5@a:9103', 'node add 6@b:9103']);
+  expect(read('hosts/a/install.sh')).toBe(read('hosts/b/install.sh'));
+  const raised = await plan();
+  expect(raised.slice(0, 4)).toEqual(first);
+  expect(raised.map(({ ports }) => ports.amqp)).toEqual([5671, 5672, 5671, 5672, 5671, 5671]);
+
+  expect((await init('--cores', '1')).stdout).toMatch(/node remove 2,4,5,6\nCopy/);
+  expect((await init('--cores', '1')).stdout).toMatch(/nothing was written.*node remove 2,4,5,6/s);
+  await init('c');
+  expect((await init('--cores', '2')).stdout.match(/\d+@\S+/g)).toEqual(['2@a:9102', '4@b:9102', '8@c:9102']);
+  expect((await plan('--cores', '3')).slice(0, 6)).toEqual(raised);
+  expect([read('hosts/b/node-4.key'), read('hosts/b/retired')]).toEqual([key, '']);
+});
