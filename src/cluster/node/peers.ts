@@ -67,6 +67,8 @@ export class Peers {
   readonly #refused = new Map<NodeId, { readonly incarnation: string; readonly since: number }>();
   /** By node id: when two processes with that id were last alive at once. */
   readonly #twinsAt = new Map<NodeId, number>();
+  /** The peers that were admitted before this node had read of them in the controller's log. */
+  readonly #provisional = new Set<NodeId>();
   #isStarted = false;
 
   constructor(parts: PeersParts) {
@@ -112,6 +114,8 @@ export class Peers {
     const known = new Map(plane().nodes.map((peer) => [peer.id, peer]));
     for (const link of [...links.values()]) {
       const peer = known.get(link.id);
+      if (peer === undefined && this.#provisional.has(link.id) && this.#mayBeMember(link.id)) continue;
+      this.#provisional.delete(link.id);
       if (peer === undefined) this.#removeLink(link);
       else link.setAddress(peer);
     }
@@ -143,7 +147,7 @@ export class Peers {
       );
     }
     this.#refuseRetired(handshake);
-    if (!links.has(handshake.nodeId)) {
+    if (!links.has(handshake.nodeId) && !this.#admitProvisionally(handshake)) {
       this.checkFounding(handshake);
       const known = Array.from(plane().nodes, ({ id }) => id).join(', ');
       const advice = `add it with "varve node add ${handshake.nodeId}@host:port"`;
@@ -155,6 +159,28 @@ export class Peers {
     const failure = diskFailure();
     if (failure !== undefined) throw failure;
     this.#refuseTwin(handshake);
+  }
+
+  /**
+   * A node with an empty or outdated disk knows only the peers of its configuration. If a node that was added later leads the controller,
+   * refusing it would mean never reading the record that added it. Only a node that the cluster has admitted can know its founding.
+   */
+  #admitProvisionally({ nodeId: id, founding }: Handshake): boolean {
+    const { links, foundingGuard, isOut } = this.#parts;
+    if (isOut() || id < this.#self.id || !this.#mayBeMember(id)) return false;
+    if (founding === undefined || founding[1] !== foundingGuard.stamp?.[1]) return false;
+    // The peer has the higher id, and so it dials. Its address comes with the controller's log.
+    const link = this.#createLink({ id, host: '', port: 0 });
+    links.set(id, link);
+    this.#provisional.add(id);
+    if (this.#isStarted) link.start();
+    return true;
+  }
+
+  /** Whether the unread part of the controller's log may add this node. */
+  #mayBeMember(id: NodeId): boolean {
+    const { wasCurrent, state } = this.#parts.plane().controller;
+    return !wasCurrent && !state.members.has(id);
   }
 
   #refuseRetired({ nodeId, directoryId }: Identity): void {
