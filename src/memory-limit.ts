@@ -21,7 +21,10 @@ export function memoryLimitFor(oldSpaceBytes: number, containerBytes: number): n
  * @param nodesOnHost the nodes that divide the machine's memory. A container's limit is taken to be this process's own.
  */
 export function defaultMemoryLimitBytes(nodesOnHost = 1): number {
-  return memoryLimitFor(oldSpaceLimitBytes(), Math.min(process.constrainedMemory() || Infinity, totalmem() / nodesOnHost));
+  return memoryLimitFor(
+    oldSpaceLimitBytes(),
+    Math.min(process.constrainedMemory() || Infinity, totalmem() / nodesOnHost),
+  );
 }
 
 /** V8's `heap_size_limit` includes the young generation, which holds nothing for long, and may be most of a small heap. */

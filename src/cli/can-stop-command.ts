@@ -27,7 +27,10 @@ Examples:
   return withBroker(command);
 }
 
-async function canStop(ids: readonly number[] | undefined, flags: BrokerFlags & HostFlags & StopOptions): Promise<void> {
+async function canStop(
+  ids: readonly number[] | undefined,
+  flags: BrokerFlags & HostFlags & StopOptions,
+): Promise<void> {
   const verdict = await withAdmin(flags, async (admin) => {
     const stopping = await selectNodes(admin, ids, flags);
     const survey = async () => {

@@ -5,14 +5,7 @@ import { formatAddress } from '../input/address.js';
 import { argument } from '../input/argument.js';
 import { printableLines } from '../input/terminal-text.js';
 import { parseList } from '../input/values.js';
-import {
-  type BrokerFlags,
-  type MoveFlags,
-  print,
-  withAdmin,
-  withBroker,
-  withThrottle,
-} from './broker-command.js';
+import { type BrokerFlags, type MoveFlags, print, withAdmin, withBroker, withThrottle } from './broker-command.js';
 import { reportMoves } from './moves-report.js';
 import { type HostFlags, nodesText, selectNodes, withNodes } from './node-selection.js';
 import { parsePeer } from './settings.js';
@@ -20,7 +13,11 @@ import { parsePeer } from './settings.js';
 export function addCommand(): Command {
   const command = new Command('add')
     .description('add a node to the cluster, or change its address')
-    .argument('<id@host:port>', 'its id, and the address at which other nodes reach it; or several with commas', argument((text) => parseList(text).map(parsePeer)))
+    .argument(
+      '<id@host:port>',
+      'its id, and the address at which other nodes reach it; or several with commas',
+      argument((text) => parseList(text).map(parsePeer)),
+    )
     .addHelpText(
       'after',
       `
@@ -33,8 +30,8 @@ Example:
   $ varve node add 4@127.0.0.1:9104 --broker 127.0.0.1:9101`,
     )
     .action(async (peers: readonly PeerOptions[], flags: BrokerFlags) => {
-for (const peer of peers) await add(peer, flags);
-});
+      for (const peer of peers) await add(peer, flags);
+    });
   return withBroker(command);
 }
 
@@ -78,7 +75,11 @@ async function add({ id, host, port }: PeerOptions, flags: BrokerFlags): Promise
   print(flags.json === true ? { node: id, host, port } : `added node ${id} at ${formatAddress({ host, port })}`);
 }
 
-function leave(ids: readonly number[] | undefined, flags: MoveFlags & HostFlags, how: 'drainNode' | 'removeNode'): Promise<void> {
+function leave(
+  ids: readonly number[] | undefined,
+  flags: MoveFlags & HostFlags,
+  how: 'drainNode' | 'removeNode',
+): Promise<void> {
   return withAdmin(flags, async (admin) => {
     const nodes = await selectNodes(admin, ids, flags);
     // A single id may go wherever there is a node, even if the partition then depends on one rack.

@@ -69,13 +69,20 @@ export function requireNode(node: number, nodes: readonly { readonly id: number 
 }
 
 /** Pure. @param earlier the survey whose log ends the remaining replicas must have reached */
-export function judgeStop(stopping: readonly number[], survey: StopSurvey, options: StopOptions = {}, earlier = survey): StopVerdict {
+export function judgeStop(
+  stopping: readonly number[],
+  survey: StopSurvey,
+  options: StopOptions = {},
+  earlier = survey,
+): StopVerdict {
   invariant(stopping.length > 0, 'a verdict is about at least one node');
   const nodes = new Map(survey.statuses.map((status) => [status.nodeId, status]));
   const [partitions, before] = [partitionsOf(survey), partitionsOf(earlier)];
   const listed = new Set(
     survey.topics.flatMap(({ name, partitions }) =>
-      partitions.flatMap(({ replicas }, index) => (replicas.some((id) => stopping.includes(id)) ? `${name}-${index}` : [])),
+      partitions.flatMap(({ replicas }, index) =>
+        replicas.some((id) => stopping.includes(id)) ? `${name}-${index}` : [],
+      ),
     ),
   );
   const byProblem = new Map<string, string[]>();
@@ -84,7 +91,8 @@ export function judgeStop(stopping: readonly number[], survey: StopSurvey, optio
     const leader = leaderOf(replicas);
     const isInvolved = leader
       ? stopping.includes(leader.leader) || votes(stopping, leader)
-      : listed.has(name) || [...replicas.values()].some((replica) => votes(stopping, replica) || isUnconfigured(replica));
+      : listed.has(name) ||
+        [...replicas.values()].some((replica) => votes(stopping, replica) || isUnconfigured(replica));
     if (!isInvolved) continue;
     const { logEnd = 0 } = leaderOf(before.get(name) ?? replicas) ?? leader ?? {};
     const problem = leader
@@ -101,7 +109,13 @@ export function judgeStop(stopping: readonly number[], survey: StopSurvey, optio
     if (problem === TOO_FEW && options.allowOffline) warnings.push(`${subject}: no writes until the node is back`);
     else reasons.push(`${subject}: ${problem}`);
   }
-  return { node: stopping[0]!, ...(stopping.length > 1 && { nodes: stopping }), canStop: reasons.length === 0, reasons, warnings };
+  return {
+    node: stopping[0]!,
+    ...(stopping.length > 1 && { nodes: stopping }),
+    canStop: reasons.length === 0,
+    reasons,
+    warnings,
+  };
 }
 
 function partitionsOf({ statuses }: StopSurvey): Map<string, Replicas> {
@@ -166,7 +180,8 @@ function problemOf(stopping: readonly number[], group: Group): string | undefine
   }
   if (isTooFew) return TOO_FEW;
   const { leader, highWatermark } = group.leader;
-  if (!stopping.includes(leader) && highWatermark < group.end) return `the leader, node ${leader}, has not committed its records`;
+  if (!stopping.includes(leader) && highWatermark < group.end)
+    return `the leader, node ${leader}, has not committed its records`;
   return undefined;
 }
 

@@ -39,6 +39,8 @@ const FAST_RAISE = 1.25;
 const MIN_RATE = (8 * MIB) / 1000;
 /** At this rate a piece is as large as the kernel's read-ahead, so the limit is lifted. */
 const MAX_RATE = (512 * MIB) / 1000;
+/** Stores that divide this rate evenly raise it as fast as a single store would. */
+const TYPICAL_RATE = (64 * MIB) / 1000;
 const MIN_PIECE_BYTES = 256 * KIB;
 /** The bytes in flight without a limit. Further reads wait here, where a new limit still applies to them. */
 const UNLIMITED_PIECE_BYTES = 8 * MIB;
@@ -169,7 +171,8 @@ export class DiskBudget {
       const waitMs = this.#isLimited ? this.#paidAtMs - this.#environment.monotonic() : 0;
       if (waitMs > 0) {
         // On a shared disk, windows must end on time to fall within a probe.
-        const sleepMs = this.#stores() > 1 ? Math.min(waitMs, this.#adjustAtMs - this.#environment.monotonic()) : waitMs;
+        const sleepMs =
+          this.#stores() > 1 ? Math.min(waitMs, this.#adjustAtMs - this.#environment.monotonic()) : waitMs;
         this.#timer = this.#environment.after(Math.max(1, Math.ceil(sleepMs)), () => this.#serve());
         return;
       }
@@ -219,23 +222,35 @@ export class DiskBudget {
     const phaseMs = this.#environment.now() % PROBE_MS;
     const isWithinProbe = phaseMs - elapsedMs >= WINDOW_MS && phaseMs < JOINT_PROBE_MS + WINDOW_MS / 2;
     const isQuiet = isAtFloor && (stores === 1 || isWithinProbe);
-    this.#baselineMs ??= isAtFloor ? latencyMs : 0;
+    // A store on a shared disk cannot measure before the next probe, so it begins with a guess.
+    this.#baselineMs ??= isAtFloor ? latencyMs : stores === 1 ? 0 : MIN_DELAY_MS;
     if (isQuiet) this.#baselineMs += BASELINE_WEIGHT * (latencyMs - this.#baselineMs);
     if (isQuiet || latencyMs <= MIN_DELAY_MS) this.#baselineAtMs = nowMs;
 
     const addedMs = isQuiet ? 0 : latencyMs - this.#baselineMs;
     const isSlow = addedMs > this.#delayMs;
+    // Rates on a shared disk even out only while they move, so they rise until they are cut. A probe says nothing about them.
+    const mayRaise = stores === 1 ? addedMs <= this.#delayMs / 2 : !isSlow && this.#rate === this.#target;
     let target = this.#target;
     if (isSlow && !this.#isLimited) target = CUT * Math.min(readRate, MAX_RATE);
     else if (isSlow && this.#wasSlow) target *= CUT;
-    else if (addedMs <= this.#delayMs / 2 && (stores === 1 || this.#rate === target)) target *= addedMs <= this.#delayMs / 8 ? FAST_RAISE : RAISE;
+    else if (mayRaise) target = raised(target, addedMs <= this.#delayMs / 8 ? FAST_RAISE : RAISE, stores);
     target = Math.max(floor, target);
     this.#wasSlow = isSlow;
     this.#target = target < MAX_RATE ? target : Number.POSITIVE_INFINITY;
     const ageMs = nowMs - this.#baselineAtMs;
-    const isProbing = stores === 1 ? ageMs >= PROBE_MS : phaseMs < JOINT_PROBE_MS && (this.#isLimited || ageMs >= PROBE_MS / 2);
+    const isProbing =
+      stores === 1 ? ageMs >= PROBE_MS : phaseMs < JOINT_PROBE_MS && (this.#isLimited || ageMs >= PROBE_MS / 2);
     this.#rate = isProbing ? floor : this.#target;
   }
+}
+
+/**
+ * Stores that all cut and raise by the same factors would keep their ratio, so the first to read would keep most of the disk. A raise
+ * by the square root favors the slower ones, and the rates converge.
+ */
+function raised(rate: number, factor: number, stores: number): number {
+  return stores === 1 ? rate * factor : rate + (factor - 1) * Math.sqrt((rate * TYPICAL_RATE) / stores);
 }
 
 /** A direct write waits in the device's queue, and its fsync then does not, so both count. */

@@ -96,7 +96,9 @@ async function answer(
     }
     case '/can-stop': {
       const query = new URLSearchParams(url.split('?')[1]);
-      const ids = [...new Set(query.has('node') ? query.getAll('node').join().split(',') : [String(node.options.nodeId)])];
+      const ids = [
+        ...new Set(query.has('node') ? query.getAll('node').join().split(',') : [String(node.options.nodeId)]),
+      ];
       if (!ids.every((id) => node.cluster.view.nodes.some((each) => String(each.id) === id)))
         return say(400, { error: '"node" must be the id of a node of this cluster, or several with commas' });
       const verdict = await checkStop(node, ids.map(Number), { allowOffline: query.get('allow-offline') === 'true' });

@@ -132,7 +132,14 @@ export class Store {
       onLack: () => this.#queueCheckpoint(),
     });
     const logs = () => this.#registry.logs.values();
-    this.#headroom = new Headroom({ disk, path: runtime.path, options, reserve: this.#reserve, logs, storesOnDisk: () => this.storesOnDisk });
+    this.#headroom = new Headroom({
+      disk,
+      path: runtime.path,
+      options,
+      reserve: this.#reserve,
+      logs,
+      storesOnDisk: () => this.storesOnDisk,
+    });
     const isUrgent = (): boolean => this.#reserve.isFull || this.#headroom.level !== 'ample';
     this.#reclaimer = new Reclaimer({ environment, disk, mapped: this.#mapped, isUrgent });
     disk.onShortage = (shortage) => {
@@ -438,7 +445,11 @@ export class Store {
     return {
       disk: this.#runtime.disk,
       journal: this.#journal,
-      budget: new DiskBudget(this.#runtime.environment, () => this.#journal.stats(), () => this.storesOnDisk),
+      budget: new DiskBudget(
+        this.#runtime.environment,
+        () => this.#journal.stats(),
+        () => this.storesOnDisk,
+      ),
       witness,
       queue: this.#queue,
       environment: this.#runtime.environment,

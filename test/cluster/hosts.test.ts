@@ -3,7 +3,8 @@ import { totalmem } from 'node:os';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ProcessLoad } from '../../src/cluster/node/process-load.js';
 import { checkStop } from '../../src/cluster/node/stop-check.js';
-import { Admin, Producer, Store } from '../../src/main.js';
+import { Admin, Producer } from '../../src/main.js';
+import { Store } from '../../src/store/store.js';
 import { varve } from '../cli/varve.js';
 import { removeDirectory } from '../temporary-directory.js';
 import { eventually, simulateCluster, sleep, startCluster, untilVoters, votersOf, withNewNode } from './harness.js';
@@ -23,7 +24,8 @@ async function hostsOf(hosts: number) {
 
 test('a host can stop unless it has the majority of a partition, or a needed node elsewhere is down', async () => {
   const { cluster, admin } = await hostsOf(3);
-  const reasons = async (...ids: number[]) => (await checkStop(cluster.node(2), ids, { allowOffline: true })).reasons.join();
+  const reasons = async (...ids: number[]) =>
+    (await checkStop(cluster.node(2), ids, { allowOffline: true })).reasons.join();
   await eventually(async () => expect(await reasons(1, 4)).toBe(''));
   await admin.moveReplicas('t', 0, [1, 2, 4]);
   expect([await reasons(1), await reasons(4)]).toEqual(['', '']);
@@ -81,14 +83,20 @@ test('copies to the nodes of one disk share its room', async () => {
   for (const id of [1, 4]) {
     await cluster.stopNode(id);
     const runtime = SimulatedHost.current.startProcess();
-    await cluster.startNode(id, {}, { ...runtime, storage: { ...runtime.storage, locate: () => ({ machine: 'm', device: '1' }) } });
+    await cluster.startNode(
+      id,
+      {},
+      { ...runtime, storage: { ...runtime.storage, locate: () => ({ machine: 'm', device: '1' }) } },
+    );
   }
   const producer = new Producer({ brokers: cluster.brokers }, cluster.runtime);
   for (const partition of [0, 1]) await admin.moveReplicas('t', partition, [2, 3, 5]);
   for (const partition of [0, 0, 1, 1]) await producer.send({ topic: 't', partition, value: Buffer.alloc(600_000) });
   await producer.close();
   await sleep(2000);
-  const space = vi.spyOn(Store.prototype, 'freeSpace').mockResolvedValue({ freeBytes: 2 ** 31 + 2e6, totalBytes: 2 ** 40 });
+  const space = vi
+    .spyOn(Store.prototype, 'freeSpace')
+    .mockResolvedValue({ freeBytes: 2 ** 31 + 2e6, totalBytes: 2 ** 40 });
   onTestFinished(() => space.mockRestore());
   const { cluster: api } = cluster.node(2);
   await api.reassign('t', 0, [2, 3, 1]);
@@ -103,10 +111,19 @@ test('real nodes of one rack find that they share a machine, and commands take i
   const cluster = await startCluster(3, (id) => ({ rack: rackOf(id, 2) }));
   await expect.poll(() => shareHost.mock.calls).toEqual([[2], [2]]);
   shareHost.mock.contexts[0].shareHost(512);
-  expect(Math.min(...cluster.nodes.map(({ memory }) => memory.limitBytes))).toBeLessThanOrEqual(Math.max(2 ** 22, totalmem() / 4 / 512));
+  expect(Math.min(...cluster.nodes.map(({ memory }) => memory.limitBytes))).toBeLessThanOrEqual(
+    Math.max(2 ** 22, totalmem() / 4 / 512),
+  );
 
   const canStop = (...args: string[]) => varve('node', 'can-stop', ...args, '--broker', cluster.brokers[0]);
-  expect(await canStop('--host', 'host1')).toMatchObject({ code: 1, stdout: expect.stringMatching(/^no: keep nodes 1, 3 /) });
-  expect(await canStop('--host', 'typo')).toMatchObject({ code: 2, stderr: expect.stringContaining('has host1, host2') });
-  for (const args of [[], ['--host', ''], ['1', '--host', 'host1'], ['1,9']]) expect((await canStop(...args)).code).toBe(2);
+  expect(await canStop('--host', 'host1')).toMatchObject({
+    code: 1,
+    stdout: expect.stringMatching(/^no: keep nodes 1, 3 /),
+  });
+  expect(await canStop('--host', 'typo')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('has host1, host2'),
+  });
+  for (const args of [[], ['--host', ''], ['1', '--host', 'host1'], ['1,9']])
+    expect((await canStop(...args)).code).toBe(2);
 });

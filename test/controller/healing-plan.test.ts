@@ -151,6 +151,11 @@ test('nodes on one disk are refilled only as far as it has room for both', () =>
 });
 
 test('a filling disk is relieved once, and not once for each of its nodes', () => {
-  const filling = (partition) => ({ ...onDisk('1', 14.5), releasable: new Map([[partitionKey({ topicId: 't', partition }), GIB]]) });
-  expect(movesOf(5, { 3: filling(0), 4: filling(1) }, [{ voters: [1, 2, 3] }, { voters: [1, 2, 4] }])).toEqual(['0: 3>5']);
+  const filling = (partition) => ({
+    ...onDisk('1', 14.5),
+    releasable: new Map([[partitionKey({ topicId: 't', partition }), GIB]]),
+  });
+  expect(movesOf(5, { 3: filling(0), 4: filling(1) }, [{ voters: [1, 2, 3] }, { voters: [1, 2, 4] }])).toEqual([
+    '0: 3>5',
+  ]);
 });

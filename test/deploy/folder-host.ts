@@ -24,12 +24,26 @@ export function folderHost(source: string) {
     /** @param varve the body of a shell function that stands for the installed command */
     async install(varve: string) {
       for (const name of readdirSync(source))
-        writeFileSync(join(copy, name), readFileSync(join(source, name), 'utf8').replaceAll(/\/etc\/(?=varve|systemd)/g, `${etc}/`));
+        writeFileSync(
+          join(copy, name),
+          readFileSync(join(source, name), 'utf8').replaceAll(/\/etc\/(?=varve|systemd)/g, `${etc}/`),
+        );
       const child = spawn('sh', ['-c', `${STAND_INS}\nvarve() { ${varve}; }\n. "$0" 2>&1`, join(copy, 'install.sh')]);
       const [output, [code]] = await Promise.all([text(child.stdout), once(child, 'close')]);
       const idsOf = (verb: string) =>
-        (output.match(new RegExp(`^systemctl (${verb}) .*`, 'gm'))?.join().match(/\d+/g) ?? []).map(Number);
-      return { code, output, enabled: idsOf('enable'), started: idsOf('start|enable --now'), stopped: idsOf('disable --now') };
+        (
+          output
+            .match(new RegExp(`^systemctl (${verb}) .*`, 'gm'))
+            ?.join()
+            .match(/\d+/g) ?? []
+        ).map(Number);
+      return {
+        code,
+        output,
+        enabled: idsOf('enable'),
+        started: idsOf('start|enable --now'),
+        stopped: idsOf('disable --now'),
+      };
     },
   };
 }

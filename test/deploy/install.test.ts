@@ -25,7 +25,10 @@ test('added nodes wait for the restart of a node that holds its port alone, whos
   const { init, install, config } = await installed();
   appendFileSync(config(1), 'logLevel: warn');
   await init('--cores', '2');
-  expect(await install('echo an earlier release')).toMatchObject({ code: 1, output: expect.stringContaining('too old') });
+  expect(await install('echo an earlier release')).toMatchObject({
+    code: 1,
+    output: expect.stringContaining('too old'),
+  });
   expect(readConfigFile(config(1)).has('amqp.sharePort')).toBe(false);
 
   const output = expect.stringMatching(/inherit none.*restart varve.target/s);

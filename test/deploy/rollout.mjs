@@ -25,7 +25,9 @@ async function changeTemplateWithOnePodDown() {
 /** Without a kubelet nothing can run in a pod, so a shell function gives the nodes' answer: yes, if the URL matches `allowed`. */
 function startScript(allowed = '*', env = {}) {
   const source = `kubectl() { case $* in *" exec "${allowed}) echo 200 ;; *" exec "*) echo 503 no ;; *) command kubectl "$@" ;; esac; }; . "$0"`;
-  const script = spawn('sh', ['-c', source, join(root, 'deploy/kubernetes/rollout.sh')], { env: { ...process.env, ...env } });
+  const script = spawn('sh', ['-c', source, join(root, 'deploy/kubernetes/rollout.sh')], {
+    env: { ...process.env, ...env },
+  });
   script.output = '';
   for (const stream of [script.stdout, script.stderr]) stream.on('data', (chunk) => (script.output += chunk));
   return script;
@@ -33,7 +35,8 @@ function startScript(allowed = '*', env = {}) {
 
 /** Pods 1 and 3 share a machine. A pod that is bound to a machine stays until a kubelet confirms its end. */
 async function checkMachines() {
-  const create = (object) => run('kubectl', ['create', '--filename=-'], { input: JSON.stringify({ apiVersion: 'v1', ...object }) });
+  const create = (object) =>
+    run('kubectl', ['create', '--filename=-'], { input: JSON.stringify({ apiVersion: 'v1', ...object }) });
   const stopping = () => pods().flatMap(({ metadata }) => (metadata.deletionTimestamp ? metadata.name : []));
   const together = ['varve-1', 'varve-3'];
   create({ kind: 'Node', metadata: { name: 'big' }, spec: { unschedulable: true } });

@@ -67,7 +67,15 @@ class Model {
 
   /** The budgets of several stores on the disk. Their journals all have the same latency. */
   share(stores: number): DiskBudget[] {
-    return Array.from({ length: stores }, () => new DiskBudget(this.environment, () => ({ ...this.journal }), () => stores));
+    return Array.from(
+      { length: stores },
+      () =>
+        new DiskBudget(
+          this.environment,
+          () => ({ ...this.journal }),
+          () => stores,
+        ),
+    );
   }
 
   /** The producer's p99 since the previous call. */
@@ -113,6 +121,33 @@ test.each([1, 50])('%i cold readers share most of a slow disk evenly, and delay 
     expect(model.p99()).toBeLessThan(10);
     expect(Math.min(...rates)).toBeGreaterThan((0.75 * CLOUD.mibPerSecond) / count);
   }),
+);
+
+test.each([4, 16])(
+  '%i stores that begin to read one after another divide a slow disk, and keep writes fast',
+  (stores) =>
+    Model.run(CLOUD, async (model) => {
+      const budgets = model.share(stores);
+      await Promise.all(
+        budgets.map((budget, i) => model.sleep(370 * i).then(() => model.read(20_000 - 370 * i, budget))),
+      );
+      model.p99();
+      const rates = await Promise.all(budgets.map((budget) => model.read(10_000, budget)));
+      // Budgets that each take the disk for their own let this grow to hundreds of milliseconds.
+      expect(model.p99()).toBeLessThan(25);
+      expect(Math.min(...rates)).toBeGreaterThan((0.4 * CLOUD.mibPerSecond) / stores);
+    }),
+);
+
+test.each([CLOUD, { mibPerSecond: 3000, fsyncMs: 0.1 }])(
+  'one reader among sixteen stores gets most of $mibPerSecond MiB/s',
+  (disk) =>
+    Model.run(disk, async (model) => {
+      const [budget] = model.share(16);
+      // Its rate rises more slowly than a single store's.
+      expect(await model.read(10_000, budget)).toBeGreaterThan(disk.mibPerSecond / 2);
+      expect(await model.read(5000, budget)).toBeGreaterThan(0.75 * disk.mibPerSecond);
+    }),
 );
 
 test('a new limit applies to the reads that already wait', () =>

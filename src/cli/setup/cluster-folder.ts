@@ -80,7 +80,10 @@ export class ClusterFolder {
         nodesPerHost > 0 &&
         ports['varve'] &&
         hosts.length > 0 &&
-        (roster === undefined || (roster.initialNodes > 0 && roster.nodesWithOwnPorts > 0 && roster.hosts.every((host) => hosts.flat().includes(host)))) &&
+        (roster === undefined ||
+          (roster.initialNodes > 0 &&
+            roster.nodesWithOwnPorts > 0 &&
+            roster.hosts.every((host) => hosts.flat().includes(host)))) &&
         [...hosts, names].every(Array.isArray)
       )
         return layout;

@@ -11,7 +11,9 @@ const SPARE = 0.4;
 export function judgeCores(statuses: readonly NodeStatus[]): readonly Finding[] {
   const machines = new Set(statuses.flatMap(({ host }) => host?.machine ?? []));
   if (machines.size === 0) return [];
-  const findings = [...machines].flatMap((machine) => judgeHost(statuses.filter(({ host }) => host?.machine === machine)));
+  const findings = [...machines].flatMap((machine) =>
+    judgeHost(statuses.filter(({ host }) => host?.machine === machine)),
+  );
   return orOk('cores', 'no busy node has idle cores beside it', findings);
 }
 
@@ -21,7 +23,10 @@ function judgeHost(nodes: readonly NodeStatus[]): Finding[] {
   const { nodeId, host } = nodes[utilizations.indexOf(highest)]!;
   const { cores, loadAverage } = host!;
   // The load average includes other programs and the nodes' other threads, but takes a minute to follow a change.
-  const usedCores = Math.max(loadAverage, utilizations.reduce((sum, each) => sum + each));
+  const usedCores = Math.max(
+    loadAverage,
+    utilizations.reduce((sum, each) => sum + each),
+  );
   const idleCores = Math.floor(cores - usedCores);
   if (highest < BUSY || idleCores < 1) return [];
   const message = `node ${nodeId} is ${Math.round(100 * highest)} % busy, and its host has ${plural(idleCores, 'idle core')} of ${cores}`;

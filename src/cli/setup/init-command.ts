@@ -13,7 +13,6 @@ import { print } from '../broker-command.js';
 import { parseConfig } from '../config-file.js';
 import { LISTENERS, NATIVE, PROTOCOLS, parseHost } from '../dev-settings.js';
 import { nodeSettings } from '../settings.js';
-import type { ClusterFolder } from './cluster-folder.js';
 import { initReport } from './init-report.js';
 import { type ClusterSettings, type Layout, planNodes, rosterOf } from './layout.js';
 import { METRICS, nodeConfig } from './node-config.js';
@@ -71,7 +70,14 @@ export function initCommand(): Command {
       `where the hosts store data; with several, each gets a node (default: ${DEFAULT_DATA})`,
       argument(parseFolders),
     )
-    .addOption(new Option('--cores <n>', `the cores of each host; each of up to ${MAX_NODES_PER_HOST} gets a node, and the nodes share the ports that they can`).argParser(integerArgument(1, 4096)).conflicts('nodesPerHost'))
+    .addOption(
+      new Option(
+        '--cores <n>',
+        `the cores of each host; each of up to ${MAX_NODES_PER_HOST} gets a node, and the nodes share the ports that they can`,
+      )
+        .argParser(integerArgument(1, 4096))
+        .conflicts('nodesPerHost'),
+    )
     .option(
       '--nodes-per-host <n>',
       'the number of nodes instead; in a new cluster, each has its own ports (default: one for each folder of --data)',
@@ -195,7 +201,9 @@ async function init(hosts: readonly string[], flags: InitFlags): Promise<void> {
   const { written } = folder;
   for (const copy of folder.differing) process.stderr.write(`warning: ${differenceOf(flags.out, copy)}\n`);
   print(
-    flags.json === true ? { clusterId: layout.clusterId, nodes, written } : initReport(layout, known, folder, flags.out),
+    flags.json === true
+      ? { clusterId: layout.clusterId, nodes, written }
+      : initReport(layout, known, folder, flags.out),
   );
 }
 

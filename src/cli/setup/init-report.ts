@@ -35,7 +35,8 @@ export function initReport(
   const path = (name: string): string => shellWord(join(out, name));
   const changed = layout.hosts.flat().filter((host) => written.some((name) => name.startsWith(`${hostFolder(host)}/`)));
   const joining = nodes.filter(
-    ({ id, host, isInitial }) => before[id - 1]?.isRetired || (!isInitial && written.includes(`${hostFolder(host)}/node-${id}.key`)),
+    ({ id, host, isInitial }) =>
+      before[id - 1]?.isRetired || (!isInitial && written.includes(`${hostFolder(host)}/node-${id}.key`)),
   );
   const hasNewPassword = written.includes('admin/password');
   const hostCount = layout.hosts.flat().length;
@@ -46,11 +47,16 @@ export function initReport(
       ? [`Warning: with ${plural(hostCount, 'host')}, the cluster cannot survive the loss of one. Use three.`]
       : []),
     ...(known === undefined && layout.nodesPerHost === 1 && layout.roster === undefined
-      ? ['Each host will use about one core. For more, run this again with --cores.'] : []),
+      ? ['Each host will use about one core. For more, run this again with --cores.']
+      : []),
     '',
-    ...(leaving.length > 0 ? [
-      `First move the replicas off the surplus nodes. If the cluster was never founded, delete ${shellWord(out)} and begin again instead.`,
-      `  . ${path('admin/env')}`, ...removeStep(leaving)] : []),
+    ...(leaving.length > 0
+      ? [
+          `First move the replicas off the surplus nodes. If the cluster was never founded, delete ${shellWord(out)} and begin again instead.`,
+          `  . ${path('admin/env')}`,
+          ...removeStep(leaving),
+        ]
+      : []),
     'Copy each of these folders to its host, and run its install.sh there as root:',
     ...changed.map((host) => `  ${path(hostFolder(host))}`),
     ...(updated.size > 0

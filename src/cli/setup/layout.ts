@@ -57,7 +57,8 @@ const MAX_PORT = 65_535;
 export function rosterOf({ hosts: groups, nodesPerHost, roster }: Layout): Roster {
   const hosts = [...(roster?.hosts ?? [])];
   for (const group of groups) {
-    for (let slot = 0; slot < nodesPerHost; slot++) hosts.push(...group.filter((host) => countOf(host, hosts) === slot));
+    for (let slot = 0; slot < nodesPerHost; slot++)
+      hosts.push(...group.filter((host) => countOf(host, hosts) === slot));
   }
   return { initialNodes: groups[0]!.length * nodesPerHost, nodesWithOwnPorts: nodesPerHost, ...roster, hosts };
 }
@@ -84,14 +85,16 @@ export function planNodes(layout: Layout): PlannedNode[] {
   const roster = rosterOf(layout);
   const slots = roster.hosts.map((host, i) => countOf(host, roster.hosts.slice(0, i)));
   const portsBySlot = portsOfSlots(ports, Math.max(...slots) + 1, roster.nodesWithOwnPorts);
-  const nodes = slots.map((slot, i): PlannedNode => ({
-    id: i + 1,
-    host: roster.hosts[i]!,
-    data: posix.join(data[slot % data.length]!, `node-${i + 1}`),
-    ports: portsBySlot[slot]!,
-    isInitial: i < roster.initialNodes,
-    ...(slot >= nodesPerHost && { isRetired: true }),
-  }));
+  const nodes = slots.map(
+    (slot, i): PlannedNode => ({
+      id: i + 1,
+      host: roster.hosts[i]!,
+      data: posix.join(data[slot % data.length]!, `node-${i + 1}`),
+      ports: portsBySlot[slot]!,
+      isInitial: i < roster.initialNodes,
+      ...(slot >= nodesPerHost && { isRetired: true }),
+    }),
+  );
   for (const { id, host } of nodes) {
     const [, named] = /^node-(\d+)\./.exec(host) ?? [];
     if (Number(named) === id || host !== nodeName(Number(named), clusterId)) continue;
@@ -108,7 +111,11 @@ export function hostFolder(host: string): string {
 }
 
 /** Assigns ports to each node of a host. Nodes after the first get the next ports that no listener uses. */
-function portsOfSlots(first: Readonly<Record<string, number>>, count: number, nodesWithOwnPorts: number): Readonly<Record<string, number>>[] {
+function portsOfSlots(
+  first: Readonly<Record<string, number>>,
+  count: number,
+  nodesWithOwnPorts: number,
+): Readonly<Record<string, number>>[] {
   const taken = new Map<number, string>();
   for (const [name, port] of Object.entries(first)) {
     if (taken.has(port)) throw invalid(`${taken.get(port)} and ${name} have the same port, ${port}: choose another`);

@@ -19,14 +19,14 @@ export function addressOf({ host, ports }: PlannedNode, listener: string = NATIV
 
 /** The lines that make a host's nodes share ports. Their keys are dotted, so they can be appended to a file that an operator has edited. */
 export function sharingLines({ ports, roster }: Layout): string[] {
-  return roster === undefined ? [] : Object.keys(ports).filter(canSharePort).map((name) => `${name}.sharePort: true`);
+  return roster === undefined
+    ? []
+    : Object.keys(ports)
+        .filter(canSharePort)
+        .map((name) => `${name}.sharePort: true`);
 }
 
-export function nodeConfig(
-  layout: Layout,
-  node: PlannedNode,
-  all: readonly PlannedNode[],
-): string {
+export function nodeConfig(layout: Layout, node: PlannedNode, all: readonly PlannedNode[]): string {
   const { clusterId, virtualTopicAcls } = layout;
   const { id, host, data, ports } = node;
   const wildcard = isIP(host) === 6 ? '::' : '0.0.0.0';
@@ -58,14 +58,18 @@ export function nodeConfig(
   ]);
   if (virtualTopicAcls) values.set('virtualTopicAcls', true);
   const sharing = sharingLines(layout);
-  const settings = SETTINGS.filter(({ key }) => !others.some((name) => key.startsWith(`${name}.`)) && !sharing.includes(`${key}: true`));
+  const settings = SETTINGS.filter(
+    ({ key }) => !others.some((name) => key.startsWith(`${name}.`)) && !sharing.includes(`${key}: true`),
+  );
   return [
     `# Node ${id} of the Varve cluster ${clusterId}. Restart the node after a change; "varve doctor" checks this file.`,
     ...(others.length > 0
       ? [`# "varve node --help" lists the settings of other listeners: ${others.join(', ')}.`]
       : []),
     ...section('', settings, values),
-    ...(sharing.length > 0 ? ['', "# The kernel spreads these listeners' clients over the nodes of this host.", ...sharing] : []),
+    ...(sharing.length > 0
+      ? ['', "# The kernel spreads these listeners' clients over the nodes of this host.", ...sharing]
+      : []),
     '',
   ].join('\n');
 }

@@ -14,12 +14,7 @@ import { VarveError } from '../../errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { checkNewNode } from './node-check.js';
-import {
-  type Configuration,
-  inAllPartitions,
-  type ManyMovesOptions,
-  type ReplacedPartition,
-} from './replica-moves.js';
+import { type Configuration, inAllPartitions, type ManyMovesOptions, type ReplacedPartition } from './replica-moves.js';
 import type { BrokerAddress } from '../resolved-options.js';
 import { describeCluster, listTopics, type NodeDescription } from './topics.js';
 
@@ -55,7 +50,8 @@ export async function drainNode(
   const leaving = new Set([node].flat());
   // Self-healing must not give a node a share of the replicas while it is drained.
   for (const { id } of featureLevel >= SAFE_DELETION_LEVEL ? nodes : []) {
-    if (leaving.has(id)) await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node: id }]);
+    if (leaving.has(id))
+      await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node: id }]);
   }
   const others = nodes.filter(({ id }) => !leaving.has(id));
   const racks = new Racks(nodes);
@@ -79,12 +75,15 @@ export async function drainNode(
         successors.set(from, []);
         continue;
       }
-      const allowed = others.filter(({ id }) => typeof node === 'number' || ids.includes(id) || !endangers(racks, ids, from, id));
+      const allowed = others.filter(
+        ({ id }) => typeof node === 'number' || ids.includes(id) || !endangers(racks, ids, from, id),
+      );
       const replacement = replacementOf(planned, allowed, load, isCopying);
       if (replacement === undefined) {
-        const advice = allowed.length < others.length
-          ? 'one rack would get the majority of its replicas. Add a host first, or start the nodes that are down'
-          : 'every other live node already has a replica. Add a node, or start one that is down';
+        const advice =
+          allowed.length < others.length
+            ? 'one rack would get the majority of its replicas. Add a host first, or start the nodes that are down'
+            : 'every other live node already has a replica. Add a node, or start one that is down';
         throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${advice}`);
       }
       count(replacement.id);
@@ -118,7 +117,8 @@ export async function removeNode(
     if (moved.some(({ error }) => error !== undefined)) return all;
     if (moved.length > 0) deadlineMs = cluster.environment.monotonic() + REFUSED_MAX_MS;
     try {
-      for (const id of leaving) await cluster.requestAny('the controller', FrameType.Command, [{ type: 'remove-node', node: id }]);
+      for (const id of leaving)
+        await cluster.requestAny('the controller', FrameType.Command, [{ type: 'remove-node', node: id }]);
       return all;
     } catch (error) {
       // A partition was created on the node meanwhile, or the controller has not yet seen the last move.
@@ -142,7 +142,8 @@ async function shrinkableTopics(cluster: ClusterClient, leaving: readonly number
   const remaining = nodes.filter(({ id }) => !leaving.includes(id)).length;
   const isStuck = topics.some(({ name, partitions }) => {
     return (
-      !names.has(name) && partitions.some(({ replicas }) => replicas.some((id) => leaving.includes(id)) && replicas.length > remaining)
+      !names.has(name) &&
+      partitions.some(({ replicas }) => replicas.some((id) => leaving.includes(id)) && replicas.length > remaining)
     );
   });
   return isStuck ? new Set() : names;

@@ -13,7 +13,11 @@ const MIB = 2 ** 20;
  * @param needed the bytes that each node gains or loses. Those of the nodes on one disk add up.
  * @throws VarveError CHANGE_FAILED
  */
-export async function requireRoom(cluster: ClusterClient, needed: ReadonlyMap<number, number>, advice: (node: number) => string): Promise<void> {
+export async function requireRoom(
+  cluster: ClusterClient,
+  needed: ReadonlyMap<number, number>,
+  advice: (node: number) => string,
+): Promise<void> {
   for (const [node, ownBytes] of needed) {
     const disk = ownBytes < MIB ? undefined : await diskOf(cluster, node);
     if (disk === undefined) continue;
@@ -30,7 +34,10 @@ export async function roomOf(cluster: ClusterClient, node: number): Promise<numb
   return disk && Math.floor(disk.roomBytes / disk.nodes.length);
 }
 
-async function diskOf(cluster: ClusterClient, node: number): Promise<{ readonly roomBytes: number; readonly nodes: readonly number[] } | undefined> {
+async function diskOf(
+  cluster: ClusterClient,
+  node: number,
+): Promise<{ readonly roomBytes: number; readonly nodes: readonly number[] } | undefined> {
   const [load] = await listActivity<LoadActivity>(activityAsker(cluster), node, 'load').catch((error: unknown) => {
     if (error instanceof VarveError && error.code !== 'CLOSED') return [];
     throw error;

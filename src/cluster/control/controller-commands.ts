@@ -106,7 +106,8 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'change-access': { changes: checkStoredChanges },
   'change-quotas': { changes: checkQuotaChanges },
   'register-node': {
-    node: (value) => checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text, location }),
+    node: (value) =>
+      checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text, location }),
   },
   'add-node': { node, host: address, port: integer(1, 65_535, 'port') },
   'remove-node': { node },

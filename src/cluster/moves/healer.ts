@@ -229,7 +229,17 @@ export class Healer {
       const isNewcomer =
         healing.newcomers.includes(id) &&
         !reassignments.some(({ receivers, obstacle }) => !obstacle && receivers!.includes(id));
-      return { id, rack, location, directory, state: stateOf(id, directory), disk, reaches, isNewcomer, releasable: new Map() };
+      return {
+        id,
+        rack,
+        location,
+        directory,
+        state: stateOf(id, directory),
+        disk,
+        reaches,
+        isNewcomer,
+        releasable: new Map(),
+      };
     });
     // The halt outlasts the conflict, since the rightful process may be the one that has stopped, for a restart.
     const claims = [...reports.values()].flatMap(({ twins }) => twins);
@@ -278,7 +288,9 @@ export class Healer {
     }
     const nodes = survey.nodes.map((node) => ({
       ...node,
-      releasable: new Map(nodesOnDisk(survey.nodes, node.id).some((id) => this.#isFreeing(id)) ? [] : reports.get(node.id)?.releasable),
+      releasable: new Map(
+        nodesOnDisk(survey.nodes, node.id).some((id) => this.#isFreeing(id)) ? [] : reports.get(node.id)?.releasable,
+      ),
     }));
     return { ...survey, nodes, partitions };
   }

@@ -393,7 +393,10 @@ export class Mover {
     return rateOf(move, {
       running,
       repairBytesPerSecond: options.repairBytesPerSecond,
-      sharersOf: (node) => options.repairBytesPerSecond === DISK_RATES.repairBytesPerSecond ? nodesOnDisk(controller.state.nodes, node) : [node],
+      sharersOf: (node) =>
+        options.repairBytesPerSecond === DISK_RATES.repairBytesPerSecond
+          ? nodesOnDisk(controller.state.nodes, node)
+          : [node],
       producedPerSecond: (recordsPerSecond * log.sizeBytes) / Math.max(1, log.end - log.start),
       leaderRate: kafkaRate('leader', self.id) / (sent.length || 1),
       followerRate: (node) => kafkaRate('follower', node),

@@ -54,7 +54,10 @@ export interface ReplicationParts {
   onFatal(error: unknown): void;
 }
 
-type PlaneCallbacks = Pick<ControlPlaneParts, 'port' | 'location' | 'onNodes' | 'onCurrent' | 'onPartition' | 'onOpened'>;
+type PlaneCallbacks = Pick<
+  ControlPlaneParts,
+  'port' | 'location' | 'onNodes' | 'onCurrent' | 'onPartition' | 'onOpened'
+>;
 
 export class Replication {
   readonly self: Sender;

@@ -13,7 +13,11 @@ const ANSWER_MS = 5000;
 const surveys = new WeakMap<Node, Promise<StopSurvey>>();
 
 /** @param ids the nodes to be stopped; default: this one @throws VarveError INVALID_ARGUMENT for an unknown node */
-export async function checkStop(node: Node, ids: number | readonly number[] = node.options.nodeId, options: StopOptions = {}): Promise<StopVerdict> {
+export async function checkStop(
+  node: Node,
+  ids: number | readonly number[] = node.options.nodeId,
+  options: StopOptions = {},
+): Promise<StopVerdict> {
   const stopping = [ids].flat();
   for (const id of stopping) requireNode(id, node.cluster.view.nodes);
   const shared = (): Promise<StopSurvey> => {

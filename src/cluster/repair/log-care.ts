@@ -53,9 +53,9 @@ export class LogCare {
       environment,
       intervalMs: options.scrubIntervalMs,
       get bytesPerSecond(): number {
-const rate = options.scrubBytesPerSecond;
-return rate === DISK_RATES.scrubBytesPerSecond ? Math.ceil(rate / host.storesOnDisk()) : rate;
-},
+        const rate = options.scrubBytesPerSecond;
+        return rate === DISK_RATES.scrubBytesPerSecond ? Math.ceil(rate / host.storesOnDisk()) : rate;
+      },
       logs: () => host.partitions.replicas.map(({ log }) => log),
       files: host.files,
       onFatal,

@@ -49,7 +49,9 @@ export function rateOf(move: Move, facts: RateFacts): number {
   for (const node of move.receivers) {
     const incoming = facts.running.filter(({ receivers }) => receivers.includes(node));
     const sharers = facts.sharersOf?.(node) ?? [node];
-    const healing = facts.running.filter((other) => isHealing(other) && isLarge(other) && other.receivers.some((id) => sharers.includes(id)));
+    const healing = facts.running.filter(
+      (other) => isHealing(other) && isLarge(other) && other.receivers.some((id) => sharers.includes(id)),
+    );
     const repairs = healing.filter(isRepair);
     if (repairs.length > 0 && !isRepair(move)) limits.push(automatic(0));
     if (isHealing(move) && facts.repairBytesPerSecond > 0)

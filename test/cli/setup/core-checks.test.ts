@@ -2,11 +2,19 @@ import { expect, test } from 'vitest';
 import { judgeCores } from '../../../src/cli/setup/core-checks.js';
 
 const host = (utilizations: number[], cores: number, loadAverage = 0, machine = 'a') =>
-  utilizations.map((eventLoopUtilization, i) => ({ nodeId: i + 1, eventLoopUtilization, host: { machine, cores, loadAverage } }));
+  utilizations.map((eventLoopUtilization, i) => ({
+    nodeId: i + 1,
+    eventLoopUtilization,
+    host: { machine, cores, loadAverage },
+  }));
 
 test('a busy node beside idle cores needs more nodes, or a balance if its neighbors have time', () => {
   expect(judgeCores([...host([0.95], 16, 1.5), ...host([0], 16, 0, 'b')])).toMatchObject([
-    { level: 'warning', message: 'node 1 is 95 % busy, and its host has 14 idle cores of 16', advice: expect.stringContaining('--cores 16') },
+    {
+      level: 'warning',
+      message: 'node 1 is 95 % busy, and its host has 14 idle cores of 16',
+      advice: expect.stringContaining('--cores 16'),
+    },
   ]);
   expect(judgeCores(host([0.1, 0.9], 4))).toMatchObject([{ advice: expect.stringContaining('cluster balance') }]);
 });

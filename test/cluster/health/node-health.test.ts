@@ -132,7 +132,8 @@ test('what is unknown, and remaining nodes that cannot reach each other, forbid 
   expect(judgeStop([1], { statuses: [cluster.node(2).status()], topics: [] }).canStop).toBe(false);
   await sleep(3000);
   const statuses = cluster.nodes.map((node) => node.status());
-  const reasons = (survey) => judgeStop([1], { statuses, topics: [], ...survey }, { allowOffline: true }).reasons.join();
+  const reasons = (survey) =>
+    judgeStop([1], { statuses, topics: [], ...survey }, { allowOffline: true }).reasons.join();
   expect(reasons({})).toBe('');
   expect(reasons({ statuses: statuses.map(({ health, ...old }) => old) })).toBe('');
   expect(reasons({ statuses: [] })).toContain('no node has answered');
