@@ -100,7 +100,12 @@ test.runIf(process.env.UPGRADE)(
     for (const host of hosts) await restart(host);
     const additions = (await asAdmin(raising)).match(/varve node add .*/g);
     for (const host of hosts) await install(host);
-    await asAdmin([...additions, balancing].join('\n'));
+    await asAdmin(additions.join('\n'));
+    await vi.waitFor(
+      async () => expect((await admin.describeCluster()).nodes.filter(({ isUp }) => isUp)).toHaveLength(12),
+      60_000,
+    );
+    await asAdmin(balancing);
     await vi.waitFor(() => expectSpread(12), 60_000);
     for (const host of hosts) await restart(host);
 
