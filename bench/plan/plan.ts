@@ -136,7 +136,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // A loop device keeps unsynced direct writes across a power cut, which can hide the losses of flush=async.
     simulatePowerCut: true,
     curves: false,
-    // With this time budget, installing, building and running a fresh clone takes 4.5 minutes.
+    // This leaves a fresh clone time to install and build within five minutes. A slower run still injects all its faults.
     budgetSeconds: 175,
     about: 'throughput and loss by setting, and advice for one workload, in about 3 minutes',
   },

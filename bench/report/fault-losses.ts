@@ -48,10 +48,8 @@ export function lossOf(result: Measurements, settings: CellSettings, fault: Faul
   return { text: `${whole(records)} (${spanText})`, amount: { records, spanMs, spanText } };
 }
 
-/** The part of the test whose duration decides the size of a loss. Undefined if the setting bounds the loss. */
-function boundOf(fault: Fault, { acks, flush }: CellSettings): string | undefined {
-  // With acks=0, the producers go on sending while there is no leader.
-  if (acks === 0) return 'the outage (acks=0)';
+/** The part of the test whose duration decides the size of a loss. Undefined if there is none. */
+function boundOf(fault: Fault, { flush }: CellSettings): string | undefined {
   if (fault === 'cut-off') return `the isolation (${FAULTS[fault].cutOffMs} ms)`;
   return fault === 'power-all' && flush === 'none' ? 'the load before the power cut' : undefined;
 }
@@ -69,8 +67,6 @@ export function lossNote(result: Measurements, all: readonly CellSettings[]): st
   );
   return (
     `Lost: acknowledged records (ms of writes), at up to ${rate}/s on local nodes${how}.` +
-    (bounds.size === 0
-      ? ''
-      : `\n* Just the length of ${new Intl.ListFormat('en', { type: 'disjunction' }).format(bounds)}.`)
+    (bounds.size === 0 ? '' : `\n* Only the duration of ${[...bounds].join(', or of ')}.`)
   );
 }

@@ -105,7 +105,7 @@ export function riskSentences(result: Measurements, { rows }: SafetyCosts): stri
     isolated
       ? `acks=1 lost all that the leader acknowledged while it was isolated: ${isolated}.`
       : 'acks=1 can lose whatever a failing leader has not replicated.',
-    unflushed && `Without fsync, even acks=all lost ${unflushed} when all nodes lost power.`,
+    unflushed && `Without fsync, even acks=all lost all that was unflushed when every node lost power: ${unflushed}.`,
   ];
   return sentences.filter(Boolean).join(' ');
 }

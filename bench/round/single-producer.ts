@@ -19,13 +19,10 @@ const LATENCY_ROUNDS_MAX = 5;
 
 type Measure = (plan: BenchPlan, cell: CellSettings) => Promise<MeasuredCell>;
 
-/** What the progress line calls each ranking's load. Rankings of the same load share their rounds. */
-const RANKING_LOADS: Readonly<Record<RankingPlan['subject'], string>> = {
-  durability: 'timing a producer that waits for each record',
-  pipelined: 'timing a producer that does not wait',
-  batch: 'timing a producer that does not wait',
-  compression: 'timing each codec',
-};
+/** Rankings of the same load share their rounds. */
+function loadName({ subject }: RankingPlan): string {
+  return `timing a producer that ${subject === 'durability' ? 'waits for each record' : 'does not wait'}`;
+}
 
 /** Whether a ranking measures this light load in passing. */
 function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
@@ -36,8 +33,8 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
 /** The steps that `SingleProducer` reports to the progress line. */
 export function singleProducerSteps(plan: BenchPlan): StepKinds {
   const seconds = plan.seconds + plan.warmUpSeconds;
-  const loads = groupBy(rankingsOf(plan), ({ subject }) => RANKING_LOADS[subject]).map((group) => [
-    RANKING_LOADS[group[0]!.subject],
+  const loads = groupBy(rankingsOf(plan), loadName).map((group) => [
+    loadName(group[0]!),
     { count: RANKING_ROUNDS, expectedSeconds: seconds * group.flatMap(({ settings }) => settings).length },
   ]);
   return {
@@ -65,7 +62,7 @@ export class SingleProducer {
   async run(hasTime: () => boolean): Promise<void> {
     for (const light of this.#lights) if (!isRanked(this.#plan, light)) await this.#light(light);
     const rankings = rankingsOf(this.#plan);
-    for (const group of groupBy(rankings, ({ subject }) => RANKING_LOADS[subject])) {
+    for (const group of groupBy(rankings, loadName)) {
       const rounds = await this.#rankingRounds(group);
       for (const ranking of group)
         this.#findings.rankings[rankings.indexOf(ranking)] = rank(
@@ -93,13 +90,14 @@ export class SingleProducer {
   /** A setting that is in several of the rankings is measured once, so that all tables agree on it. @returns the rounds by setting's name */
   async #rankingRounds(rankings: readonly RankingPlan[]): Promise<Map<string, RankingRound[]>> {
     const { subject, window } = rankings[0]!;
+    const load = loadName(rankings[0]!);
     const order = groupBy(
       rankings.flatMap(({ settings }) => settings),
       cellName,
     ).map(([cell]) => cell!);
     const rounds = new Map(order.map((cell): [string, RankingRound[]] => [cellName(cell), []]));
     for (let round = 1; round <= RANKING_ROUNDS; round += 1) {
-      const name = `${RANKING_LOADS[subject]}, round ${round} of ${RANKING_ROUNDS}`;
+      const name = `${load}, round ${round} of ${RANKING_ROUNDS}`;
       this.#progress.begin(name);
       for (const cell of order.reverse()) {
         const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, { window });
@@ -109,7 +107,7 @@ export class SingleProducer {
         const isSaturated = limitedBy === 'network' || processes === undefined || isCpuSaturated(processes);
         rounds.get(cellName(cell))!.push({ recordsPerSecond, ...(isSaturated && limitedBy && { limitedBy }) });
       }
-      this.#progress.end(RANKING_LOADS[subject], name, `${order.length} settings`);
+      this.#progress.end(load, name, `${order.length} settings`);
     }
     return rounds;
   }

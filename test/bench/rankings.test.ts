@@ -24,7 +24,7 @@ test('each setting is ranked under the load that it limits, beside its loss', as
     'all|none|acks=all|2.0 ms|60.0k|0|5000 (500 ms*)',
     '1|sync||3.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
     '1|none|acks=1|1.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
-    '0|sync||cannot wait|60.0k|5100 (510 ms*)|5100 (510 ms*)',
+    '0|sync||cannot wait|60.0k|5100 (510 ms*)|5100 (510 ms)',
   ]);
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
     '1 record|none|1 Gbit/s|1.25k||batches in flight',
