@@ -14,7 +14,7 @@ export interface Candidate extends RackedNode {
 }
 
 /** A partner is preferred until it has this many more replicas than another node. */
-const PARTNER_ADVANTAGE = 3;
+export const PARTNER_ADVANTAGE = 3;
 
 /**
  * @param racksFirst whether a rack that is down gets its replica, if a majority is up without it. Otherwise a partition that is created

@@ -242,3 +242,17 @@ test('balancing measures the traffic, moves a busy partition to three other node
   const options = { ...NO_QUEUES, topics: [], heartbeatMs: 200 };
   await SimulatedCluster.run(SEED, scenario, (id) => ({ ...options, rack: 'abc'[id % 3] }), { size: 6 });
 });
+
+test("a drained node's few replicas go to one of the equally loaded nodes, so that its partners gain one partner", async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const { node } = cluster.sim(1);
+    const assignments = Array.from({ length: 12 }, (_, i) => [1, 2, 3].map((id) => id + 3 * (i % 3)));
+    await node.cluster.createTopic('orders', { assignments });
+    await cluster.sleep(5000);
+    expect((await cluster.admin().drainNode(9)).filter(({ error }) => error)).toEqual([]);
+    const { nodes } = await cluster.admin().planBalance();
+    expect(nodes.slice(6).map(({ before }) => before.partners)).toEqual([2, 2, 0]);
+  };
+  const options = { ...NO_QUEUES, topics: [], heartbeatMs: 200 };
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ ...options, rack: 'abc'[id % 3] }), { size: 9 });
+});

@@ -9,6 +9,9 @@ import { isInternalTopic } from '../../topic-name.js';
 import { INTERNAL_LOGS } from '../../cluster/node-options.js';
 import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { isInternal } from '../../controller/internal-topics.js';
+import { minimizesPartners } from '../../controller/balance/teams.js';
+import { Partners } from '../../controller/partners.js';
+import { PARTNER_ADVANTAGE } from '../../controller/placement.js';
 import { Racks } from '../../controller/racks.js';
 import { VarveError } from '../../errors.js';
 import { FrameType } from '../../rpc/protocol.js';
@@ -57,9 +60,17 @@ export async function drainNode(
   const racks = new Racks(nodes);
   const load = new Map<number, number>();
   const count = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
-  for (const { partitions } of (await cluster.fetchMetadata()).topics) {
-    for (const { replicas } of partitions) replicas.forEach(count);
+  const partners = new Partners();
+  for (const { name, partitions } of (await cluster.fetchMetadata()).topics) {
+    for (const { replicas } of partitions) {
+      replicas.forEach(count);
+      if (!isInternalTopic(name)) partners.count(replicas);
+    }
   }
+  const costOf = (id: number, beside: readonly number[]): number => {
+    const newPartners = minimizesPartners({ nodes }) ? beside.filter((other) => !partners.of(id).has(other)) : [];
+    return (load.get(id) ?? 0) + PARTNER_ADVANTAGE * newPartners.length;
+  };
   return inAllPartitions(cluster, options, async (topic, partition, { voters, learners }) => {
     // A learner belongs to an unfinished move, except in the internal logs, which every node follows.
     const isCopying = (id: number): boolean => !isInternalTopic(topic) && learners.some((learner) => learner.id === id);
@@ -78,7 +89,8 @@ export async function drainNode(
       const allowed = others.filter(
         ({ id }) => typeof node === 'number' || ids.includes(id) || !endangers(racks, ids, from, id),
       );
-      const replacement = replacementOf(planned, allowed, load, isCopying);
+      const staying = ids.filter((id) => !leaving.has(id));
+      const replacement = replacementOf(planned, allowed, (id) => costOf(id, staying), isCopying);
       if (replacement === undefined) {
         const advice =
           allowed.length < others.length
@@ -87,6 +99,7 @@ export async function drainNode(
         throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${advice}`);
       }
       count(replacement.id);
+      if (!isInternalTopic(topic)) partners.count([...staying, replacement.id]);
       successors.set(from, [replacement]);
     }
     return async (present) => replaced(present.voters);
@@ -154,12 +167,12 @@ const REFUSED_PAUSE_MS = 100;
 
 /**
  * Picks a live node for a drained replica: in a rack without a replica if possible, then one with a partial copy, then the
- * least loaded. A voter that is down still occupies its rack.
+ * least loaded, with a preference for partners. A voter that is down still occupies its rack.
  */
 function replacementOf(
   voters: Configuration['voters'],
   nodes: readonly NodeDescription[],
-  load: ReadonlyMap<number, number>,
+  costOf: (node: number) => number,
   isCopying: (node: number) => boolean,
 ): NodeDescription | undefined {
   const racks = new Set(nodes.filter(({ id }) => voters.some((voter) => voter.id === id)).map(({ rack }) => rack));
@@ -167,10 +180,7 @@ function replacementOf(
   const isShared = ({ rack }: NodeDescription): number => (rack !== '' && racks.has(rack) ? 1 : 0);
   const [best] = candidates.sort(
     (a, b) =>
-      isShared(a) - isShared(b) ||
-      +isCopying(b.id) - +isCopying(a.id) ||
-      (load.get(a.id) ?? 0) - (load.get(b.id) ?? 0) ||
-      a.id - b.id,
+      isShared(a) - isShared(b) || +isCopying(b.id) - +isCopying(a.id) || costOf(a.id) - costOf(b.id) || a.id - b.id,
   );
   return best;
 }

@@ -20,7 +20,7 @@ interface TeamMove {
 }
 
 /** Whether the cluster is large enough for the number of partners to matter. */
-export function minimizesPartners({ nodes }: Layout): boolean {
+export function minimizesPartners({ nodes }: { readonly nodes: readonly unknown[] }): boolean {
   return nodes.length >= 2 * DEFAULT_REPLICAS;
 }
 
