@@ -129,6 +129,7 @@ function notes(result: TableResult, rows: readonly TableRow[]): string[] {
     ...LEGEND,
     ...loadNotes(result, rows),
     `Kafka ${kafka ?? kafkaTls}, Varve ${varve ?? listener ?? listenerTls}.`,
+    ...(result.nodesPerHost ? [`Varve's nodes for each of Kafka's three brokers: ${result.nodesPerHost}.`] : []),
     ...(loadAverage > cores ? [busy] : []),
   ];
 }
