@@ -115,18 +115,18 @@ test("a session goes on without its frozen broker, which then leaves the success
   await eventually(async () => expect(await table.has('c"c"')).toBe(false));
 });
 
-test('a client gets its backlog at the memory alarm', async () => {
+test.each(['OVERLOADED', 'DISK_FULL'])('a client gets its backlog while puts fail with %s', async (code) => {
   const { a, b } = await start();
   await a.persistence.addSubscriptions({ id: 'c' }, [{ topic: 't', qos: 1 }]);
   await a.publish('x');
-  spyOn(Table.prototype, 'batchIf').mockRejectedValue(new VarveError('OVERLOADED', 'memory alarm'));
+  spyOn(Table.prototype, 'batchIf').mockRejectedValue(new VarveError(code, 'no room'));
   const { got } = await b.join('c');
   await eventually(() => expect(got()).toEqual(['x']));
 });
 
 test('with all message ids taken, an acknowledgement removes the oldest packet that has its id', async () => {
   const removed = [];
-  const deliveries = new Deliveries({ remove: (_, id) => removed.push(id) }, async () => {}, expect.unreachable);
+  const deliveries = new Deliveries({ remove: async (_, id) => removed.push(id) }, async () => {}, expect.unreachable);
   const client = { id: 'c' };
   for (let i = 0; i <= 65_535; i++)
     await deliveries.beforeSend(client, {
@@ -140,4 +140,36 @@ test('with all message ids taken, an acknowledgement removes the oldest packet t
   for (let i = 0; i < 2; i++) deliveries.acknowledge(client, puback, deliveries.find(client, puback));
   await deliveries.settled();
   expect(removed).toEqual(['a/1', 'a/65536']);
+});
+
+test('a session is released though its message ids cannot be stored', async () => {
+  const { a } = await start();
+  const { packets, leave } = await a.join('c', { qos: 1, withheld: ['puback'] });
+  await a.publish('x');
+  await until('it has arrived', () => packets.length === 1);
+  spyOn(SessionQueues.prototype, 'update').mockRejectedValue(new VarveError('DISK_FULL', 'no room'));
+  const release = spyOn(Handover.prototype, 'release');
+  await leave();
+  await eventually(() => expect(release).toHaveBeenCalled());
+});
+
+test("a retained message's acknowledgement does not remove an unsent one with the same message id", async () => {
+  const { a } = await start();
+  await a.publish('retained', { retain: true });
+  await a.persistence.addSubscriptions({ id: 'c' }, [{ topic: 't', qos: 1 }]);
+  await a.publish('queued');
+  const stored = () => a.persistence.outgoingStream({ id: 'c' }).toArray();
+  await a.persistence.outgoingUpdate({ id: 'c' }, { ...(await stored())[0], messageId: 7 });
+  const read = hold(SessionQueues.prototype, 'read');
+  const acknowledged = spyOn(a.persistence, 'outgoingClearMessageId');
+  const { client, got } = await a.join('c');
+  await read.called();
+  expect(a.aedes.clients.c._nextId).toBe(8);
+  a.aedes.clients.c._nextId = 7;
+  await client.send({ cmd: 'subscribe', subscriptions: [{ topic: 't', qos: 1 }] });
+  await until('the retained one is acknowledged', () => acknowledged.mock.calls.length > 0);
+  // Any session's backlog waits for the removals.
+  await a.persistence.outgoingStream({ id: 'other' }).toArray();
+  read.release();
+  await eventually(() => expect(got()).toEqual(['retained', 'queued']));
 });

@@ -1,6 +1,7 @@
 /** Stored sessions on two brokers: races with publishes, outages, and the space that their messages take. */
 import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { Deliveries } from '../../src/adapters/aedes/deliveries.js';
 import { ROUTES } from '../../src/adapters/aedes/route.js';
 import { SessionQueues } from '../../src/adapters/aedes/session-queues.js';
 import { encode } from '../../src/adapters/host-values.js';
@@ -179,7 +180,12 @@ test.each([65_534, 65_535])(
     await (await a.join('c', { qos: 1 })).leave();
     for (const text of ['earlier', 'repeated']) await a.publish(text);
     await a.persistence.outgoingUpdate({ id: 'c' }, { ...(await stored())[1], messageId: 65_535 });
-    a.aedes.on('client', (client) => Object.assign(client, { _nextId: nextId }));
+    const { reserve } = Deliveries.prototype;
+    const spy = vi.spyOn(Deliveries.prototype, 'reserve').mockImplementation(function (client, backlog) {
+      reserve.call(this, client, backlog);
+      client._nextId = nextId;
+    });
+    onTestFinished(() => spy.mockRestore());
     const { packets } = await a.join('c', { withheld: ['puback'] });
     await a.publish('later');
     await until('all have arrived', () => packets.length === 3);

@@ -23,7 +23,9 @@ interface Sent {
   readonly byMessageId: Map<number | undefined, string>;
   /** The ids of later packets with the same message id, oldest first. Aedes goes on sending when all message ids are taken. */
   readonly sharingMessageId: Map<number | undefined, string[]>;
-  /** The same ids, and those of packets that wait for `connected`. */
+  /** The message ids of the backlog whose packets this connection has not been sent yet. */
+  readonly reserved: Set<number | undefined>;
+  /** The ids of unacknowledged packets, and those of packets that wait for `connected`. */
   readonly ids: Set<string>;
   /** The ids of the packets that were sent from the table as the client connected. */
   readonly backlog: Set<string>;
@@ -113,8 +115,13 @@ export class Deliveries {
 
   /** Keeps the stored message ids of a backlog from other packets, also from those that are sent earlier. */
   reserve(client: Connection, backlog: ReadonlyMap<string, Delivery>): void {
+    const { byMessageId, reserved } = this.#sentTo(client);
     for (const [id, { messageId }] of backlog) {
-      if (messageId !== undefined) this.#sentTo(client).byMessageId.set(messageId, id);
+      if (messageId === undefined || byMessageId.has(messageId)) continue;
+      byMessageId.set(messageId, id);
+      reserved.add(messageId);
+      // Aedes numbers retained packets without asking the persistence.
+      client._nextId = (messageId % MAX_MESSAGE_ID) + 1;
     }
   }
 
@@ -122,12 +129,14 @@ export class Deliveries {
   resume(client: Connection, { messageId }: Packet, id: string): void {
     const sent = this.#sentTo(client);
     sent.byMessageId.set(messageId, id);
+    sent.reserved.delete(messageId);
     sent.backlog.add(id);
   }
 
   /** Undefined for a packet that was not stored, such as a retained one. */
   find(client: Connection, { messageId }: Packet): string | undefined {
-    return this.#sent.get(client)?.byMessageId.get(messageId);
+    const sent = this.#sent.get(client);
+    return sent?.reserved.has(messageId) ? undefined : sent?.byMessageId.get(messageId);
   }
 
   acknowledge(client: Connection, packet: Packet, id: string): void {
@@ -156,7 +165,7 @@ export class Deliveries {
 
   /** Aedes does not check that a message id is free, and one packet's acknowledgement would remove the other. */
   #assignMessageId(client: Connection, packet: Packet): void {
-    const { byMessageId, sharingMessageId } = this.#sentTo(client);
+    const { byMessageId, sharingMessageId, reserved } = this.#sentTo(client);
     const id = idOf(packet);
     while ((byMessageId.get(packet.messageId) ?? id) !== id) {
       if (byMessageId.size >= MAX_MESSAGE_ID) {
@@ -167,6 +176,7 @@ export class Deliveries {
       client._nextId = (client._nextId % MAX_MESSAGE_ID) + 1;
     }
     byMessageId.set(packet.messageId, id);
+    reserved.delete(packet.messageId);
   }
 
   #freeMessageId({ byMessageId, sharingMessageId }: Sent, { messageId }: Packet): void {
@@ -212,7 +222,13 @@ export class Deliveries {
         this.#queues.update(client.id, id, (delivery) => ({ messageId, ...delivery })),
       );
     const removed = removals.map(({ clientId, id }) => this.#queues.remove(clientId, id));
-    await Promise.all([...removed, ...disconnected.flatMap(storeIds)]);
+    // What the table refuses must not keep the sessions from being released.
+    const reportRefusal = (error: Error): void => {
+      if (isOutage(error)) throw error;
+      this.#report(error);
+    };
+    const writes = new Set([...removed, ...disconnected.flatMap(storeIds)]);
+    await Promise.all(Array.from(writes, (write) => write.catch(reportRefusal)));
   }
 
   async #release(client: Connection): Promise<void> {
@@ -237,6 +253,7 @@ export class Deliveries {
       sent = {
         byMessageId: new Map(),
         sharingMessageId: new Map(),
+        reserved: new Set(),
         counters: new Map(),
         ids: new Set(),
         backlog,

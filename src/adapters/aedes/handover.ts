@@ -63,8 +63,8 @@ export class Handover {
   }
 }
 
-/** Clients must be able to connect at the memory alarm, since only their acknowledgements free memory. */
+/** Clients must be able to connect when memory or disk is full, since only their acknowledgements free it. */
 function ignoreAlarm(error: VarveError): false {
-  if (error.code !== 'OVERLOADED') throw error;
+  if (error.code !== 'OVERLOADED' && error.code !== 'DISK_FULL') throw error;
   return false;
 }
