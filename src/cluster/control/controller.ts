@@ -11,6 +11,7 @@ import {
   type ControllerState,
   type KnownNodes,
   levelOf,
+  DEFAULT_REPLICAS,
   MAX_INTERNAL_VOTERS,
   SAFE_DELETION_LEVEL,
   SAFE_RECOVERY_LEVEL,
@@ -31,6 +32,7 @@ import {
   FrameType,
   PARTITION_API_LEVEL,
 } from '../../rpc/protocol.js';
+import { rackOf } from '../../controller/racks.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
 import { isTiered, splitSettings } from '../partition-settings.js';
 import type { Replica } from '../replica/replica.js';
@@ -226,6 +228,7 @@ export class Controller {
       command.type === 'create-topic' || command.type === 'add-partitions' || command.type === 'add-shards';
     if (places) this.#checkRegistered();
     if (places) this.#checkPlacesByPartners();
+    if (places) this.#checkRacksKnown();
     return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
   }
 
@@ -348,6 +351,19 @@ export class Controller {
     if (this.state.hasBegunLevel9 || this.#parts.links.size < MAX_INTERNAL_VOTERS) return;
     if (this.nodesBelow(SAFE_RECOVERY_LEVEL).length > 0) return;
     throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${SAFE_RECOVERY_LEVEL}: retry`);
+  }
+
+  /** Throws if a new cluster has lost a host before its nodes registered. Another host would get two of three replicas for good. */
+  #checkRacksKnown(): void {
+    const { nodes, members, topics } = this.state;
+    const racks = new Set(nodes.map(rackOf)).size;
+    if (racks >= Math.min(DEFAULT_REPLICAS, nodes.length) || [...topics.values()].some((each) => !each.isConfigured))
+      return;
+    const missing = [...this.#parts.links.keys()].find(
+      (id) => !members.has(id) && !nodes.some((node) => node.id === id),
+    );
+    if (missing === undefined) return;
+    throw new VarveError('NOT_LEADER', `the rack of node ${missing} is unknown until it has registered: start it`);
   }
 
   #nodes(): KnownNodes {

@@ -1,7 +1,8 @@
 // Nodes watch only their neighbors. The reference is the same cluster with heartbeats between all pairs.
 import { afterEach, expect, test, vi } from 'vitest';
 import { Neighbors } from '../../../src/cluster/clock/neighbors.js';
-import { Producer } from '../../../src/main.js';
+import { Controller } from '../../../src/cluster/control/controller.js';
+import { Producer, VarveError } from '../../../src/main.js';
 import { queueMachines } from '../../../src/queue/main.js';
 import { Connection } from '../../../src/rpc/connection.js';
 import { SimStream } from '../../../torture/sim/sim-stream.js';
@@ -52,6 +53,26 @@ test('the topics that brokers create as a cluster is founded divide it into sets
     },
     { machines: queueMachines() },
   ));
+
+test("a new cluster's first topics wait for a host whose nodes register late", () => {
+  const { submit } = Controller.prototype;
+  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (command) {
+    const isLate = command.type === 'register-node' && command.node.rack === 'host0' && !isReleased;
+    return isLate ? Promise.reject(new VarveError('TIMEOUT', 'lost')) : submit.call(this, command);
+  });
+  let isReleased = false;
+  const scenario = async (cluster) => {
+    for (const id of [3, 6]) cluster.sim(id).kill();
+    const created = cluster.admin().createTopic('first', { replicas: 3 });
+    await cluster.sleep(4000);
+    isReleased = true;
+    for (const id of [3, 6]) cluster.sim(id).start();
+    await created;
+    await cluster.until(() => votersOf(cluster, 'first'));
+    expect(votersOf(cluster, 'first').map(hostOf).sort()).toEqual(['host0', 'host1', 'host2']);
+  };
+  return onHosts(6, scenario);
+});
 
 const freeze = (cluster, ids) => ids.map((id) => cluster.sim(id).machine.process.pause());
 const cutPower = (cluster, ids) => ids.map((id) => cluster.sim(id).cutPower(() => 0, false));

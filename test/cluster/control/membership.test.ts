@@ -1,5 +1,6 @@
 /** Adding and removing nodes in a running cluster, also when some support only an older feature level. */
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { ControlPlane } from '../../../src/cluster/control/control-plane.js';
 import type { Admin } from '../../../src/client/admin/admin.js';
 import type { VarveError } from '../../../src/errors.js';
 import { notReadyBecause } from '../../../src/metrics/readiness.js';
@@ -162,7 +163,13 @@ test('a node whose partitions were moved away is ready, and waits for none of th
   const missing = (): string[] => notReadyBecause(cluster.node(left).figures());
   await until('it is ready', () => missing().length === 0, missing);
 
-  // The removed replica campaigns after each of three election timeouts, and is refused. It may still learn of one new term.
+  await until('the removed replica rests', () => !replicas[1]!.isAwake);
+
+  // Under a leader of an earlier release, it campaigns after each of three election timeouts instead, and is refused. It may still
+  // learn of one new term.
+  const hasLeft = vi.spyOn(ControlPlane.prototype, 'hasLeft').mockReturnValue(false);
+  onTestFinished(() => hasLeft.mockRestore());
+  replicas[1]!.host.wake(replicas[1]!);
   const before = cluster.events.length;
   const tick = vi.spyOn(replicas[1]!, 'tick');
   await until('it has asked for votes in vain', () => tick.mock.calls.length >= 120);
