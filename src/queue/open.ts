@@ -117,5 +117,6 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
 /** One shard for each node; undefined unless that is much more than `present`. */
 function grownShards(present: number, nodes: number): number | undefined {
   const wanted = Math.min(nodes, MAX_SHARDS);
-  return wanted >= GROWTH_FACTOR * present ? wanted : undefined;
+  // Fewer shards than the default were somebody's choice, even if this node's options no longer say so.
+  return present >= MIN_SHARDS && wanted >= GROWTH_FACTOR * present ? wanted : undefined;
 }

@@ -75,6 +75,19 @@ test("a gone node's replicas go to few of the equally loaded nodes", () => {
   expect([moves.length, new Set(moves.map(({ to }) => to)).size]).toEqual([4, 1]);
 });
 
+test('new nodes that wait for the move of a pinned partition do not count as served', () => {
+  const running = [{ topicId: 't', partition: 0, from: 1, to: 4, bytes: GIB }];
+  const partitions = [...on123(1, { isPinned: true }), ...on123(10)];
+  expect(
+    plan(
+      6,
+      onHosts(6, (id) => ({ isNewcomer: id > 3 })),
+      partitions,
+      { running },
+    ).served,
+  ).toEqual([]);
+});
+
 test('running moves count against the room of their target', () => {
   const running = [{ topicId: 't', partition: 0, from: 3, to: 4, bytes: GIB }];
   expect(movesOf(4, { 3: GONE, 4: free(4.5) }, on123(3), { running })).toEqual(['1: 3>4']);

@@ -92,3 +92,14 @@ test.each([
 
 test('a new cluster of six nodes has six shards', () =>
   simulate(6, async (cluster) => expect(await cluster.admin().queueShards()).toBe(6), { queueShards: undefined }));
+
+test('no shards are added while a node is drained', () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    while (cluster.nodes.length < 6) await cluster.grow(admin);
+    await admin.drainNode(6);
+    await cluster.sleep(65_000);
+    expect(await admin.queueShards()).toBe(4);
+  };
+  return simulate(3, scenario, { queueShards: undefined });
+});

@@ -188,9 +188,17 @@ export class Cluster {
   growShards(topic: string, rule: ShardRule): void {
     const addShards = (topicId: string, shards: number): Promise<void> =>
       this.#submit({}, async () => ({ type: 'add-shards', topicId, shards }));
+    const isNewcomer = (node: number): boolean => this.#plane.controller.state.moves.newcomers.has(node);
     const { onEvent } = this.#options;
     growShards(
-      { environment: this.#environment, view: this.#view, closing: this.#closing.signal, addShards, onEvent },
+      {
+        environment: this.#environment,
+        view: this.#view,
+        closing: this.#closing.signal,
+        isNewcomer,
+        addShards,
+        onEvent,
+      },
       topic,
       (found, nodes) => (this.hasBegunLevel9 ? rule(found, nodes) : undefined),
     );

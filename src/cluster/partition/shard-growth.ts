@@ -2,7 +2,8 @@
  * Adds shards to an internal topic when its cluster has outgrown them. The topic's owner keeps stored keys on their shards
  * (queue/shards.ts, kafka/coordinator/homes.ts), so nothing is copied.
  *
- * Shards cannot be removed, and stay where they are placed. Growth therefore waits until all nodes are up and no more are being added.
+ * Shards cannot be removed, and stay where they are placed. Growth therefore waits until all nodes are up, no more are being added, and none
+ * looks drained.
  */
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -19,6 +20,8 @@ interface GrowthParts {
   readonly environment: Environment;
   readonly view: ClusterView;
   readonly closing: AbortSignal;
+  /** Whether a node was added, and has since been neither given its share nor drained. */
+  isNewcomer(node: number): boolean;
   addShards(topicId: string, shards: number): Promise<void>;
   onEvent(event: NodeEvent): void;
 }
@@ -35,7 +38,7 @@ export function growShards(parts: GrowthParts, name: string, rule: ShardRule): v
     if (!isSettled) return;
     if (topic?.isInternal !== true || topic.partitions[0]!.leader !== view.nodeId) return;
     const shards = rule(topic, nodes.length);
-    if (shards === undefined) return;
+    if (shards === undefined || hasDrainedNode(parts)) return;
     try {
       await parts.addShards(topic.topicId, shards);
       parts.onEvent({ level: 'info', event: 'shards-added', details: { topic: name, shards } });
@@ -48,4 +51,12 @@ export function growShards(parts: GrowthParts, name: string, rule: ShardRule): v
   const timer = environment.every(CHECK_MS, () => void check());
   timer.unref();
   closing.addEventListener('abort', () => environment.cancel(timer));
+}
+
+/** A drained node would get the new shards, being the least loaded, and may be about to be switched off. */
+function hasDrainedNode({ view: { nodes, topics }, isNewcomer }: GrowthParts): boolean {
+  const replicas = topics.flatMap(({ partitions }) => partitions.flatMap((partition) => partition.replicas));
+  const holders = new Set(replicas);
+  // With fewer replicas than nodes, some nodes must be empty.
+  return replicas.length >= nodes.length && nodes.some(({ id }) => !holders.has(id) && !isNewcomer(id));
 }

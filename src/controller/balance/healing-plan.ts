@@ -242,7 +242,8 @@ class Planner {
       this.#plan(move.slot, move.from.id, this.#nodes.get(move.to.id)!, 'new-node');
     }
     const isSettled = this.#layout.slots.every((slot) => slot.source.isFixed || this.#isSound(slot));
-    return isSettled ? [...targets] : [];
+    const isWaiting = teams.flat().some(({ id }) => this.#receivers.has(id));
+    return isSettled && !isWaiting ? [...targets] : [];
   }
 
   #hasHealthyMajority(slot: Slot): boolean {

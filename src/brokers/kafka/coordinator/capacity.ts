@@ -4,14 +4,18 @@
  * command; the state machine applies whatever is in its log. Unusually large additions are refused first and those of
  * existing groups and producers last, so that these survive a flood.
  */
-import type { Node } from '../../../main.js';
+import type { Node, TopicView } from '../../../main.js';
 import { type ErrorName, KafkaError } from '../protocol/errors.js';
 import { HASHED_LENGTH_MAX } from '../protocol/reader.js';
 import type { Broker } from '../server/contract.js';
+import { GROUP_TOPIC, TRANSACTION_TOPIC } from './coordinator-topic.js';
+import { countsOf, MIN_PARTITIONS } from './homes.js';
 import { ORDINARY_LENGTH } from './short-names.js';
 
 /** The share of `coordinatorMaxBytes` up to which each kind of addition is accepted. */
 const SHARES = { large: 1 / 2, newId: 3 / 4, other: 1 };
+/** The share of the memory limit that all the coordinators of a node may use by default. */
+const MEMORY_SHARE = 3 / 4;
 const LARGE_BYTES = 16 * 1024;
 /** The bytes charged for an id too long for V8 to hash, since each such id slows down lookups of the others. */
 const UNHASHED_ID_BYTES = 1024 * 1024;
@@ -31,6 +35,7 @@ export interface Addition {
   readonly members?: number;
 }
 
+const mostReplicas = new WeakMap<TopicView, number>();
 const warnedAt = new WeakMap<Broker, number>();
 
 /** Whether every node knows the commands of feature level 6, which expire and retire state. */
@@ -38,9 +43,23 @@ export function hasBoundedState({ cluster }: Node): boolean {
   return cluster.view.featureLevel >= 6;
 }
 
-/** By default, new ids in twelve coordinators on one node stay below the memory alarm, so they never block other clients. */
+/** By default, new ids in all the coordinators of a node stay below the memory alarm, so they never block other clients. */
 export function coordinatorMaxBytes({ options, node }: Broker): number {
-  return options.coordinatorMaxBytes || Math.floor(node.memory.limitBytes / 16);
+  const { view } = node.cluster;
+  const coordinators = mostOnOneNode(view.topic(GROUP_TOPIC.name)) + mostOnOneNode(view.topic(TRANSACTION_TOPIC.name));
+  return options.coordinatorMaxBytes || Math.floor((MEMORY_SHARE * node.memory.limitBytes) / coordinators);
+}
+
+/** How many replicas of a coordinator's topic one node has, counted as six at least. A cluster that has shrunk has more. */
+function mostOnOneNode(topic: TopicView | undefined): number {
+  if (topic === undefined) return MIN_PARTITIONS;
+  if (!mostReplicas.has(topic)) {
+    const counts = new Map<number, number>();
+    for (const { replicas } of topic.partitions.slice(0, countsOf(topic).at(-1)))
+      for (const id of replicas) counts.set(id, (counts.get(id) ?? 0) + 1);
+    mostReplicas.set(topic, Math.max(MIN_PARTITIONS, ...counts.values()));
+  }
+  return mostReplicas.get(topic)!;
 }
 
 /**

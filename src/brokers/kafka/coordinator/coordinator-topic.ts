@@ -86,9 +86,9 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
 
   /** The partition that holds a key, or would create it. @throws VarveError if an earlier home of the key does not answer */
   async locate(key: string): Promise<number> {
-    const counts = this.#counts;
-    const homes = [...new Set(counts.map((count) => homeOf(key, count)))];
+    const homes = this.homesOf(key);
     if (homes.length === 1) return homes[0]!;
+    const count = this.#counts.at(-1)!;
     const led = homes.find((index) => {
       const { local } = this.handle(index);
       return local?.isLeading === true && local.machine.residenceOf(key) === 'here';
@@ -96,14 +96,28 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
     if (led !== undefined) return led;
     const passed = passedHomes.get(this.#node) ?? new Set();
     passedHomes.set(this.#node, passed);
-    for (const index of homes.slice(0, -1)) {
-      const entry = `${this.#spec.name} ${index} ${key}`;
-      if (passed.has(entry)) continue;
-      if (await this.#holds(key, { type: 'seal', index, count: counts.at(-1)! })) return index;
-      if (passed.size === PASSED_HOMES_MAX) passed.clear();
-      passed.add(entry);
-    }
-    return homes.at(-1)!;
+    const entryOf = (index: number): string => `${this.#spec.name} ${index} ${key}`;
+    const earlier = homes.slice(0, -1).filter((index) => !passed.has(entryOf(index)));
+    const last = homes.at(-1)!;
+    if (earlier.length === 0) return last;
+    // At most one home holds the key, so its answer is enough. Only a new key needs the answers of all earlier homes.
+    return new Promise((resolve, reject) => {
+      const look = async (index: number): Promise<void> => {
+        if (await this.#holds(key, index, count)) return resolve(index);
+        if (passed.size === PASSED_HOMES_MAX) passed.clear();
+        if (index !== last) passed.add(entryOf(index));
+      };
+      const lookedAtLast = look(last).catch(() => {});
+      Promise.all(earlier.map(look)).then(
+        () => resolve(last),
+        (error: unknown) => lookedAtLast.then(() => reject(error)),
+      );
+    });
+  }
+
+  /** The partitions that could have a key, with the earliest first. */
+  homesOf(key: string): number[] {
+    return [...new Set(this.#counts.map((count) => homeOf(key, count)))];
   }
 
   /** `locate` for a client's request. @throws KafkaError COORDINATOR_NOT_AVAILABLE */
@@ -113,23 +127,24 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
     });
   }
 
-  /** Whether an earlier home holds a key. If not, it is left sealed. */
-  async #holds(key: string, seal: Seal): Promise<boolean> {
+  /** Whether a home holds a key. An earlier home that does not is left sealed. */
+  async #holds(key: string, index: number, count: number): Promise<boolean> {
     const { environment } = this.#node;
     const handle = this.#node.machine<StateMachine<Seal> & { answer(question: Locate): Residence }>(
       this.#spec.name,
-      seal.index,
+      index,
     );
     const late = new AbortController();
     const timer = environment.after(LOCATE_WAIT_MS, () =>
-      late.abort(new VarveError('TIMEOUT', `${this.#spec.name}-${seal.index} does not answer`)),
+      late.abort(new VarveError('TIMEOUT', `${this.#spec.name}-${index} does not answer`)),
     );
     const options = { signal: late.signal };
     const ask = (): Promise<Residence> => handle.ask({ locate: key }, options);
     try {
       let residence = await ask();
       if (residence === 'absent') {
-        await handle.submit(seal, undefined, options);
+        if (index === homeOf(key, count)) return false;
+        await handle.submit({ type: 'seal', index, count }, undefined, options);
         residence = await ask();
       }
       invariant(residence !== 'absent', 'a sealed partition cannot create a key that has a later home');

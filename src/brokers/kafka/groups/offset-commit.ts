@@ -4,14 +4,15 @@
  * OffsetCommit 2 to 4 can set a retention, 9 is the first for KIP-848 members, and 10 names topics by id. TxnOffsetCommit 3 names
  * the member (KIP-447), 4 knows TRANSACTION_ABORTABLE, 5 adds the group to the transaction (KIP-890), and 6 is like OffsetCommit 10.
  */
-import type { TopicView } from '../../../main.js';
-import { GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
+import type { Node, TopicView } from '../../../main.js';
+import { CoordinatorTopic, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { topicNamed, topicWithId } from '../data/topics.js';
 import type { OffsetCommit } from '../protocol/apis/groups.js';
 import type { TxnOffsetCommit } from '../protocol/apis/transactions.js';
 import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
 import type { Handler, RequestContext } from '../server/contract.js';
+import type { WriteCheck } from '../transactions/transaction-machine.js';
 import { verifyWrite } from '../transactions/verification.js';
 import { authorizeGroup, groupCoordinator, leaderFor, store } from './group-coordinator.js';
 import type { GroupLeader } from './group-leader.js';
@@ -48,7 +49,10 @@ export const txnOffsetCommit: Handler<typeof TxnOffsetCommit> = (request, contex
       const { name: topic, topicId } = node.cluster.view.topic(GROUP_TOPIC.name)!;
       const participant = { topic, topicId, partition };
       const check = { transactionalId, producerId, producerEpoch, participant };
-      return { transaction: { producerId, coordinatorEpoch: await verifyWrite(node, check, version >= 5) } };
+      const coordinatorEpoch = await verifyWrite(node, check, version >= 5).catch((error: unknown) =>
+        verifyByEarlierHome(node, check, request.groupId, error),
+      );
+      return { transaction: { producerId, coordinatorEpoch } };
     },
     translate(code) {
       const isAboutMember = code === Errors.GROUP_ID_NOT_FOUND || code === Errors.STALE_MEMBER_EPOCH;
@@ -58,6 +62,32 @@ export const txnOffsetCommit: Handler<typeof TxnOffsetCommit> = (request, contex
     },
   });
 };
+
+/**
+ * AddOffsetsToTxn adds an earlier home of the group if its node knew fewer coordinators. That is as good a proof that the producer has
+ * added the group, so the right partition is added now.
+ * @returns as `verifyWrite`
+ * @throws `refusal`, if it has another cause
+ */
+async function verifyByEarlierHome(node: Node, check: WriteCheck, groupId: string, refusal: unknown): Promise<number> {
+  const isNotAdded = (error: unknown): boolean =>
+    error instanceof KafkaError && error.errorCode === Errors.TRANSACTION_ABORTABLE;
+  if (!isNotAdded(refusal)) throw refusal;
+  for (const partition of new CoordinatorTopic(node, GROUP_TOPIC).homesOf(groupId)) {
+    if (partition === check.participant.partition) break;
+    const epoch = await verifyWrite(node, { ...check, participant: { ...check.participant, partition } }, false).catch(
+      (error: unknown) => {
+        if (!isNotAdded(error)) throw error;
+        return undefined;
+      },
+    );
+    if (epoch === undefined) continue;
+    // Another epoch means that the transaction has ended in between, and the offsets must not join the next one.
+    if ((await verifyWrite(node, check, true)) === epoch) return epoch;
+    break;
+  }
+  throw refusal;
+}
 
 /** The response to an OffsetCommit or TxnOffsetCommit that has failed as a whole. */
 export function failedCommit({ topics }: Request, errorCode: number): Response {

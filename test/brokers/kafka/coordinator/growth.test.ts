@@ -1,5 +1,6 @@
 // Coordinators of a cluster that grows, on simulated time.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { coordinatorMaxBytes } from '../../../../src/brokers/kafka/coordinator/capacity.js';
 import { GROUP_TOPIC, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
 import { countFor, homeOf, partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { shortName } from '../../../../src/brokers/kafka/coordinator/short-names.js';
@@ -60,6 +61,9 @@ async function start(size: number, options = {}) {
 test('stored groups and open transactions keep their coordinators, and new ones use the added ones', async () => {
   const { cluster, counts } = await start(3);
   const old = await begin(OLD, 7);
+  const { producerId, producerEpoch } = await init(LATE);
+  const late = { transactionalId: LATE, groupId: LATE, producerId, producerEpoch };
+  await ask(1, LATE, apis.AddOffsetsToTxn, 3, late);
   const stale = cluster.node(1).cluster.view.topic(GROUP_TOPIC.name);
   for (let id = 4; id <= 9; id++) {
     await withNewNode(cluster, id);
@@ -79,6 +83,19 @@ test('stored groups and open transactions keep their coordinators, and new ones 
   }
   expect((await cluster.admin().describeGroups()).map(({ name }) => name).sort()).toEqual([OLD, NEW].sort());
 
+  // This transaction has added the home that its group would have had before.
+  await ask(0, LATE, apis.TxnOffsetCommit, 3, { ...late, topics: offsetsAt(9) });
+  await ask(1, LATE, apis.EndTxn, 3, { ...late, committed: true });
+
+  // A stored group is found although its earlier home is silent.
+  for (const node of cluster.nodes) {
+    const silence = vi
+      .spyOn(node.machine(GROUP_TOPIC.name, partitionOf(LATE)), 'ask')
+      .mockReturnValue(new Promise(() => {}));
+    expect(codeOf(await send(node.options.nodeId, FindCoordinator, 3, { key: LATE }))).toBe(0);
+    silence.mockRestore();
+  }
+
   // A node that has not heard of the added partitions neither reports the group as empty nor creates it again.
   const { leader } = machine(GROUP_TOPIC, partitionOf(NEW));
   const { view } = cluster.node(leader).cluster;
@@ -93,7 +110,7 @@ test('stored groups and open transactions keep their coordinators, and new ones 
   for (let id = 1; id <= 9; id++) await listen(await cluster.startNode(id));
   await sleep(10_000);
   await eventually(async () =>
-    expect([await offsetOf(OLD), await offsetOf(NEW), await offsetOf(LATE)]).toEqual([7, 8, -1]),
+    expect([await offsetOf(OLD), await offsetOf(NEW), await offsetOf(LATE)]).toEqual([7, 8, 9]),
   );
   expect(await init(OLD)).toMatchObject({ producerId: old.producerId, producerEpoch: 1 });
 });
@@ -131,6 +148,17 @@ test.each([
     expect(restored.apply(command, entry)).toEqual(refusal);
   },
 );
+
+test('a node with more than twelve coordinators divides the same memory among them', () => {
+  const maxBytesWith = (count: number) => {
+    const topic = { properties: { shards: `${count}` }, partitions: Array(count).fill({ replicas: [1, 2, 3] }) };
+    return coordinatorMaxBytes({
+      options: {},
+      node: { memory: { limitBytes: 1600 }, cluster: { view: { topic: () => topic } } },
+    });
+  };
+  expect([6, 12].map(maxBytesWith)).toEqual([100, 50]);
+});
 
 test('homes use all partitions, keep a numbered series within six, and agree for an id and its short name', () => {
   const homesOf = (prefix: string) => new Set(Array.from({ length: 2000 }, (_, i) => homeOf(prefix + i, 96))).size;
