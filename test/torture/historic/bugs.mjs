@@ -27,7 +27,7 @@ export const BUGS = {
     fixed: '0.8.4',
     setting: 'NORMAL',
     promises: SURVIVES_KILLS,
-    finding: /^crash-states:\w+:(torn-)?write-db-wal:/,
+    finding: /^crash-states:\w+:(torn-write-db\+|torn-)?write-db-wal:/,
   },
   'duckdb-14785': {
     language: 'python',
