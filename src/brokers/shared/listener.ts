@@ -261,10 +261,17 @@ export class BrokerListener {
     this.#cleanups.push(
       () => environment.cancel(timer),
       this.#node.access.watch(() => this.#sweep()),
-      this.#node.addReadinessCheck(() => ({ reasons: this.#reopenError === undefined ? [] : [this.#reopenError] })),
+      this.#node.addReadinessCheck(() => ({ reasons: this.#whyNotReady() })),
       this.#node.addMetrics(() => this.#metrics()),
       this.#node.addActivity(this.#activity()),
     );
+  }
+
+  #whyNotReady(): string[] {
+    if (this.#reopenError !== undefined) return [this.#reopenError];
+    // A node that turns clients away reports that itself.
+    if (this.#sharedPort === undefined || this.#server !== undefined || this.#node.refusal !== undefined) return [];
+    return [`the ${this.#host.name} listener takes no clients from its shared port until the node reaches its cluster`];
   }
 
   #acceptPlain(socket: InPlaceSocket): void {

@@ -62,6 +62,7 @@ test('connections go to the members that run: not to a stopped node, nor to one 
   cluster.peers.push({ id: 4, ...address });
   await greet(await cluster.startNode(4));
   expect(await reached()).toEqual([1, 2, 3]);
+  expect(`${cluster.node(4).status().health.reasons}`).toContain('takes no clients from its shared port');
   await admin.addNode(4, address);
   await eventually(async () => expect(await reached()).toEqual([1, 2, 3, 4]));
   await admin.removeNode(3);
