@@ -69,7 +69,7 @@ export interface NodeRecord {
   readonly port: number;
   /** The node's rack; empty if unknown. Nodes of one rack fail together. */
   readonly rack: string;
-  /** From feature level 9 on: see neighbors.ts. */
+  /** From feature level 9 on: see colocation.ts. */
   readonly location?: DiskLocation;
 }
 

@@ -78,6 +78,26 @@ test("a reinstalled node rejoins although its peers setting lacks the controller
   await eventually(async () => expect((await admin.describeCluster()).nodes[0].directory).toBe(directoryId));
 });
 
+test('a node that waits to be added dials rarely, and still joins', async () => {
+  const cluster = await simulateCluster(3);
+  await cluster.formed();
+  const [admin, runtime] = [cluster.admin(), SimulatedHost.current.startProcess()];
+  const address = { host: '127.0.0.1', port: SimulatedHost.current.freePorts(1)[0] };
+  cluster.peers.push({ id: 4, ...address });
+  const starting = cluster.startNode(4, { peers: [...cluster.peers] }, runtime);
+  // The running nodes share this list, and must not see the new node in it.
+  cluster.peers.pop();
+  const node = await starting;
+  await sleep(10_000);
+  expect(node.status().peers[0].lastError).toContain('is not a member');
+  const connect = vi.spyOn(runtime.transport, 'connect');
+  await sleep(20_000);
+  // Six connections that are each tried every second would make over 120.
+  expect(connect.mock.calls.length).toBeLessThanOrEqual(20);
+  await admin.addNode(4, address);
+  await eventually(async () => expect((await admin.describeCluster()).nodes).toHaveLength(4));
+});
+
 test('copies to the nodes of one disk share its room', async () => {
   const { cluster, admin } = await hostsOf(3);
   for (const id of [1, 4]) {

@@ -32,7 +32,7 @@ function judgeHost(nodes: readonly NodeStatus[]): Finding[] {
   const message = `node ${nodeId} is ${Math.round(100 * highest)} % busy, and its host has ${plural(idleCores, 'idle core')} of ${cores}`;
   const advice =
     nodes.length >= cores || Math.min(...utilizations) < SPARE
-      ? 'Its neighbors have time: run "varve cluster balance". One partition or queue uses one core, so split a busy one.'
+      ? 'Other nodes there have time: run "varve cluster balance". One partition or queue uses one core, so split a busy one.'
       : `The host runs ${plural(nodes.length, 'node')}. Add more with "varve cluster init --cores ${cores}", or on Kubernetes add pods.`;
   return [warning('cores', message, advice)];
 }

@@ -12,7 +12,7 @@
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
 import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
-import { nodesOnDisk } from '../../controller/neighbors.js';
+import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -95,23 +95,23 @@ export class CopyRoom {
       if (move.topicId === copy.topicId && move.partition === copy.partition) break;
       if (!move.obstacle) room -= this.#owed(move, move.bytes);
     }
-    room -= this.#bytesForNeighbors(key, owed < copy.sizeBytes);
+    room -= this.#bytesForSameDisk(key, owed < copy.sizeBytes);
     const lack = lackOfRoom(self.id, owed, Math.max(0, room));
     if (lack === '' && !isInTable) this.#approved.set(key, { ...copy, owed, at });
     return lack;
   }
 
   /** The size of the moves ahead of a partition's that go to other nodes on this disk. */
-  #bytesForNeighbors(key: string, hasBegun: boolean): number {
+  #bytesForSameDisk(key: string, hasBegun: boolean): number {
     const { controller, self } = this.#parts;
-    const neighbors = nodesOnDisk(controller.state.nodes, self.id).filter((id) => id !== self.id);
-    if (neighbors.length === 0) return 0;
+    const others = nodesOnDisk(controller.state.nodes, self.id).filter((id) => id !== self.id);
+    if (others.length === 0) return 0;
     const { all } = controller.state.moves;
     const own = all.find((move) => partitionKey(move) === key);
     let bytes = 0;
     for (const move of all) {
       if (move === own || (hasBegun && own && PRIORITIES[move.reason] === PRIORITIES[own.reason])) break;
-      if (!move.obstacle) bytes += (move.bytes ?? 0) * move.receivers.filter((id) => neighbors.includes(id)).length;
+      if (!move.obstacle) bytes += (move.bytes ?? 0) * move.receivers.filter((id) => others.includes(id)).length;
     }
     return bytes;
   }

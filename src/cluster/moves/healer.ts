@@ -16,7 +16,7 @@ import {
 import type { StoredMember } from '../../controller/controller-state.js';
 import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
-import { nodesOnDisk } from '../../controller/neighbors.js';
+import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors.js';
 import { inParallel } from '../../in-parallel.js';
 import type { HealingDescription, HealingMoveDescription } from '../healing.js';

@@ -7,7 +7,7 @@
 import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
-import { nodesOnDisk } from '../../controller/neighbors.js';
+import { nodesOnDisk } from '../../controller/colocation.js';
 import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';

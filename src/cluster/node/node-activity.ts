@@ -1,5 +1,5 @@
 /** Answers the activity channel (cluster/activity.ts) from the brokers' sources, and with what the node knows itself. */
-import { nodesOnDisk } from '../../controller/neighbors.js';
+import { nodesOnDisk } from '../../controller/colocation.js';
 import { checkCallback, invalid } from '../../arguments.js';
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';

@@ -5,7 +5,7 @@
  * node closes every connection, and `stopped` resolves with the error.
  */
 
-import { nodesOnDisk, nodesOnHost } from '../../controller/neighbors.js';
+import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
@@ -572,7 +572,7 @@ export class Node {
     this.#replication.peers.bringLinks();
   }
 
-  /** Takes this node's part of the memory and the disk that it shares with its neighbors. */
+  /** Takes this node's part of the memory and the disk that it shares with other nodes. */
   #shareHost(): void {
     const { nodes } = this.#plane.controller.state;
     this.#store.storesOnDisk = nodesOnDisk(nodes, this.options.nodeId).length;

@@ -89,7 +89,9 @@ export class Forwarder {
 
   #open(node: NodeId): Route {
     const { environment, transport, scheduler, identity, nodes } = this.#host;
-    const { host, port } = nodes().find(({ id }) => id === node)!;
+    const address = nodes().find(({ id }) => id === node);
+    if (address === undefined) throw new VarveError('CONNECTION_LOST', `the address of node ${node} is not known yet`);
+    const { host, port } = address;
     const aborter = new AbortController();
     const unblock = (): void => {
       for (const resolve of route.blocked.splice(0)) resolve();

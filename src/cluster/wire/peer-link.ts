@@ -81,6 +81,8 @@ const REFUSALS: ReadonlySet<string> = new Set([
 const FIRST_TOLD_LEVEL = 2;
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 1000;
+/** A node that waits to be added skips up to this many attempts, since dozens of them would keep each member busy with TLS handshakes. */
+const SKIPPED_DIALS_MAX = 7;
 /** The delay before each probe of the peer's port. An exiting process may close its port a moment after its connections. */
 const PROBE_DELAYS_MS = [0, 10, 40, 150];
 const PROBE_TIMEOUT_MS = 500;
@@ -417,6 +419,8 @@ export class PeerLink {
    * has ended since.
    */
   async #probe(): Promise<void> {
+    // A peer that was admitted provisionally has no address yet.
+    if (this.#dialAddress.port === 0) return;
     const { transport, environment } = this.#options;
     const attached = this.#attached;
     const isOver = (): boolean => this.#closed || this.#attached !== attached;
@@ -434,6 +438,7 @@ export class PeerLink {
     const { peer, self, connection, transport, environment } = this.#options;
     const handshake: Handshake = { ...self, kind: 'node', channel };
     let backoffMs = BACKOFF_MIN_MS;
+    let skips = 0;
     while (!this.#closed) {
       const address = this.#dialAddress;
       try {
@@ -459,8 +464,15 @@ export class PeerLink {
       }
       // Add jitter, so that peers that lost the same node do not all reconnect at the same moment.
       await this.#sleep(backoffMs * (0.5 + environment.random() / 2));
+      for (let i = 0; i < skips && this.#awaitsAdmission; i++) await this.#sleep(BACKOFF_MAX_MS);
+      if (backoffMs === BACKOFF_MAX_MS) skips = Math.min(2 * skips + 1, SKIPPED_DIALS_MAX);
       backoffMs = Math.min(backoffMs * 2, BACKOFF_MAX_MS);
     }
+  }
+
+  /** Whether the peer refuses this node, and no other member has told it the cluster's founding. */
+  get #awaitsAdmission(): boolean {
+    return this.#lastError?.code === 'WRONG_NODE' && this.#options.greet?.().founding === undefined;
   }
 
   #switchAddress(): void {

@@ -13,7 +13,7 @@ import { isInternalTopic } from '../../topic-name.js';
 import { DEFAULT_REPLICAS } from '../controller-state.js';
 import { fromHealing, type HealingMove, type NamedPlace, partitionKey } from '../moves.js';
 import { addReplicas, type Candidate } from '../placement.js';
-import { type LocatedNode, nodesOnDisk } from '../neighbors.js';
+import { type LocatedNode, nodesOnDisk } from '../colocation.js';
 import { Racks } from '../racks.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';

@@ -1,8 +1,8 @@
 /**
  * Which nodes share a host's memory, or a disk. Pure. From feature level 9 on, a node that has a rack registers its location with the
- * controller, so the shares follow the cluster's membership, and do not change while a neighbor restarts.
+ * controller, so the shares follow the cluster's membership, and do not change while a node restarts.
  *
- * Nodes of different racks never count as neighbors: the operator has declared them independent, and virtual machines that were cloned
+ * Nodes of different racks never count as colocated: the operator has declared them independent, and virtual machines that were cloned
  * while running have one boot id.
  */
 import type { DiskLocation } from '../disk/disk-location.js';
