@@ -33,7 +33,7 @@ test('a repair takes the room of the latest request', async () => {
   const moves = tableOf(2);
   const room = new CopyRoom({
     ...{ environment: systemEnvironment, self: { id: 4 }, partitions: { find() {} } },
-    controller: { state: { moves }, async query() {} },
+    controller: { state: { moves, nodes: [] }, async query() {} },
     store: { freeSpace: async () => ({ freeBytes: (2048 + 250) * MIB, totalBytes: 2 ** 40 }) },
   });
   const lacks = await Promise.all(moves.all.map((move) => room.lackOn([4], { ...move, sizeBytes: move.bytes })));
@@ -50,7 +50,7 @@ test.each([
     self: { id: 4 },
     environment: { ...systemEnvironment, monotonic: () => now },
     partitions: { find: (topicId) => (topicId === 'a' ? { log } : undefined) },
-    controller: { state: { moves, hasBegunLevel8 }, query },
+    controller: { state: { moves, nodes: [], hasBegunLevel8 }, query },
     store: { freeSpace: async () => ({ freeBytes: (2048 + 150) * MIB - log.sizeBytes, totalBytes: 2 ** 40 }) },
   });
   const ask = (topicId: string) => room.lackOn([4], { topicId, partition: 0, sizeBytes: 100 * MIB });
@@ -78,6 +78,7 @@ test.each([256, 1024, 3072, 8192, 2 ** 20])(
       options: { reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB, journalMaxBytes: 16 * MIB },
       reserve: {},
       logs: () => [{ topic: 'queues', sizeBytes }],
+      storesOnDisk: () => 1,
     });
     expect((await headroom.check(['queues'])).level).toBe('ample');
   },
