@@ -18,7 +18,8 @@ async function upgraded(stage, { emptied, absent } = {}) {
   const expected = unpackFixture('ff6b3ee6', `recovery-${stage}-killed`, folder);
   if (emptied) rmSync(join(folder, `node-${emptied}`), { recursive: true });
   const ids = [1, 2, 3].filter((id) => id !== absent);
-  const cluster = await startHealing(varve, folder, await freePorts(3), ids);
+  // A transfer of leadership fails after one election timeout, which a busy machine's fsyncs can exceed.
+  const cluster = await startHealing(varve, folder, await freePorts(3), ids, { electionMs: 2500 });
   onTestFinished(async () => void (await cluster.close()));
   return { ...cluster, ...expected };
 }
