@@ -5,6 +5,10 @@
 import { Admin } from '../../src/client/admin/admin.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
 import type { ConsumerOptions } from '../../src/client/options.js';
+import { ClusterClient } from '../../src/client/cluster-client.js';
+import { resolveClientOptions } from '../../src/client/resolved-options.js';
+import { wholeStatus } from '../../src/cluster/whole-status.js';
+import { FrameType } from '../../src/rpc/protocol.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
@@ -250,6 +254,18 @@ export class BenchCluster {
         held.filter((one) => one.partition === partition && one.logEnd >= end).length >= replicas;
       return ends.every(isHeld) ? true : undefined;
     });
+  }
+
+  /** Makes each node fsync its journal, as the test of its disk does. */
+  async flush(): Promise<void> {
+    const client = new ClusterClient(resolveClientOptions({ brokers: this.brokers, clusterId: CLUSTER_ID }));
+    const probe = (id: number): Promise<NodeStatus> =>
+      wholeStatus((header) => client.requestNode(id, FrameType.Status, header), true);
+    try {
+      await this.#orFail(Promise.all(this.nodeIds.map(probe)));
+    } finally {
+      client.close();
+    }
   }
 
   /** Shuts the nodes down cleanly. Returns those that had to be killed. */

@@ -61,6 +61,8 @@ export async function measureCell(
     const perRecord =
       costs.processes && costsPerRecord(begun, ended, costs.processes, cluster.deviceBytes() - writtenBefore);
     await logs.clear();
+    // Otherwise the first fsync of the next setting would wait for what this one has left unflushed.
+    if (cell.flush === 'none') await cluster.flush();
     const leaderChanged = before.node !== after.node || before.term !== after.term;
     // Include leader changes during the warm-up: its records are verified too, and acks=1 may have lost some.
     const everChanged = begun.node !== ended.node || begun.term !== ended.term;
