@@ -1,5 +1,5 @@
 // Tables written by a release open with every key, revision and expiry, and can be written to. generate.mjs made the fixtures.
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import * as varve from '../../src/main.js';
 import { Table } from '../../src/table/main.js';
@@ -17,7 +17,9 @@ test.each(sized(['killed'], ['killed', 'clean']))(
     const open = async () => openTables({ ...varve, Table }, folder, await freePorts(3));
     let opened = await open();
     onTestFinished(() => opened.close());
-    expect(opened.nodes[0].replica(TABLE, 0).log.start, 'the fixture needs its snapshot').toBeGreaterThan(0);
+    // After a kill, a node may open the table only once it has caught up with the controller.
+    const { log } = await vi.waitFor(() => opened.nodes[0].replica(TABLE, 0), { timeout: 60_000 });
+    expect(log.start, 'the fixture needs its snapshot').toBeGreaterThan(0);
     expect(await readTables(opened)).toEqual(expected);
     for (const node of [1, 2, 3]) {
       await lead(opened.admin, TABLE, 0, node);
