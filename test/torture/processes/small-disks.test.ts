@@ -56,6 +56,7 @@ describe('replica files on a small disk', () => {
       const partitions = [{ topic: 'sync', partition: 0, highWatermark: 2 }];
       const cluster = {
         nodeIds: [1],
+        replicasOf: () => [1],
         partitions,
         allReplicas: async () => partitions,
         stop: async () => {},
