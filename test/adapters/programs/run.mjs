@@ -32,7 +32,8 @@ if (needsRedis && spawnSync('redis-server', ['--version']).error)
 
 const cleanup = new Cleanup();
 if (peers) {
-  const ranges = createRequire(import.meta.url)('../../../package.json').peerDependencies;
+  // Aedes is no peer dependency: Varve does not import it, and npm would refuse to install Varve beside Aedes 0.x.
+  const ranges = { ...createRequire(import.meta.url)('../../../package.json').peerDependencies, aedes: '^1.0.0' };
   const names = ['aedes', 'mqemitter', 'socket.io', 'socket.io-adapter'];
   const versionOf = (name) => (peers === 'oldest' ? /[\d.]+/.exec(ranges[name])[0] : ranges[name]);
   const from = install(
