@@ -58,3 +58,14 @@ test('a client with brokers gets messages in order despite a listener that throw
   await emit('again', receiver);
   expect(seen.at(-1)).toBe('again');
 });
+
+test("in an outage, an application's emit gets the failure, and a broker's does not wait for it", async () => {
+  const single = await TestCluster.start(1, { topics: [] });
+  onTestFinished(() => single.close());
+  const brokers = [`127.0.0.1:${single.node(1).port}`];
+  const emit = promisify(emitterOf({ brokers, requestTimeoutMs: 5000, onError() {} }).emit);
+  await emit({ topic: 'a' });
+  await single.stopNode(1);
+  const outcomes = await Promise.allSettled([emit({ topic: 'a' }), emit({ topic: 'a', brokerId: 'one' })]);
+  expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled']);
+});

@@ -11,7 +11,7 @@ export type EmitterOptions = BusOptions & NonNullable<Parameters<typeof mqemitte
 
 /**
  * Creates Aedes' `mq`: docs/guides/adapters.md. `emit` calls this process's listeners at once, and calls back when the message is stored.
- * During an outage it calls back earlier, and a failure goes to `onError`.
+ * Only for Aedes' own packets, which have a `brokerId`, it calls back earlier during an outage, and a failure then goes to `onError`.
  * @throws VarveError INVALID_ARGUMENT, INVALID_TOPIC
  */
 export function createEmitter(options: EmitterOptions): mqemitter.MQEmitter {
@@ -26,7 +26,8 @@ export function createEmitter(options: EmitterOptions): mqemitter.MQEmitter {
     void call.then(() => done?.(), done ?? route.report);
   emitter.on = (filter, listener, done) => on(filter, listener, done && (() => callBack(route.open(), done)));
   emitter.emit = (message, done) => {
-    callBack(route.forward(message), done);
+    // Aedes stops reading from a publisher until the callback, which in an outage would stop local delivery too.
+    callBack(message.brokerId === undefined ? route.store(message) : route.forward(message), done);
     route.deliver(message);
     return emitter;
   };
@@ -71,8 +72,12 @@ class TopicRoute implements Route {
     }
   }
 
-  async forward(message: object): Promise<void> {
-    await this.#sending.unlessStalled(this.#sending.track(this.#bus.publish(encode(message))), this.report);
+  async store(message: object): Promise<void> {
+    await this.#sending.track(this.#bus.publish(encode(message)));
+  }
+
+  forward(message: object): Promise<void> {
+    return this.#sending.unlessStalled(this.store(message), this.report);
   }
 
   watchLegacyBrokers(silenceMs: number): () => boolean {
