@@ -21,6 +21,8 @@ const NO_KEYS: Read = ['scan', [Buffer.alloc(0), null, false, 0], false];
 const GET = { keys: PAGE_KEYS + 1, bytes: 2 * 1024 * 1024 };
 /** Further reads at pins wait, so that a node's limit on a connection's requests leaves room for the handle's calls. */
 const MAX_READS = 16;
+/** Well below the five minutes after which a leader drops a pin that is not read. */
+const RENEW_MS = 30_000;
 
 export class PinnedReads {
   readonly queue: CallQueue;
@@ -141,6 +143,7 @@ export class Pin {
   #call: Read | undefined;
   readonly #taken: Promise<Result>;
   #isSupported = true;
+  #readAt = 0;
 
   constructor(reads: PinnedReads, id: number, isExplicit: boolean) {
     this.reads = reads;
@@ -162,6 +165,7 @@ export class Pin {
 
   /** @param mayBeText whether the caller only calls `toString` on the values, so that strings do as well as bytes */
   async read(read: Read, mayBeText = false): Promise<Result> {
+    this.#readAt = this.reads.queue.link.environment.monotonic();
     if (this.#call === undefined && read[0] === 'scan' && !this.#isExplicit) {
       this.#call = read;
       return this.#taken;
@@ -175,6 +179,12 @@ export class Pin {
       'UNSUPPORTED_VERSION',
       `table "${queue.link.name}": its leader has no snapshots: upgrade all nodes`,
     );
+  }
+
+  /** Keeps the pin from expiring while its reader works through a page. The next read reports a failure. */
+  renew(): void {
+    const { isLocal, environment } = this.reads.queue.link;
+    if (!isLocal && environment.monotonic() - this.#readAt > RENEW_MS) this.read(NO_KEYS).catch(() => {});
   }
 
   release(): void {

@@ -85,11 +85,13 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
 
   _next(): Entry | undefined | Promise<Entry | undefined> {
     if (this.#needsPage) return this.#readPage(1).then(() => this._next());
+    this.#pin.renew();
     return this.#nextItem < this.#items.length ? this.#take() : undefined;
   }
 
   async _nextv(size: number): Promise<Entry[]> {
     if (this.#needsPage) await this.#readPage(size);
+    this.#pin.renew();
     const entries = [];
     while (entries.length < size && this.#nextItem < this.#items.length) entries.push(this.#take());
     return entries;

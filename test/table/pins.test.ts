@@ -85,6 +85,20 @@ test('a pin lasts while it is read, and expires when it is not', async () => {
   expect(await codeOf(table.get('a', { snapshot: idle }))).toBe('SESSION_EXPIRED');
 });
 
+test.each([
+  ['next', (iterator) => iterator.next()],
+  ['nextv', (iterator) => iterator.nextv(1)],
+])('an iterator keeps its pin while %s takes longer for a page than an idle pin lasts', async (_, takeOne) => {
+  const { table } = await simulateTable(1, { heartbeatMs: 1000, electionMs: 5000 });
+  await table.batch(keysOf(100).map((key) => put(key)));
+  const iterator = table.keys();
+  for (let i = 0; i < 3; i++) {
+    await takeOne(iterator);
+    await sleep(2 * 60_000);
+  }
+  expect(await iterator.all()).toEqual(keysOf(100).slice(3));
+});
+
 test.each(['closed', 'too costly'])('a snapshot keeps the log until it is %s', async (end) => {
   const { cluster, table } = await simulateTable(1);
   const { log } = cluster.node(1).replica('kv', 0);
