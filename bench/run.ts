@@ -85,7 +85,7 @@ const SYNC_LOOP_MS = 250;
 /** Estimated duration of one fault test, mostly the restart and the election. */
 const STRIKE_SECONDS = 9;
 /** The most attempts at a fault that is expected to lose records; it is repeated until it does. */
-const STRIKE_ATTEMPTS = 3;
+const STRIKE_ATTEMPTS = 4;
 /** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
 /** Estimated duration of the producer kills and the flipped bytes. */
@@ -557,7 +557,7 @@ class Run {
       results.push(
         ...(await test.run(
           // At a high rate, fsyncs can follow each other so closely that a fault finds nothing at risk.
-          attempt > 1 && rate === 'high' ? { ...strike, rate: 'low' } : strike,
+          attempt === STRIKE_ATTEMPTS && rate === 'high' ? { ...strike, rate: 'low' } : strike,
           cells.map(() => this.#source(first.recordBytes, rate === 'moderate' ? this.#stated!.payload : undefined)),
         )),
       );

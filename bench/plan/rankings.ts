@@ -4,7 +4,7 @@
  */
 import type { Limits } from '../../harness/emulation/limits.js';
 import { type BenchEnvironment, LOCAL } from './environments.js';
-import { type BenchPlan, type CellSettings, durabilitiesOf, referencesOf } from './plan.js';
+import { type BenchPlan, type CellSettings, changesOf, durabilitiesOf, referencesOf } from './plan.js';
 
 /** An even number, since every second round runs backward. */
 export const RANKING_ROUNDS = 4;
@@ -39,11 +39,18 @@ export function rankingsOf(plan: BenchPlan): RankingPlan[] {
   const { name, emulated } = mainEnvironment(plan);
   const reference = referencesOf(plan).find(({ environment = 'local' }) => environment === name)!;
   const durabilities = durabilitiesOf(plan, reference);
+  const { flush, acks } = changesOf(plan, reference);
+  const bothChanged = durabilities.filter((one) => one.acks !== reference.acks && one.flush !== reference.flush);
   const narrow = runningEnvironments(plan).find((one) => one.name === 'custom');
   const limits = emulated && { emulated };
   return [
-    // With acks=0 there is nothing to wait for.
-    { subject: 'durability', settings: durabilities.filter(({ acks }) => acks !== 0), window: 1, ...limits },
+    // Readers of the JSON rely on these rows and their order. The report leaves out acks=0, whose producer waits only for its socket.
+    {
+      subject: 'durability',
+      settings: [reference, ...flush, ...acks.toReversed(), ...bothChanged],
+      window: 1,
+      ...limits,
+    },
     {
       subject: 'batch',
       settings: plan.batch.map((batch) => ({ ...reference, batch })),

@@ -2,8 +2,9 @@
 import { count, milliseconds, whole } from '../../harness/report/format.js';
 import { FAULTS, type Fault } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { offeredRate } from '../plan/strikes.js';
+import { offeredRate, type StrikeRate } from '../plan/strikes.js';
 import { worstOf } from '../result/losses.js';
+import type { SurvivalResult } from '../result/result.js';
 import { faultsOf, type Measurements } from './figures.js';
 import { NOT_MEASURED, VIOLATED } from './loss-tables.js';
 
@@ -24,7 +25,12 @@ const FAULTS_BY_REACH: readonly (readonly Fault[])[] = [
 export interface Loss {
   readonly text: string;
   /** Absent if nothing was lost, or a guarantee was violated. The span is how long the producers took to write the records. */
-  readonly amount?: { readonly records: number; readonly spanMs: number; readonly spanText: string };
+  readonly amount?: {
+    readonly records: number;
+    readonly atRate: string;
+    readonly spanMs: number;
+    readonly spanText: string;
+  };
 }
 
 /** The harshest injected fault of the leader, and that of all nodes. */
@@ -38,14 +44,22 @@ export function lossOf(result: Measurements, settings: CellSettings, fault: Faul
   if (all.some(({ broken }) => broken !== undefined)) return { text: VIOLATED };
   const injected = all.filter((one) => one.fault === fault);
   if (injected.length === 0) return { text: NOT_MEASURED };
-  const { verified, promise, strikes, windowMs = 0, settings: struck } = worstOf(injected);
+  const worst = worstOf(injected);
+  const { verified, promise, strikes, windowMs = 0, settings: struck } = worst;
   const records = verified!.lost;
   if (records === 0) return { text: promise.mayLose === 'nothing' ? '0' : '0, but can lose' };
   // Each measure can only understate the span: the records of a batch are acknowledged at once, and producers can fall behind their rate.
   const { rate } = strikes.find(({ lost }) => lost === records)!;
   const spanMs = Math.max(windowMs, (1000 * records) / offeredRate(rate, struck.recordBytes));
   const spanText = `${milliseconds(spanMs)} ms${boundOf(fault, settings) ? '*' : ''}`;
-  return { text: `${whole(records)} (${spanText})`, amount: { records, spanMs, spanText } };
+  const atRate = atOtherRate(worst, 'high');
+  return { text: `${whole(records)}${atRate} (${spanText})`, amount: { records, atRate, spanMs, spanText } };
+}
+
+/** Text such as " at 300/s" if the loss was not at the stated rate, as when a fault was repeated under a lighter load. */
+export function atOtherRate({ verified, strikes, settings }: SurvivalResult, stated: StrikeRate): string {
+  const { rate } = strikes.find(({ lost }) => lost === verified!.lost)!;
+  return rate === stated ? '' : ` at ${count(offeredRate(rate, settings.recordBytes))}/s`;
 }
 
 /** The part of the test whose duration decides the size of a loss. Undefined if there is none. */
@@ -66,7 +80,7 @@ export function lossNote(result: Measurements, all: readonly CellSettings[]): st
     ),
   );
   return (
-    `Lost: acknowledged records (ms of writes), at up to ${rate}/s on local nodes${how}.` +
+    `Lost: acknowledged records (ms of writes), at ${rate}/s on local nodes${how}.` +
     (bounds.size === 0 ? '' : `\n* Only the duration of ${[...bounds].join(', or of ')}.`)
   );
 }

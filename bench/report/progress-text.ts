@@ -6,6 +6,7 @@ import { type BenchPlan, cellName, cellsOf, durabilityName, type PlanStep, shows
 import { batchingStrikes, offeredRate, type Strike, strikesOf } from '../plan/strikes.js';
 import { groupBy, worstOf } from '../result/losses.js';
 import type { SurvivalResult } from '../result/result.js';
+import { atOtherRate } from './fault-losses.js';
 
 export function intentionOf(plan: BenchPlan): string {
   const counted = (number: number, what: string): string => `${number} ${what}${number === 1 ? '' : 's'}`;
@@ -39,7 +40,9 @@ export function strikeOutcome({ rate }: Strike, results: readonly SurvivalResult
   const counts = worst.map(({ verified }) => verified!.lost);
   const records = (lost: number): string => (lost === 0 ? 'nothing' : `${whole(lost)} record${lost === 1 ? '' : 's'}`);
   if (rate !== 'moderate')
-    return worst.map(({ settings }, i) => `acks=${settings.acks} lost ${records(counts[i]!)}`).join(', ');
+    return worst
+      .map((one, i) => `acks=${one.settings.acks} lost ${records(counts[i]!)}${atOtherRate(one, rate)}`)
+      .join(', ');
   const least = Math.min(...counts);
   const most = Math.max(...counts);
   return `${worst.length} ways of batching each lost ${least < most ? `${whole(least)} to ` : ''}${records(most)}`;

@@ -38,7 +38,11 @@ export function safetyChart(result: Measurements, costs: SafetyCosts): string {
     bars: rows.map(({ settings }) => {
       const { amount, text } = lossOf(result, settings, fault);
       if (amount === undefined) return { value: 0, text };
-      return { value: amount.spanMs, text: amount.spanText, detail: `${whole(amount.records)} records` };
+      return {
+        value: amount.spanMs,
+        text: amount.spanText,
+        detail: `${whole(amount.records)}${amount.atRate || ' records'}`,
+      };
     }),
   }));
   const full = largest(faults.flatMap(({ bars }) => bars));

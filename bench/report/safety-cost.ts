@@ -5,6 +5,7 @@
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count, milliseconds, whole } from '../../harness/report/format.js';
 import type { Fault } from '../plan/fault.js';
+import { promiseOf } from '../plan/guarantee.js';
 import type { CellSettings } from '../plan/plan.js';
 import { RANKING_ROUNDS } from '../plan/rankings.js';
 import { compareRates, type RankedSetting, type Ranking } from '../result/rankings.js';
@@ -54,9 +55,10 @@ function kafkaSetting({ acks, flush, environment }: CellSettings): string {
 export function safetyNote(result: Measurements, { emulated, rows }: SafetyCosts): string {
   const settings = rows.map((row) => row.settings);
   const noise = rows.some(({ verdict }) => verdict === 'undecided') ? ' A range was too noisy to rank.' : '';
+  const spread = Math.max(...rows.map(({ rates }) => 1 - Math.min(...rates) / Math.max(...rates)));
   const lines = [
     `Records of ${bytes(settings[0]!.recordBytes)}.${emulated ? ` Emulated: ${limitsText(emulated)}.` : ''}`,
-    `A rate counts only replicated records. Medians of ${RANKING_ROUNDS} rounds.${noise}`,
+    `A rate counts only replicated records. Medians of ${RANKING_ROUNDS} rounds, which differ by up to ${Math.round(100 * spread)}\u00a0%.${noise}`,
     lossNote(result, settings),
   ];
   return lines.join('\n').trim();
@@ -96,7 +98,9 @@ export function riskSentences(result: Measurements, { rows }: SafetyCosts): stri
   const safe = rows[0]!.settings;
   const lost = (change: Partial<CellSettings>, fault: Fault): string | undefined => {
     const { amount } = lossOf(result, { ...safe, ...change }, fault);
-    return amount && `${milliseconds(amount.spanMs)}\u00a0ms of writes (${whole(amount.records)} records)`;
+    return (
+      amount && `${milliseconds(amount.spanMs)}\u00a0ms of writes (${whole(amount.records)} records${amount.atRate})`
+    );
   };
   const isolated = lost({ acks: 1, flush: 'none' }, 'cut-off');
   const unflushed = lost({ flush: 'none' }, 'power-all');
@@ -106,6 +110,7 @@ export function riskSentences(result: Measurements, { rows }: SafetyCosts): stri
       ? `acks=1 lost all that the leader acknowledged while it was isolated: ${isolated}.`
       : 'acks=1 can lose whatever a failing leader has not replicated.',
     unflushed && `Without fsync, even acks=all lost all that was unflushed when every node lost power: ${unflushed}.`,
+    unflushed && `flush=async limits that to ${promiseOf('power-all', 'all', 'async').windowMs}\u00a0ms.`,
   ];
   return sentences.filter(Boolean).join(' ');
 }

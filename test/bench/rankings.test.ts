@@ -4,6 +4,7 @@ import { cellName } from '../../bench/plan/plan.js';
 import { rankingsOf } from '../../bench/plan/rankings.js';
 import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
+import { strikeOutcome } from '../../bench/report/progress-text.js';
 import { resultText } from '../../bench/report/table.js';
 import { rank } from '../../bench/result/rankings.js';
 import { randomFrom } from '../../harness/statistics.js';
@@ -55,6 +56,7 @@ test('the last screen says what safety costs each kind of producer, and what ack
   expect(screen).toContain('3 ms per write (4.0 against 1.0 ms) for a producer that waits');
   expect(screen).toContain('no measurable throughput (60.0k against 60.0k records/s, both limited by the link)');
   expect(screen).toContain('while it was isolated: 480 ms of writes (4 800 records)');
+  expect(screen).toContain('flush=async limits that to 50 ms');
 });
 
 test.each([
@@ -82,6 +84,31 @@ test.each([
   const { survival, ...result } = await rankedResult();
   const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
   expect(overviewTables(changed)[0].rows[4][5]).toBe(`4\u202f800 (${spanMs} ms*)`);
+});
+
+test('a loss that showed only at the low rate names that rate', async () => {
+  const { survival, ...result } = await rankedResult();
+  const strikes = [
+    { rate: 'high', lost: 0 },
+    { rate: 'low', lost: 6 },
+  ];
+  const slow = survival.map((one) => ({ ...one, verified: { ...one.verified, lost: 6 }, windowMs: 0, strikes }));
+  expect(overviewTables({ ...result, survival: slow })[0].rows[1][6]).toBe('6 at 300/s (20 ms)');
+  expect(strikeOutcome({ rate: 'high' }, [slow[0]])).toMatch(/lost 6 records at 300\/s$/);
+});
+
+test('the table states the spread of its rates', async () => {
+  let round = 0;
+  const result = await rankedResult(({ flush }) => (flush === 'async' && round++ % 2 === 0 ? 0.85 : 1));
+  const [{ note }] = overviewTables(result);
+  expect(note).toContain('which differ by up to 15\u00a0%');
+});
+
+test('the JSON begins with the rankings and rows of 0.4.0', async () => {
+  const { rankings } = await rankedResult();
+  expect(rankings.slice(0, 3).map(({ subject }) => subject)).toEqual(['durability', 'batch', 'compression']);
+  const rows = rankings[0].rows.map(({ settings }) => `${settings.acks} ${settings.flush}`);
+  expect(rows.slice(0, 5)).toEqual(['all sync', 'all async', 'all none', '1 sync', '0 sync']);
 });
 
 test('a run without faults claims no loss and no safety', async () => {
@@ -114,5 +141,5 @@ test("codecs are ranked on the user's own link or cluster, if there is one", () 
   const own = { ...plan, environments: [{ name: 'custom', emulated: { linkMbps: 10_000 } }] };
   expect(rankingsOf(own)[2].emulated).toEqual({ linkMbps: 10_000 });
   const remote = rankingsOf(planFrom({}, 'kafka')).flatMap(({ settings }) => settings);
-  expect(remote.map(({ environment }) => environment)).toEqual(Array(11).fill('kafka'));
+  expect(remote.map(({ environment }) => environment)).toEqual(Array(12).fill('kafka'));
 });

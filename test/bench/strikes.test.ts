@@ -48,7 +48,7 @@ test('the preset start drops no fault to save time', () => {
 test('a progress line names each setting once, however often its fault was tried', () => {
   const strike = ALL.find(({ fault }) => fault === 'cut-off')!;
   const attempt = strike.cells.map((cell) => strikeResult({ ...strike, rate: 'low' }, cell));
-  expect(strikeOutcome(strike, [...attempt, ...attempt])).toBe(
+  expect(strikeOutcome({ ...strike, rate: 'low' }, [...attempt, ...attempt])).toBe(
     'acks=0 lost 153 records, acks=1 lost 144 records, acks=all lost nothing',
   );
   expect(strikeOutcome({ ...strike, rate: 'moderate' }, attempt)).toBe('3 ways of batching each lost 0 to 153 records');
