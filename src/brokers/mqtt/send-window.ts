@@ -86,15 +86,23 @@ export class SendWindow {
     do this.#lastId = (this.#lastId % MAX_PACKET_ID) + 1;
     while (this.#inFlight.has(this.#lastId));
     const parts = publishParts(message, sending, version, this.#lastId);
-    // §3.1.2.11.4: a packet that is too large for the client is dropped as if it had been sent.
+    // §3.1.2.11.4: a packet that is too large for the client is not sent, and holds up no others.
     const bytes = parts[0]!.length + (parts[1]?.length ?? 0);
     const fits = bytes <= maxPacketBytes;
     this.#broker.counts[fits ? 'sent' : 'dropped']++;
     if (fits) this.#transport.write(parts);
     if (fits) this.#transport.quota.count('consume', bytes);
-    if (fits && sending.qos === 1) this.#inFlight.set(this.#lastId, delivery);
+    if (!fits && delivery !== undefined) this.deadLetter(delivery);
+    else if (fits && sending.qos === 1) this.#inFlight.set(this.#lastId, delivery);
     else void delivery?.ack();
     if (!this.#hasRoom) this.adjust();
+  }
+
+  /** Settles a message that cannot be sent. A queue without a dead-letter target deletes it. */
+  deadLetter(delivery: Delivery): void {
+    // The exchanges end a loop of dead letters, but an adopted native queue names its target without them.
+    const isNative = 'queue' in (delivery.queue.settings.deadLetter ?? {});
+    void (isNative && delivery.message.deadLetterReason !== undefined ? delivery.ack() : delivery.reject());
   }
 
   acknowledge(packetId: number): void {

@@ -286,7 +286,8 @@ export class Subscriptions {
     const message = fromAmqp(stored);
     if (message === undefined) {
       counts.dropped++;
-      return false;
+      this.outbox.deadLetter(delivery);
+      return true;
     }
     const sending = this.#sendingOf(message, () => publisherOf(stored), delivery.storedAt, delivery.redeliveries > 0);
     if (sending === undefined || (sending.dup && sending.qos === 0)) return false;

@@ -11,6 +11,8 @@ const REASONS: Readonly<Record<DeadLetterReason, string>> = {
   'delivery-limit': 'delivery_limit',
 };
 
+const MQTT_SESSION_QUEUE = /^mqtt-subscription-.*qos1$/s;
+
 /** Adds a dead-lettering record to the properties. As in RabbitMQ 4, a publisher's own `x-death` is replaced. */
 export function recordDeath(envelope: Envelope, queue: string, cause: DeadLetterReason, now: number): Properties {
   const { headers, expiration, ...rest } = decodeProperties(envelope.properties);
@@ -50,6 +52,18 @@ export function queuesInCycle({ headers }: Properties): string[] {
   const deaths = deathsIn(headers);
   const rejection = deaths.findIndex((death) => death.get('reason')!.text === REASONS.rejected);
   return (rejection < 0 ? deaths : deaths.slice(0, rejection)).map((death) => death.get('queue')!.text!);
+}
+
+/**
+ * Whether the latest record is a rejection by an MQTT session, and not the first one. A session rejects what it cannot send
+ * without asking its client, so nobody would end such a loop. All sessions count as one: otherwise a message would pass
+ * through them in every possible order.
+ */
+export function isRepeatedMqttRejection({ headers }: Properties): boolean {
+  const [latest, ...earlier] = deathsIn(headers);
+  const isOfSession = (death: Table): boolean =>
+    death.get('reason')!.text === REASONS.rejected && MQTT_SESSION_QUEUE.test(death.get('queue')!.text!);
+  return isOfSession(latest!) && (latest!.get('count')!.integer! > 1 || earlier.some(isOfSession));
 }
 
 function deathsIn(headers: Table | undefined): Table[] {

@@ -21,7 +21,7 @@ import { Field, NO_FIELDS } from '../format/field-table.js';
 import { keyOf } from '../format/bytes.js';
 import { decodeProperties, encodeProperties, type Properties } from '../format/properties.js';
 import { admittedOf, authorizeNamed, authorizeReader, exchangeResource } from './queue-rights.js';
-import { queuesInCycle, recordDeath } from './deaths.js';
+import { isRepeatedMqttRejection, queuesInCycle, recordDeath } from './deaths.js';
 import { changed, delayOf, type Envelope, routingKeysOf, TTL_MS_MAX, toEnvelope, toMessage } from './envelope.js';
 import { type Exchange, Exchanges, type Route } from './exchanges.js';
 import { delayQueueName, qualify, unqualify } from './names.js';
@@ -158,6 +158,7 @@ export class Router {
     if (exchange === undefined) return { queues: [], message, atLeastOnce };
     const dead = toEnvelope(message, queue.name);
     const properties = recordDeath(dead, name, reason, this.#now());
+    if (isRepeatedMqttRejection(properties)) return { queues: [], message };
     const key = args.get('x-dead-letter-routing-key')?.text;
     const envelope: Envelope = {
       exchange: exchange.name,
