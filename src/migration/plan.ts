@@ -132,7 +132,11 @@ export async function planMigration(
       ...(internal.length > 0 ? [`internal topics are not copied: ${internal.join(', ')}`] : []),
       ...groups
         .filter(({ type }) => type === 'share')
-        .map(({ name }) => `the progress of share group "${name}" is not copied`),
+        .map(
+          ({ name }) =>
+            `the progress of share group "${name}" is not copied, so it would skip its backlog: ` +
+            'run kafka-share-groups.sh --reset-offsets on Varve before its consumers start',
+        ),
       ...groups
         .filter(({ type }) => type === 'streams')
         .map(({ name }) => `streams group "${name}" needs group.protocol=classic on Varve`),

@@ -327,6 +327,14 @@ describe('copy', () => {
     expect(plan).not.toContain('\x1b');
     expect(await copy(name, 1)).toContain('or copy fewer topics');
   });
+
+  test('the plan says that a share group would skip its backlog, and how to prevent that', async () => {
+    const { name } = await topicWith({});
+    intercept((api, { groups }) => {
+      if (api === 'ListGroups') groups.push({ groupId: 'workers', groupType: 'share', groupState: 'Empty' });
+    });
+    expect(await migrate(0, 'plan', name)).toMatch(/share group "workers".*skip its backlog.*--reset-offsets/s);
+  });
 });
 
 describe('verify', () => {
