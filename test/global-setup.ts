@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { buildRelease } from './compatibility/release.mjs';
 
 const root = join(import.meta.dirname, '..');
 export const SOURCE_FOLDERS = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8')).include;
@@ -19,5 +20,7 @@ function compileIfStale() {
 
 export function setup(project) {
   compileIfStale();
+  // Test files run side by side, and would each build the release into the same folder.
+  if (process.env.UPGRADE === '1') buildRelease();
   project.onTestsRerun(compileIfStale);
 }
