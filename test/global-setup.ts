@@ -21,6 +21,6 @@ function compileIfStale() {
 export function setup(project) {
   compileIfStale();
   // Test files run side by side, and would each build the release into the same folder.
-  if (process.env.UPGRADE === '1') buildRelease();
+  if (process.env.UPGRADE) buildRelease();
   project.onTestsRerun(compileIfStale);
 }
