@@ -2,6 +2,7 @@
 // rare, so a stale patch would go unnoticed.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { transformSync } from 'esbuild';
 import { expect, test } from 'vitest';
 import { MUTANTS } from '../../harness/mutant.js';
 import { chooseForCommit, isQuick, isSafety, loadMutants } from '../../scripts/mutant-choice.mjs';
@@ -15,7 +16,7 @@ test.each(Object.entries(MUTANTS))('the planted bug %s applies to the current so
   }
 });
 
-test.each(readdirSync(join(root, 'test/mutants')))('every mutant of %s applies, and its tests exist', async (table) => {
+test.each(readdirSync(join(root, 'test/mutants')))('every mutant of %s parses, and its tests exist', async (table) => {
   const stale = Object.values(await import(join(root, 'test/mutants', table)))
     .flat()
     .filter(({ file, changes, killer }) => {
@@ -24,6 +25,7 @@ test.each(readdirSync(join(root, 'test/mutants')))('every mutant of %s applies, 
         if (text.split(find).length !== 2) return true;
         text = text.replace(find, () => replace);
       }
+      if (file.endsWith('.ts')) transformSync(text, { loader: 'ts', sourcefile: file });
       return killer.files?.some((path) => path.endsWith('.ts') && !existsSync(join(root, path)));
     });
   expect(stale.map(({ name }) => name)).toEqual([]);

@@ -21,7 +21,7 @@ export const rollbackMutants = [
     name: 'rollback-trusts-any-leader',
     says: 'an older copy catches up with a leader that it has helped to depose',
     file: 'src/cluster/replica/term-recovery.ts',
-    changes: [['await replica.readIndex();', '']],
+    changes: [['await replica.readIndex();', 'return term;']],
     killer: simulation,
   },
   {
