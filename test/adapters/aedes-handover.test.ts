@@ -164,7 +164,6 @@ test("a retained message's acknowledgement does not remove an unsent one with th
   const acknowledged = spyOn(a.persistence, 'outgoingClearMessageId');
   const { client, got } = await a.join('c');
   await read.called();
-  expect(a.aedes.clients.c._nextId).toBe(8);
   a.aedes.clients.c._nextId = 7;
   await client.send({ cmd: 'subscribe', subscriptions: [{ topic: 't', qos: 1 }] });
   await until('the retained one is acknowledged', () => acknowledged.mock.calls.length > 0);
@@ -172,4 +171,20 @@ test("a retained message's acknowledgement does not remove an unsent one with th
   await a.persistence.outgoingStream({ id: 'other' }).toArray();
   read.release();
   await eventually(() => expect(got()).toEqual(['retained', 'queued']));
+});
+
+test('after a reconnection, a new QoS 2 message avoids the message id of an unfinished retained one', async () => {
+  const { a } = await start();
+  await a.publish('retained', { topic: 'r', qos: 2, retain: true });
+  const former = await a.join('c', { qos: 2, withheld: ['pubrec'] });
+  await a.publish('first', { qos: 2 });
+  await until('the first has arrived', () => former.packets.length === 1);
+  await former.client.send({ cmd: 'subscribe', subscriptions: [{ topic: 'r', qos: 2 }] });
+  await until('the retained one has arrived', () => former.packets.length === 2);
+  await former.leave();
+  const { packets, got } = await a.join('c', { withheld: ['pubrec'] });
+  await until('the first is repeated', () => packets.length === 1);
+  await a.publish('second', { qos: 2 });
+  await eventually(() => expect(got()).toEqual(['first', 'second']));
+  expect(former.packets.map(({ messageId }) => messageId)).not.toContain(packets[1].messageId);
 });

@@ -5,6 +5,7 @@
  * stored when the connection ends, and an acknowledgement in the background. What a kill loses of these only leads to a repeat.
  * The session's next connection waits for both: handover.ts.
  */
+import { randomInt } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Report } from '../error-reports.js';
 import { inRounds } from '../rounds.js';
@@ -39,6 +40,8 @@ interface Sent {
 }
 
 const MAX_MESSAGE_ID = 65_535;
+/** A connection's first message id is at least this far from the last one of its backlog. */
+const ID_GAP = 16_384;
 /** The counters of at most so many brokers are passed to the next connection. Each start of a broker may bring a new id. */
 const MAX_COUNTERS = 64;
 /** So many acknowledgements wait for the end of an outage. The packets of further ones will be sent again. */
@@ -120,8 +123,9 @@ export class Deliveries {
       if (messageId === undefined || byMessageId.has(messageId)) continue;
       byMessageId.set(messageId, id);
       reserved.add(messageId);
-      // Aedes numbers retained packets without asking the persistence.
-      client._nextId = (messageId % MAX_MESSAGE_ID) + 1;
+      // Aedes numbers retained packets without asking the persistence. New ones must avoid the stored ids, and the client may still hold
+      // the ids just after these for old ones. The distance is random, since several connections may begin with the same backlog.
+      client._nextId = ((messageId + randomInt(ID_GAP, MAX_MESSAGE_ID - ID_GAP)) % MAX_MESSAGE_ID) + 1;
     }
   }
 
