@@ -16,21 +16,45 @@ export function hasSpareVoters(state: ControllerState, { log, membership }: Repl
   return membership.configuration.voters.length > MAX_INTERNAL_VOTERS;
 }
 
+/** Names what a node shares with others, and can lose together with them. */
+type FailureDomain = (node: ControllerState['nodes'][number]) => string;
+
+/** A rack may be a zone of several hosts, and containers with their own addresses may share a machine. */
+const FAILURE_DOMAINS: readonly FailureDomain[] = [
+  ({ rack, host }) => rack || host,
+  ({ host }) => host,
+  ({ location, host }) => location?.machine ?? host,
+];
+
 /**
- * Five voters, which outlast any two nodes, and on three racks any rack.
- * @returns undefined while a voter's rack is unknown, or if the five would not outlast a rack that all the voters do
+ * Five voters, which outlast any two nodes, and every rack, host and machine that all the voters outlast.
+ * @returns undefined while a voter's rack is unknown, or if spreading five over the racks, hosts or machines does not achieve that
  */
 export function votersToKeep(state: ControllerState, voters: readonly Member[]): Member[] | undefined {
-  // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
-  const all = state.nodes
-    .filter((node) => includes(voters, node))
-    .map(({ id, rack, host }) => ({ id, rack: rack || host, load: 0, isUp: true, partners: state.partnersOf(id) }));
+  const all = state.nodes.filter((node) => includes(voters, node));
   if (all.length < voters.length) return undefined;
-  const kept = addReplicas([], all, MAX_INTERNAL_VOTERS, 0);
-  if (all.some(({ rack }) => outlast(all, rack) && !outlast(kept, rack))) return undefined;
-  return kept.map(({ id }) => voters.find((voter) => voter.id === id)!);
+  const spreadOver = (domainOf: FailureDomain): typeof all => {
+    // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
+    const candidates = all.map(
+      (node): Candidate => ({
+        id: node.id,
+        rack: domainOf(node),
+        load: 0,
+        isUp: true,
+        partners: state.partnersOf(node.id),
+      }),
+    );
+    return addReplicas([], candidates, MAX_INTERNAL_VOTERS, 0).map(({ id }) => all.find((node) => node.id === id)!);
+  };
+  const kept = FAILURE_DOMAINS.map(spreadOver).find((five) =>
+    FAILURE_DOMAINS.every((domainOf) => isAsSafe(five.map(domainOf), all.map(domainOf))),
+  );
+  return kept?.map(({ id }) => voters.find((voter) => voter.id === id)!);
 }
 
-function outlast(voters: readonly Candidate[], rack: string): boolean {
-  return voters.filter((voter) => voter.rack !== rack).length >= majority(voters.length);
+/** Both lists hold one failure domain for each voter. */
+function isAsSafe(kept: readonly string[], all: readonly string[]): boolean {
+  const outlast = (voters: readonly string[], lost: string): boolean =>
+    voters.filter((domain) => domain !== lost).length >= majority(voters.length);
+  return all.every((lost) => outlast(kept, lost) || !outlast(all, lost));
 }

@@ -58,6 +58,21 @@ test.each([
   expect(kept?.map(({ host }) => host).join('')).toBe(expected);
 });
 
+test.each([
+  ['xxxxxxxxx', 'aaabbbccc', 'abcab'],
+  ['xxxxxxyyyyyy', 'aaabbbcccddd', 'abcda'],
+  // Spread over the racks, three would be on a. Spread over the machines, three would be in y.
+  ['xxxyyyyxx', 'aaabcdeaf', undefined],
+])('nodes in the racks %s on the machines %s keep voters on %s', (racks, machines, expected) => {
+  const byAddress = (i) => ({ host: machines[i] });
+  const inContainers = (i) => ({ host: `pod${i}`, location: { machine: machines[i] } });
+  for (const place of [byAddress, inContainers]) {
+    const nodes = [...racks].map((rack, i) => ({ id: i + 1, directory: `d${i}`, rack, ...place(i) }));
+    const kept = votersToKeep({ nodes, partnersOf: () => new Set() }, nodes);
+    expect(kept?.map(({ id }) => machines[id - 1]).join('')).toBe(expected);
+  }
+});
+
 const STEPS = {
   'is wanted': (cluster, log) =>
     leaderOf(cluster, '__controller') && movesOf(cluster).some(({ topic }) => topic === log),
