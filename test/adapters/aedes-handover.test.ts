@@ -188,3 +188,17 @@ test('after a reconnection, a new QoS 2 message avoids the message id of an unfi
   await eventually(() => expect(got()).toEqual(['first', 'second']));
   expect(former.packets.map(({ messageId }) => messageId)).not.toContain(packets[1].messageId);
 });
+
+test.each([
+  [1, 1, 16_385, 49_151],
+  [50_000, 1, 53_884, 61_650],
+  [50_000, 30_001, 18_349, 26_115],
+  [65_534, 2, 1, 1],
+  [65_535, 1, 1, 65_535],
+])('after %i stored message ids from %i, a connection counts from between %i and %i', (length, first, least, most) => {
+  const backlog = new Map(Array.from({ length }, (_, i) => [`a/${i}`, { messageId: ((first + i - 1) % 65_535) + 1 }]));
+  const client = { id: 'c' };
+  new Deliveries().reserve(client, backlog);
+  expect(client._nextId).toBeGreaterThanOrEqual(least);
+  expect(client._nextId).toBeLessThanOrEqual(most);
+});

@@ -40,8 +40,6 @@ interface Sent {
 }
 
 const MAX_MESSAGE_ID = 65_535;
-/** A connection's first message id is at least this far from the last one of its backlog. */
-const ID_GAP = 16_384;
 /** The counters of at most so many brokers are passed to the next connection. Each start of a broker may bring a new id. */
 const MAX_COUNTERS = 64;
 /** So many acknowledgements wait for the end of an outage. The packets of further ones will be sent again. */
@@ -123,10 +121,10 @@ export class Deliveries {
       if (messageId === undefined || byMessageId.has(messageId)) continue;
       byMessageId.set(messageId, id);
       reserved.add(messageId);
-      // Aedes numbers retained packets without asking the persistence. New ones must avoid the stored ids, and the client may still hold
-      // the ids just after these for old ones. The distance is random, since several connections may begin with the same backlog.
-      client._nextId = ((messageId + randomInt(ID_GAP, MAX_MESSAGE_ID - ID_GAP)) % MAX_MESSAGE_ID) + 1;
     }
+    // Aedes numbers retained packets without asking the persistence. New ones must avoid the stored ids, and the client may still hold
+    // the ids next to these for old ones.
+    if (reserved.size > 0) client._nextId = messageIdFarFrom([...byMessageId.keys()] as number[]);
   }
 
   /** Notes a PUBREL of the backlog, which does not say which packet it belongs to. */
@@ -267,6 +265,15 @@ export class Deliveries {
     }
     return sent;
   }
+}
+
+/** An id in the middle half of the longest run of free ones. It is random, since several connections may begin with the same backlog. */
+function messageIdFarFrom(taken: readonly number[]): number {
+  const sorted = taken.toSorted((a, b) => a - b);
+  const gaps = sorted.map((after, i) => ({ after, free: (sorted[i + 1] ?? sorted[0]! + MAX_MESSAGE_ID) - after - 1 }));
+  const { after, free } = gaps.reduce((longest, gap) => (gap.free > longest.free ? gap : longest));
+  const skipped = Math.floor(free / 4) + randomInt(Math.max(1, Math.floor(free / 2)));
+  return ((after + skipped) % MAX_MESSAGE_ID) + 1;
 }
 
 /** Aedes offers no other way to hold a packet back for good. */
