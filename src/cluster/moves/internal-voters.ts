@@ -28,11 +28,17 @@ const FAILURE_DOMAINS: readonly FailureDomain[] = [
 
 /**
  * Five voters, which outlast any two nodes, and every rack, host and machine that all the voters outlast.
- * @returns undefined while a voter's rack is unknown, or if spreading five over the racks, hosts or machines does not achieve that
+ * @param areMachinesKnown whether this system identifies its machines. Nodes with a rack then register theirs, once level 9 has begun
+ * @returns undefined until every voter has registered, or if spreading five over the racks, hosts or machines does not achieve that
  */
-export function votersToKeep(state: ControllerState, voters: readonly Member[]): Member[] | undefined {
+export function votersToKeep(
+  state: ControllerState,
+  voters: readonly Member[],
+  areMachinesKnown: boolean,
+): Member[] | undefined {
   const all = state.nodes.filter((node) => includes(voters, node));
   if (all.length < voters.length) return undefined;
+  if (areMachinesKnown && all.some(({ rack, location }) => rack !== '' && location === undefined)) return undefined;
   const spreadOver = (domainOf: FailureDomain): typeof all => {
     // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
     const candidates = all.map(

@@ -99,13 +99,17 @@ export class ReplicaGrowth {
 
   /** Fewer voters outlast fewer faults, so this waits until none of them has one. */
   async #trim(replica: Replica): Promise<void> {
-    const { controller } = this.#parts;
+    const { controller, location } = this.#parts;
+    const choose = (): Member[] | undefined =>
+      votersToKeep(controller.state, replica.membership.configuration.voters, location !== undefined);
+    // Only a change of the nodes or the voters can alter this, and either starts a round.
+    if (choose() === undefined) return;
     this.rounds.after(RETRY_MS);
     const { isSound } = this.#mover.factsOf(replica);
     const isDue = (): boolean => this.#mayGrow(replica) && replica.membership.configuration.voters.every(isSound);
     if (!isDue() || !(await catchUp(this.#parts))) return;
     if (!isDue() || !hasSpareVoters(controller.state, replica)) return;
-    const kept = votersToKeep(controller.state, replica.membership.configuration.voters);
+    const kept = choose();
     if (kept !== undefined) await this.#mover.want(replica, kept, 'spare-voters');
   }
 

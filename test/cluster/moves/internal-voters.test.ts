@@ -73,6 +73,20 @@ test.each([
   }
 });
 
+test.each([[[]], [[1, 2, 4, 5, 6, 7, 8, 9]]])(
+  'no voter is given up while only %j have registered their machines',
+  (ids) => {
+    const nodes = [...'aaabbbccc'].map((machine, i) => ({
+      id: i + 1,
+      directory: `d${i}`,
+      host: `pod${i}`,
+      rack: 'x',
+      ...(ids.includes(i + 1) && { location: { machine } }),
+    }));
+    expect(votersToKeep({ nodes, partnersOf: () => new Set() }, nodes, true)).toBeUndefined();
+  },
+);
+
 const STEPS = {
   'is wanted': (cluster, log) =>
     leaderOf(cluster, '__controller') && movesOf(cluster).some(({ topic }) => topic === log),
