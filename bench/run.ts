@@ -595,7 +595,8 @@ class Run {
     const { workloadAdvice, batchingRisks, rankings } = this.#findings;
     const distortions = this.#options.remote?.distortions() ?? [];
     problems.push(...distortions, ...notes.problems, ...impossibleFigures({ plan, cells, lightLoads }));
-    warnings.push(...notes.warnings);
+    // These warn of single rounds' rates, which a short run does not show. Its tables state their own spread.
+    if (showsCellRates(plan)) warnings.push(...notes.warnings);
     const result: Measurements = {
       schema: RESULT_SCHEMA,
       schemaVersion: RESULT_SCHEMA_VERSION,

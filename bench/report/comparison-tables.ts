@@ -113,7 +113,7 @@ function costTable(cells: readonly CellResult[], where: string): TextTable {
     ],
     rows,
     leftColumns: 5,
-    note: 'Medians of the rounds, summed over all nodes. Where the client or a node is the limit, more CPU would raise the rate.',
+    note: 'Summed over all nodes; medians if there were several rounds. Where the client or a node is the limit, more CPU would raise the rate.',
   };
 }
 

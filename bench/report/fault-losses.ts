@@ -80,7 +80,7 @@ export function lossNote(result: Measurements, all: readonly CellSettings[]): st
     ),
   );
   return (
-    `Lost: acknowledged records (ms of writes), at ${rate}/s on local nodes${how}.` +
-    (bounds.size === 0 ? '' : `\n* Only the duration of ${[...bounds].join(', or of ')}.`)
+    `Lost: acknowledged records (ms of writes), at up to ${rate}/s on local nodes${how}.` +
+    (bounds.size === 0 ? '' : `\n* Only as long as ${[...bounds].join(' or ')}: it can be more.`)
   );
 }

@@ -64,22 +64,28 @@ export function safetyNote(result: Measurements, { emulated, rows }: SafetyCosts
   return lines.join('\n').trim();
 }
 
-/** One sentence on what the safest setting cost each kind of producer, against the weakest one that still acknowledges. */
-export function costSentence({ rows }: SafetyCosts): string {
+/** What the safest setting cost each kind of producer, against the weakest one that still acknowledges, and the part that acks had in it. */
+export function costSentence({ rows, emulated }: SafetyCosts): string {
   const safe = rows[0]!;
   const weak = rows.findLast(({ settings }) => settings.acks === 1)!;
   const name = weak.settings.environment === 'kafka' ? 'acks=1' : 'acks=1 without fsync';
+  const unflushed = rows.find(({ settings }) => settings.acks === 'all' && settings.flush === 'none');
+  const ofAcks =
+    unflushed && unflushed !== safe ? ` acks=all alone cost ${extraTime(unflushed.writeMs!, weak.writeMs!)}.` : '';
   return (
     `Compared with ${name}, safety cost ${latencyCost(safe.writeMs!, weak.writeMs!)} for a producer that waits, ` +
-    `and ${rateCost(safe, weak)} for one that does not.`
+    `and ${rateCost(safe, weak)} for one that does not${emulated ? ', on emulated hardware' : ''}.${ofAcks}`
   );
 }
 
 function latencyCost(safeMs: number, weakMs: number): string {
-  const [safe, weak] = [safeMs, weakMs].map(milliseconds);
-  // The difference is that of the printed figures, so that a reader gets the same.
-  const extraMs = Number((Number(safe) - Number(weak)).toFixed(2));
-  return `${extraMs > 0 ? `${extraMs}\u00a0ms per write` : 'no time'} (${safe} against ${weak}\u00a0ms)`;
+  return `${extraTime(safeMs, weakMs)} (${milliseconds(safeMs)} against ${milliseconds(weakMs)}\u00a0ms)`;
+}
+
+/** The difference is that of the printed figures, so that a reader gets the same. */
+function extraTime(safeMs: number, weakMs: number): string {
+  const extraMs = Number((Number(milliseconds(safeMs)) - Number(milliseconds(weakMs))).toFixed(2));
+  return extraMs > 0 ? `${extraMs}\u00a0ms per write` : 'no time';
 }
 
 function rateCost(safe: SettingCost, weak: SettingCost): string {

@@ -56,6 +56,7 @@ test('the last screen says what safety costs each kind of producer, and what ack
   expect(screen).toContain('3 ms per write (4.0 against 1.0 ms) for a producer that waits');
   expect(screen).toContain('no measurable throughput (60.0k against 60.0k records/s, both limited by the link)');
   expect(screen).toContain('while it was isolated: 480 ms of writes (4 800 records)');
+  expect(screen).toContain('on emulated hardware. acks=all alone cost 1 ms per write.');
   expect(screen).toContain('flush=async limits that to 50 ms');
 });
 
