@@ -38,7 +38,8 @@ export function votersToKeep(
 ): Member[] | undefined {
   const all = state.nodes.filter((node) => includes(voters, node));
   if (all.length < voters.length) return undefined;
-  if (areMachinesKnown && all.some(({ rack, location }) => rack !== '' && location === undefined)) return undefined;
+  const expectsMachines = areMachinesKnown || all.some(({ location }) => location !== undefined);
+  if (expectsMachines && all.some(({ rack, location }) => rack !== '' && location === undefined)) return undefined;
   const spreadOver = (domainOf: FailureDomain): typeof all => {
     // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
     const candidates = all.map(

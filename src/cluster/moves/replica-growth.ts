@@ -102,7 +102,7 @@ export class ReplicaGrowth {
     const { controller, location } = this.#parts;
     const choose = (): Member[] | undefined =>
       votersToKeep(controller.state, replica.membership.configuration.voters, location !== undefined);
-    // Only a change of the nodes or the voters can alter this, and either starts a round.
+    // Keeping all is safe, so there is no retry. A change of the nodes or the voters starts another round.
     if (choose() === undefined) return;
     this.rounds.after(RETRY_MS);
     const { isSound } = this.#mover.factsOf(replica);

@@ -83,7 +83,7 @@ test.each([[[]], [[1, 2, 4, 5, 6, 7, 8, 9]]])(
       rack: 'x',
       ...(ids.includes(i + 1) && { location: { machine } }),
     }));
-    expect(votersToKeep({ nodes, partnersOf: () => new Set() }, nodes, true)).toBeUndefined();
+    expect(votersToKeep({ nodes, partnersOf: () => new Set() }, nodes, ids.length === 0)).toBeUndefined();
   },
 );
 
