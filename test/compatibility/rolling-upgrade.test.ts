@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { emulatedMachine } from '../../harness/emulation/limits.js';
 import { freePorts } from '../../harness/free-ports.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { inSync, lead, produce, readPartition } from './cluster-data.mjs';
@@ -24,8 +25,8 @@ const INTERNAL = ['__controller', '__positions'];
 /** Warnings that restarts cause. Any other, such as `bad-message` or `machine-ended`, fails the test. */
 const EXPECTED_WARNINGS = ['peer-down', 'recovered', 'reset', 'founding-delayed', 'topics-delayed'];
 
-/** `varve node` processes, each of which can be restarted from another checkout. */
-function nodeProcesses(folder: string, ports: number[]) {
+/** `varve node` processes, each of which can be restarted from another checkout, and behind an emulated link. */
+function nodeProcesses(folder: string, ports: number[], limitsOf = (_id: number, _root: string) => ({})) {
   const children = new Map();
   const problems: string[] = [];
   const peers = ports.map((port, i) => `${i + 1}@127.0.0.1:${port}`).join(',');
@@ -34,7 +35,8 @@ function nodeProcesses(folder: string, ports: number[]) {
     const flags = `node --id ${id} --cluster-id upgrade --listen 127.0.0.1:${ports[id - 1]} --peers ${peers}
       --format-if-missing --balance-after-ms 0 --journal-file-bytes 4MiB --log-level warn`.split(/\s+/);
     const args = [join(root, 'scripts/varve.mjs'), ...flags, '--data', join(folder, `node-${id}`), ...extra];
-    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    const command = emulatedMachine(limitsOf(id, root))?.command(process.execPath, args) ?? [process.execPath, args];
+    const child = spawn(...command, { stdio: ['ignore', 'pipe', 'pipe'] });
     const exited = once(child, 'close');
     children.set(id, { child, exited });
     createInterface({ input: child.stderr }).on('line', (line) => {
@@ -298,7 +300,10 @@ test.runIf(process.env.UPGRADE).each([
   ['the returning partner', [2, 1, 4, 3]],
 ])('a recovery goes on through a rolling upgrade that begins with %s', { timeout: 600_000 }, async (_, order) => {
   const [release, ports] = [buildRelease(), await freePorts(4)];
-  const nodes = nodeProcesses(temporaryDirectory(), ports);
+  // The release does not throttle this refill. Over a slow link to the spare nodes it takes a minute, on any machine.
+  const nodes = nodeProcesses(temporaryDirectory(), ports, (id, root) =>
+    id > 2 && root === release ? { linkMbps: 16 } : {},
+  );
   const start = (id: number, root: string) =>
     nodes.start(id, root, '--heal-after-ms', '10s', '--repair-bytes-per-second', '1MiB');
   const [varve, brokers] = [loadPackage(release), ports.map((port) => `127.0.0.1:${port}`)];
