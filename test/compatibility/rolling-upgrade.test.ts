@@ -300,9 +300,9 @@ test.runIf(process.env.UPGRADE).each([
   ['the returning partner', [2, 1, 4, 3]],
 ])('a recovery goes on through a rolling upgrade that begins with %s', { timeout: 600_000 }, async (_, order) => {
   const [release, ports] = [buildRelease(), await freePorts(4)];
-  // The release does not throttle this refill. Over a slow link to the spare nodes it takes a minute, on any machine.
+  // The release does not throttle this refill. Over the survivor's slow link it takes at least 30 s.
   const nodes = nodeProcesses(temporaryDirectory(), ports, (id, root) =>
-    id > 2 && root === release ? { linkMbps: 16 } : {},
+    id === 1 && root === release ? { linkMbps: 32 } : {},
   );
   const start = (id: number, root: string) =>
     nodes.start(id, root, '--heal-after-ms', '10s', '--repair-bytes-per-second', '1MiB');
