@@ -6,6 +6,7 @@
  * sends, so clients need no emulation, and an exchange costs one timer. TCP and TLS handshakes are not delayed.
  */
 import { Socket } from 'node:net';
+import { Readable } from 'node:stream';
 import { BatchBuffers } from '../../src/record/batch-buffers.js';
 import type { Clock } from './alarm-clock.js';
 import type { Limits } from './limits.js';
@@ -144,6 +145,13 @@ export function emulateLink({ roundTripMs = 0, linkMbps = 0 }: Limits, clock: Cl
     return connections.get(socket);
   };
 
+  // src/rpc/in-place-socket.ts emits the bytes of a flowing socket without `push`, which would bypass the link.
+  Object.defineProperty(Socket.prototype, 'readableFlowing', {
+    ...Object.getOwnPropertyDescriptor(Readable.prototype, 'readableFlowing'),
+    get(this: Socket): boolean | null {
+      return Reflect.get(Readable.prototype, 'readableFlowing', this) && connectionOf(this) === undefined;
+    },
+  });
   Object.assign(Socket.prototype, {
     connect(this: Socket, ...args: Parameters<Socket['connect']>): Socket {
       if (!connections.has(this)) attach(this, 0);

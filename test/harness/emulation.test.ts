@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 import type { Clock } from '../../harness/emulation/alarm-clock.js';
 import { ENVIRONMENTS, emulatedMachine, parseLimits } from '../../harness/emulation/limits.js';
 import { Link } from '../../harness/emulation/link.js';
+import { compiled } from '../../harness/package-root.js';
 
 /** Simulated time, in which every timer is `lateMs` late. */
 function simulation(lateMs = 0) {
@@ -61,6 +62,24 @@ test('an emulated process echoes more than its buffers hold, then the end of the
   expect((await buffer(socket)).equals(sent)).toBe(true);
   expect(await exit).toEqual([0, null]);
   expect(`${await notice}`).toContain('emulated: fsync 1.5 ms, 3,000 IOPS, 125 MiB/s, round trip 1 ms, 1 Gbit/s');
+});
+
+test('every byte that a socket reads in place passes through the emulated link', async () => {
+  const sink = `const { Link } = require(${JSON.stringify(compiled('harness/emulation/link.js'))});
+    const { readInPlace } = require(${JSON.stringify(compiled('src/rpc/in-place-socket.js'))});
+    const { send } = Link.prototype;
+    let [carried, read] = [0, 0];
+    Link.prototype.send = function (flow, bytes) { carried += bytes?.length ?? 0; send.call(this, flow, bytes) };
+    const server = require('net').createServer({ pauseOnConnect: true, allowHalfOpen: true }, (accepted) => {
+      const socket = readInPlace(accepted);
+      socket.on('data', ({ length }) => (read += length)).on('end', () => socket.end([carried, read].join()));
+      server.close();
+    }).listen(0, '127.0.0.1', () => console.log(server.address().port))`;
+  const server = spawn(...emulatedMachine({ linkMbps: 100 })!.command(process.execPath, ['-e', sink]));
+  const exit = once(server, 'exit');
+  const socket = connect(Number(`${await once(server.stdout, 'data')}`), '127.0.0.1').end(Buffer.alloc(2e6));
+  expect(`${await buffer(socket)}`).toBe('2000000,2000000');
+  expect(await exit).toEqual([0, null]);
 });
 
 test('explicit limits override those of a named environment, and unknown ones are refused', () => {
