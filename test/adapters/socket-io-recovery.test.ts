@@ -3,6 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { MessageAssembler } from '../../src/adapters/bus-records.js';
 import { Bus } from '../../src/adapters/bus.js';
 import { decode } from '../../src/adapters/host-values.js';
+import { ServerLink } from '../../src/adapters/socket-io/server-link.js';
 import { StallWatch } from '../../src/adapters/stall-watch.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
 import { startServer } from './applications.js';
@@ -26,6 +27,12 @@ async function start(options = {}) {
   const silenceA = async () => {
     await b.join({ pid: 'starts a roll call', offset: '0' });
     holdA(new Promise(() => {}));
+    // If it still read the topic, it would learn of its own lost broadcasts, and delete its clients' sessions.
+    const { emit } = ServerLink.prototype;
+    const hearing = vi.spyOn(ServerLink.prototype, 'emit').mockImplementation(function (...args) {
+      return this.bus !== busOfA && emit.apply(this, args);
+    });
+    onTestFinished(() => hearing.mockRestore());
   };
   return { cluster, where, a, b, sending, holdA, silenceA };
 }
