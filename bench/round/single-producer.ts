@@ -30,6 +30,15 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
   return waiting?.settings.some((one) => cellName(one) === cellName(settings)) === true;
 }
 
+/**
+ * Whether a setting's rounds are made longer. Under a full load, a store pauses once as it switches to direct flush, which can take a
+ * fifth off a short round. The rounds of acks 0 and 1 are long as it is, since they end only when their backlog is replicated.
+ */
+function isLengthened(rankings: readonly RankingPlan[], cell: CellSettings): boolean {
+  const pipelined = rankings.find(({ subject }) => subject === 'pipelined');
+  return cell.acks === 'all' && pipelined?.settings.some((one) => cellName(one) === cellName(cell)) === true;
+}
+
 /** The steps that `SingleProducer` reports to the progress line. */
 export function singleProducerSteps(plan: BenchPlan): StepKinds {
   const seconds = plan.seconds + plan.warmUpSeconds;
@@ -100,7 +109,10 @@ export class SingleProducer {
       const name = `${load}, round ${round} of ${RANKING_ROUNDS}`;
       this.#progress.begin(name);
       for (const cell of order.reverse()) {
-        const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, { window });
+        const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, {
+          window,
+          ...(isLengthened(rankings, cell) && { seconds: 2 * this.#plan.seconds }),
+        });
         const light = findSetting(this.#lights, cell);
         if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
         const { recordsPerSecond, limitedBy, processes } = measured;
@@ -150,12 +162,12 @@ export class SingleProducer {
   async #load(
     name: string,
     cell: CellSettings,
-    shape: Pick<BenchPlan, 'window' | 'ratePerSecond'>,
+    shape: Pick<BenchPlan, 'window' | 'ratePerSecond'> & { readonly seconds?: number },
   ): Promise<MeasuredCell> {
     const { oneChange, seconds } = this.#plan;
     const environments = runningEnvironments(this.#plan);
     // These loads are steady, so a short run gains more from further rounds than from longer ones.
-    const plan = { ...this.#plan, ...shape, environments, seconds: oneChange ? seconds / 2 : seconds };
+    const plan = { ...this.#plan, environments, seconds: oneChange ? seconds / 2 : seconds, ...shape };
     const measured = await this.#measure(plan, { ...cell, producers: 1 });
     if (measured.fault !== undefined) this.#findings.failures.push(`${name}: ${measured.fault}`);
     if (measured.errors > 0)

@@ -22,13 +22,13 @@ async function modelled({ window, environments }, { acks, flush, batch, compress
 }
 
 /** @param factor scales the rate of each measurement */
-export async function rankedResult(factor = (_cell) => 1) {
+export async function rankedResult(factor = (_cell, _plan) => 1) {
   const canned = cannedResult('start');
   const findings = Object.assign(new Findings(), { cells: canned.cells });
   const start = { ...canned.plan, rounds: 1 };
   const measure = async (plan, cell) => {
     const measured = await modelled(plan, cell);
-    return { ...measured, recordsPerSecond: factor(cell) * measured.recordsPerSecond };
+    return { ...measured, recordsPerSecond: factor(cell, plan) * measured.recordsPerSecond };
   };
   await new SingleProducer(start, findings, { begin() {}, end() {} }, measure).run(() => true);
   const result = { ...canned, plan: start, warnings: [], rankings: findings.rankings, lightLoads: findings.lightLoads };

@@ -37,6 +37,14 @@ test('each setting is ranked under the load that it limits, beside its loss', as
   ]);
 });
 
+test('a pause of 100 ms takes less than a tenth off a round of acks=all', async () => {
+  const { rankings } = await rankedResult((_, { seconds, warmUpSeconds }) => 1 - 0.1 / (warmUpSeconds + seconds));
+  const { rows } = rankings.find(({ subject }) => subject === 'pipelined');
+  const rates = rows.filter(({ settings }) => settings.acks === 'all').flatMap((row) => row.rates);
+  expect(rates).toHaveLength(12);
+  expect(Math.min(...rates)).toBeGreaterThan(0.9 * 60_000);
+});
+
 test('the terminal has about one screen, and settings to paste only for the client that was asked for', async () => {
   const result = await rankedResult();
   const text = resultText(result);
