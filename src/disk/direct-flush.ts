@@ -10,7 +10,8 @@ import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from './journal-format.j
 const SHARE_BYTES = 24 * 1024;
 const SHORT_PER_SHARE = 6;
 const COPY_MIN_BYTES = 128 * 1024;
-const COPY_OLDER_MAX_BYTES = 4 * 1024 * 1024;
+const BULK_MIN_BYTES = 512 * 1024;
+const OLDER_MAX_BYTES = 4 * 1024 * 1024;
 
 /** A threshold value that lets the flush policy decide. */
 export const MEASURED = -1;
@@ -33,7 +34,18 @@ interface Mark {
 }
 
 function isCopy({ isCatchUp, bytes, olderBytes }: LogShare): boolean {
-  return isCatchUp === true && bytes >= COPY_MIN_BYTES && olderBytes <= COPY_OLDER_MAX_BYTES;
+  return isCatchUp === true && bytes >= COPY_MIN_BYTES && olderBytes <= OLDER_MAX_BYTES;
+}
+
+function bulkOf(shares: readonly LogShare[]): LogShare[] {
+  const bulk: LogShare[] = [];
+  let olderBytes = 0;
+  for (const share of shares) {
+    if (share.bytes < BULK_MIN_BYTES || olderBytes + share.olderBytes > OLDER_MAX_BYTES) continue;
+    olderBytes += share.olderBytes;
+    bulk.push(share);
+  }
+  return bulk;
 }
 
 export class DirectFlush {
@@ -80,7 +92,8 @@ export class DirectFlush {
     let shares = [...byLog.values()];
     if (minBytes === MEASURED) {
       const others = shares.filter((share) => !isCopy(share));
-      shares = [...shares.filter(isCopy), ...this.policy.choose(others, awaitsMarks, now)];
+      const chosen = this.policy.choose(others, awaitsMarks, now);
+      shares = [...shares.filter(isCopy), ...(isAwaited || chosen.length > 0 ? chosen : bulkOf(others))];
     } else {
       shares = shares.filter(({ bytes }) => bytes >= shareBytes);
       if (shares.reduce((sum, { bytes }) => sum + bytes, 0) < minBytes) shares = [];

@@ -286,6 +286,22 @@ test.each([true, false])('catch-up is flushed directly from its second run on; i
   expect(journal.stats().directBytes).toBe(isCatchUp ? 2 * bytes.length : 0);
 });
 
+test.each([
+  [512, 2],
+  [511, 0],
+])('of three runs of %i KiB under flush=async, %i are flushed directly', async (kib, directRuns) => {
+  const { disk } = await temporaryDisk();
+  const { journal, durable } = await openTestJournal(disk, { relaxedDirectFlushBytes: MEASURED, asyncMaxMs: 1 });
+  const log = journal.registerLog(TOPIC);
+  const segment = disk.createSegment('s.log', { reserveBytes: 2 * MIB });
+  const bytes = Buffer.alloc(kib * KIB, 1);
+  for (let offset = 0; offset < 3; offset++) {
+    const position = segment.append(bytes, 0, bytes.length);
+    await durable(journal.appendStored(log, segment, 0, position, bytes.length, offset, 0, 0, 0, 'async'));
+  }
+  expect(journal.stats().directBytes).toBe(directRuns * bytes.length);
+});
+
 test('a missing journal directory fails at once, and an existing journal file is never overwritten', async () => {
   const { disk } = await temporaryDisk();
   await expect(openTestJournal(disk, { path: 'nowhere' })).rejects.toThrow(withCode('DISK_FAILED'));
