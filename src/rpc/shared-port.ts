@@ -18,7 +18,7 @@ import { createServer, type Server } from 'node:net';
 import { getSystemErrorName, promisify } from 'node:util';
 import { addon, optionalAddon } from '../disk/addon.js';
 import { systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors.js';
 import { lookup } from '../host-names.js';
 
 /** What the nodes on a port must agree on, and who the other party is if they do not. */
@@ -35,8 +35,8 @@ const CLAIM = /@varve-port\/(\d+)\/([^/\s]+)\/(\w+)\/(\w+)\//g;
 export interface PortOwner {
   readonly clusterId: string;
   readonly listener: string;
-  /** What tells the cluster from others with the same id. A new node learns it from its peers, so only `bind` asks for it. */
-  founding(): string;
+  /** What tells the cluster from others with the same id. Undefined until a new node has learned it from its peers. */
+  founding(): string | undefined;
 }
 
 export class SharedPort {
@@ -71,9 +71,16 @@ export class SharedPort {
     return shared;
   }
 
+  /** False until the node knows its founding. A claim without it would make rivals of the nodes of its own cluster. */
+  get canBind(): boolean {
+    return this.#owner.founding() !== undefined;
+  }
+
   /** @returns the file descriptor of a bound socket, for the caller to listen on @throws as `reserve` */
   async bind(): Promise<number> {
-    await this.#claim('founding', this.#owner.founding());
+    const founding = this.#owner.founding();
+    invariant(founding !== undefined, 'a shared port is bound only once the founding is known');
+    await this.#claim('founding', founding);
     return this.#socket();
   }
 

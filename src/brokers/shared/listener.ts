@@ -243,7 +243,8 @@ export class BrokerListener {
   /** Whether the port stays closed for now, since this node would keep clients waiting that the host's other nodes can serve. */
   get #leavesClientsToOthers(): boolean {
     const { access, cluster } = this.#node;
-    return this.#sharedPort !== undefined && (!access.isCurrent || reachesNoReplica(cluster.view));
+    if (this.#sharedPort === undefined) return false;
+    return !this.#sharedPort.canBind || !access.isCurrent || reachesNoReplica(cluster.view);
   }
 
   async #listen(given: ListenerOptions): Promise<void> {

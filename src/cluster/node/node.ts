@@ -274,9 +274,9 @@ export class Node {
 
   /** @see SharedPort.reserve @internal */
   reservePort(listener: string, { host, port }: Address): Promise<SharedPort | undefined> {
-    const founding = (): string =>
-      (this.#replication.founding.members ?? [])
-        .map(({ directory }) => directory)
+    const founding = (): string | undefined =>
+      this.#replication.founding.members
+        ?.map(({ directory }) => directory)
         .sort()
         .join();
     return SharedPort.reserve(host, port, { clusterId: this.options.clusterId, listener, founding });

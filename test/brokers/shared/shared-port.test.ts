@@ -4,13 +4,15 @@ import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import amqp from 'amqplib';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { listenOpenWire, listenStomp } from '../../../src/brokers/activemq/listener.js';
 import { listenAmqp } from '../../../src/brokers/amqp/listener.js';
 import { listenKafka } from '../../../src/brokers/kafka/listener.js';
 import { listenMqtt } from '../../../src/brokers/mqtt/listener.js';
 import { BrokerListener } from '../../../src/brokers/shared/listener.js';
 import { parseConfig } from '../../../src/cli/config-file.js';
+import { FOUNDING_FILE } from '../../../src/cluster/wire/founding.js';
+import { SideFiles } from '../../../src/store/side-files.js';
 import { eventually, freePorts, startCluster, until } from '../../cluster/harness.js';
 import { requireAddon } from '../../requirements.js';
 import { Authority } from '../../security/authority.js';
@@ -67,6 +69,34 @@ test('connections go to the members that run: not to a stopped node, nor to one 
   await eventually(async () => expect(await reached()).toEqual([1, 2, 3, 4]));
   await admin.removeNode(3);
   await eventually(async () => expect(await reached()).toEqual([1, 2, 4]));
+});
+
+test.each([
+  ['before', [4, 1]],
+  ['after', [1, 4]],
+])('a new node that is slow to store its founding shares a port that it opens %s a member', async (_, order) => {
+  const cluster = await startCluster(3);
+  await until('all are founded', () => cluster.events.filter(({ event }) => event === 'founded').length === 3);
+  let store: () => void;
+  const mayStore = new Promise<void>((resolve) => (store = resolve));
+  const { replace } = SideFiles.prototype;
+  const slow = vi.spyOn(SideFiles.prototype, 'replace').mockImplementation(async function (name, bytes) {
+    if (name === FOUNDING_FILE) await mayStore;
+    return replace.call(this, name, bytes);
+  });
+  onTestFinished(() => slow.mockRestore());
+  const address = { host, port: (await freePorts(1))[0] };
+  const admin = cluster.admin();
+  cluster.peers.push({ id: 4, ...address });
+  const added = await cluster.startNode(4);
+  await admin.addNode(4, address);
+  await until('it has caught up', () => added.access.isCurrent);
+
+  for (const id of order) await greet(cluster.node(id));
+  await eventually(async () => expect(await reached()).toEqual([1]));
+  store();
+  await eventually(async () => expect(await reached()).toEqual([1, 4]));
+  expect(cluster.events.filter(({ event }) => event === 'listen-failed')).toEqual([]);
 });
 
 test('a port with TLS is shared too', async () => {
