@@ -168,7 +168,7 @@ export type {
   MemoryUsage,
 } from './cluster/status.js';
 export type { MemoryAccount } from './cluster/node/memory-account.js';
-export { BROKER_SAFETY_LEVEL } from './controller/controller-state.js';
+export { BROKER_SAFETY_LEVEL } from './features.js';
 export { isReservedTopicName } from './controller/internal-topics.js';
 export type { FlushMode, JournalStats, SegmentStats, Shortage } from './disk/disk.js';
 export { type FailingKind, Trace, type TraceEvent, type TraceFault, type TraceKind } from './disk/trace.js';

@@ -12,8 +12,8 @@ import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { responseOf } from '../cluster/machine/channels.js';
 import { type Cut, CUT_CHANNEL } from '../cluster/session/backup-cut.js';
+import { supports } from '../features.js';
 import { CONTROLLER_TOPIC } from '../topic-name.js';
-import { BROKER_SAFETY_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
 import { isStoreUrl, openObjectStore } from '../objects/store-url.js';
@@ -208,7 +208,7 @@ async function supportsCuts(cluster: ClusterClient, node: number): Promise<boole
       throw new VarveError('UNSUPPORTED_VERSION', message, { cause });
     }
   }
-  return link?.peer.id !== node || link.featureLevel >= BROKER_SAFETY_LEVEL;
+  return link?.peer.id !== node || supports(link.featureLevel, 'consistent-backups');
 }
 
 /** The cluster's identity; empty below feature level 7. A node of an earlier release refuses the question. */

@@ -16,6 +16,7 @@ import { encodeConfiguration, encodeLogStart } from '../cluster/wire/control-bat
 import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/founding.js';
 import type { TopicSettings } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
+import { FEATURES } from '../features.js';
 import { ControlKind, type Log } from '../log/log.js';
 import { visitStep } from '../machine/committed-records.js';
 import { runMachine } from '../machine/embedded-machine.js';
@@ -28,8 +29,6 @@ import type { Member } from '../raft/types.js';
 import { type LogName, openStore, type Store } from '../store/store.js';
 import { onFiles, syncDirectory } from './files.js';
 
-/** The feature level that the rewritten state needs, since it has target replication factors and lists retired data directories. */
-const REWRITE_LEVEL = 4;
 /** The store settings of a tool. The directory's owner applies its own at the next opening. */
 export const OFFLINE_SIZES = { journalFileBytes: 8 * 2 ** 20, journalMaxBytes: 128 * 2 ** 20, reserveBytes: 0 };
 
@@ -115,8 +114,8 @@ export class OfflineNode {
     const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
     const running = runMachine(log, machine);
     await running.whenLeading();
-    // The new state needs feature level REWRITE_LEVEL. Later levels are enabled when the node runs, unless an operator holds them back.
-    await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, REWRITE_LEVEL)));
+    // The new state needs feature level FEATURES['rewritten-state']. Later levels are enabled when the node runs, unless an operator holds them back.
+    await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, FEATURES['rewritten-state'])));
     change(machine);
     const start = running.next;
     await running.snapshot();

@@ -8,8 +8,8 @@ import { ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { isTiered, RESTORED, RESTORING } from '../cluster/partition-settings.js';
-import { SAFE_DELETION_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
+import { FEATURES, supports } from '../features.js';
 import { inParallel } from '../in-parallel.js';
 import { resolveLogOptions } from '../log/resolved-options.js';
 import { Admin } from '../client/admin/admin.js';
@@ -76,8 +76,8 @@ async function prepare(
   clearRetention: boolean,
 ): Promise<string[]> {
   const { featureLevel, nodes } = await admin.describeCluster();
-  if (featureLevel < SAFE_DELETION_LEVEL) {
-    const message = `a restore into a running cluster needs feature level ${SAFE_DELETION_LEVEL}, and this one is at ${featureLevel}`;
+  if (!supports(featureLevel, 'topic-restores')) {
+    const message = `a restore into a running cluster needs feature level ${FEATURES['topic-restores']}, and this one is at ${featureLevel}`;
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }
   const existing = new Map((await listTopics(cluster, [...topics.keys()])).map((each) => [each.name, each.properties]));

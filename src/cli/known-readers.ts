@@ -3,8 +3,8 @@ import { listGroups, offsetsOf } from '../client/admin/group-offsets.js';
 import { describeCluster, listTopics } from '../client/admin/topics.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { SAFE_RECOVERY_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
+import { supports } from '../features.js';
 import { inParallel } from '../in-parallel.js';
 import { TABLE_MACHINE } from '../topic-name.js';
 import type { BrokerFlags } from './broker-command.js';
@@ -28,9 +28,9 @@ export async function askReaders(flags: BrokerFlags): Promise<KnownReaders> {
   };
   const findLevels = async (): Promise<void> => {
     const { featureLevel, nodes } = await describeCluster(cluster);
-    known.skipsRevisions = featureLevel >= SAFE_RECOVERY_LEVEL;
+    known.skipsRevisions = supports(featureLevel, 'revision-jumps');
     known.hasOlderNode = nodes.some(
-      ({ isUp, supportedFeatureLevel = featureLevel }) => isUp && supportedFeatureLevel < SAFE_RECOVERY_LEVEL,
+      ({ isUp, supportedFeatureLevel = featureLevel }) => isUp && !supports(supportedFeatureLevel, 'revision-jumps'),
     );
   };
   const findGroups = async (): Promise<void> =>

@@ -6,6 +6,7 @@ import { CONTROLLER_LOG, POSITIONS_LOG } from '../cluster/node-options.js';
 import { ControllerState } from '../controller/controller-state.js';
 import { NATIVE_PROTOCOL, PositionState } from '../controller/position-state.js';
 import { VarveError } from '../errors.js';
+import { supports } from '../features.js';
 import type { Log } from '../log/log.js';
 import { ShareMachine } from '../share/share-machine.js';
 import { TABLE_MACHINE } from '../topic-name.js';
@@ -34,7 +35,7 @@ export async function storedReaders(dataDirectory: string): Promise<KnownReaders
   try {
     const node = new OfflineNode(store, dataDirectory);
     const state = await node.withLog(node.nameOf(CONTROLLER_LOG), {}, (log) => replay(log, new ControllerState()));
-    known.skipsRevisions = state.hasBegunLevel9;
+    known.skipsRevisions = supports(state.begunLevel, 'revision-jumps');
     await node.withLog(node.nameOf(POSITIONS_LOG), {}, (log) => collect(log, nativeOffsets));
     for (const { name, topicId, settings, partitions } of state.topics.values()) {
       if (settings['machine'] === TABLE_MACHINE) known.tables.push(name);

@@ -6,10 +6,10 @@
 import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../arguments.js';
 import { checkTokenOptions, type TokenOptions } from '../access/token-options.js';
-import { FEATURE_LEVEL } from '../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors.js';
+import { FEATURE_LEVEL, supports } from '../features.js';
 import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
@@ -333,7 +333,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   const { featureLevel } = options;
   if (featureLevel !== undefined) checkSetting('featureLevel', featureLevel, 1, FEATURE_LEVEL);
   const long = topics.find(({ name }) => isLongTopic(name));
-  if (long !== undefined && (featureLevel ?? FEATURE_LEVEL) < 4) {
+  if (long !== undefined && !supports(featureLevel ?? FEATURE_LEVEL, 'long-topic-names')) {
     throw invalid(`topic ${long.name}: a name of over 200 characters needs feature level 4`);
   }
   const replicationMaxInflightBytes = options.replicationMaxInflightBytes ?? 8 * 1024 * 1024;

@@ -1,6 +1,7 @@
 /** Decides which logs skip offsets after an accepted loss (record/loss-gap.ts). */
 import type { ControllerState } from '../controller/controller-state.js';
 import { isInternal } from '../controller/internal-topics.js';
+import { supports } from '../features.js';
 import { TABLE_MACHINE } from '../topic-name.js';
 import { RESTORING } from './partition-settings.js';
 
@@ -11,5 +12,5 @@ export function skipsLostOffsets(state: ControllerState, topicId: string): boole
   // A restore or a migration resumes at the log's end, and copies the lost records again to the same offsets.
   if (topic.properties?.[RESTORING] !== undefined) return false;
   // The gap changes a table's revision. An older node would pass over it, and then differ from the other replicas.
-  return topic.settings['machine'] !== TABLE_MACHINE || state.hasBegunLevel9;
+  return topic.settings['machine'] !== TABLE_MACHINE || supports(state.begunLevel, 'revision-jumps');
 }

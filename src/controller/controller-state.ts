@@ -16,10 +16,11 @@ import type { DiskLocation } from '../disk/disk-location.js';
 import type { StoredChange } from '../access/access-model.js';
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
 import { invariant, VarveError } from '../errors.js';
+import { FEATURE_LEVEL, type Feature, supports } from '../features.js';
 import { impliedSettings, withImpliedChanges } from '../kafka-properties.js';
 import type { StateMachine } from '../machine/state-machine.js';
 import { type ConfirmCommand, type Fence, type FenceCommand, Fences, type RecoveryPlan } from './fences.js';
-import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
+import { type BegunLevels, begunLevelOf, type LevelCommand, levelOf, storedLevels } from './command-features.js';
 import { shardCounts } from './internal-topics.js';
 import { Partners } from './partners.js';
 import { type Candidate, placeReplicas } from './placement.js';
@@ -29,24 +30,6 @@ import { type MoveCommand, Moves, type MovesSnapshot, type Place } from './moves
 
 /** The number of producer ids in a block, which one node reserves and gives out. */
 export const PRODUCER_ID_BLOCK = 1000;
-
-/** The newest feature level that this code supports: see docs/guides/upgrading.md. */
-export const FEATURE_LEVEL = 9;
-
-/** The feature level from which queues and brokers may store and send what nodes of level 4 cannot read. */
-export const BROKER_SAFETY_LEVEL = 5;
-
-/** The feature level (6) from which nodes may store and send what nodes of level 5 cannot read. */
-export const BOUNDED_STATE_LEVEL = 6;
-
-/** The feature level (7) from which nodes may store and send what nodes of level 6 cannot read. */
-export const SAFE_DELETION_LEVEL = 7;
-
-/** The feature level (8) from which nodes may store and send what nodes of level 7 cannot read. */
-export const STORED_MOVES_LEVEL = 8;
-
-/** The feature level (9) from which nodes may store and send what nodes of level 8 cannot read. */
-export const SAFE_RECOVERY_LEVEL = 9;
 
 /** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
 export const DEFAULT_REPLICAS = 3;
@@ -135,16 +118,7 @@ export type ControllerCommand =
   | MoveCommand
   /** Reserves a block of producer ids, and returns its first id. */
   | { readonly type: 'allocate-producer-ids' }
-  /** Begins feature level 5 (BROKER_SAFETY_LEVEL) once every node supports it, without waiting for a command that needs it. */
-  | { readonly type: 'begin-level-5' }
-  /** Begins feature level 6 (BOUNDED_STATE_LEVEL), and level 5 with it, once every node supports it. */
-  | { readonly type: 'begin-level-6' }
-  /** Begins feature level 7 (SAFE_DELETION_LEVEL) and the earlier ones, and gives the cluster its identity. */
-  | { readonly type: 'begin-level-7'; readonly identity: string }
-  /** Begins feature level 8 (STORED_MOVES_LEVEL) once every node supports it. Level 7 has begun before. */
-  | { readonly type: 'begin-level-8' }
-  /** Begins feature level 9 (SAFE_RECOVERY_LEVEL) once every node supports it. Level 8 has begun before. */
-  | { readonly type: 'begin-level-9' }
+  | LevelCommand
   /** Records which object store is the cluster's own, unless one is recorded: see cluster/tier/cluster-store.ts. */
   | { readonly type: 'record-store'; readonly storeId: string }
   /** Announces a claim that a node will put into the object store. `stored` names its earlier claims that are still there. */
@@ -224,7 +198,7 @@ export type ControllerCommand =
 /** The result of a controller command. An error means that it was refused, and changed nothing. */
 export type ControllerAnswer = number | null | VarveError;
 
-export interface ControllerSnapshot extends MovesSnapshot {
+export interface ControllerSnapshot extends MovesSnapshot, BegunLevels {
   readonly nextProducerId: number;
   /** `nodes` and the other optional fields are missing in version 1 snapshots. */
   readonly nodes?: readonly NodeRecord[];
@@ -236,11 +210,6 @@ export interface ControllerSnapshot extends MovesSnapshot {
   readonly growthSuspended?: readonly string[];
   readonly fences?: readonly Fence[];
   readonly retiredDirectories?: readonly string[];
-  readonly hasBegunLevel5?: boolean;
-  readonly hasBegunLevel6?: boolean;
-  readonly hasBegunLevel7?: boolean;
-  readonly hasBegunLevel8?: boolean;
-  readonly hasBegunLevel9?: boolean;
   readonly identity?: string;
   readonly storeId?: string;
   readonly storeClaims?: readonly (readonly [node: number, claims: readonly string[]])[];
@@ -249,50 +218,6 @@ export interface ControllerSnapshot extends MovesSnapshot {
   readonly quotas?: readonly Quota[];
   readonly topicDefaults?: TopicSettings;
 }
-
-/** The feature level that introduced each command. Commands that are not listed have level 2. */
-const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
-  'allocate-producer-ids': 1,
-  'add-node': 3,
-  'remove-node': 3,
-  'place-replicas': 3,
-  advertise: 4,
-  'suspend-growth': 4,
-  'protect-machine': 4,
-  reassign: 4,
-  'end-reassignment': 4,
-  'begin-level-5': BROKER_SAFETY_LEVEL,
-  'begin-level-6': BOUNDED_STATE_LEVEL,
-  'begin-level-7': SAFE_DELETION_LEVEL,
-  'begin-level-8': STORED_MOVES_LEVEL,
-  'begin-level-9': SAFE_RECOVERY_LEVEL,
-  'alter-topics': SAFE_RECOVERY_LEVEL,
-  'delay-move': STORED_MOVES_LEVEL,
-  'fence-partition': STORED_MOVES_LEVEL,
-  'confirm-recovery': SAFE_RECOVERY_LEVEL,
-  'record-store': SAFE_DELETION_LEVEL,
-  'claim-store': SAFE_DELETION_LEVEL,
-  'start-healing': SAFE_DELETION_LEVEL,
-  'end-healing': SAFE_DELETION_LEVEL,
-  'pause-healing': SAFE_DELETION_LEVEL,
-  'end-share': SAFE_DELETION_LEVEL,
-  'begin-tier': BOUNDED_STATE_LEVEL,
-  'change-access': BROKER_SAFETY_LEVEL,
-  'add-shards': BROKER_SAFETY_LEVEL,
-  'change-quotas': BOUNDED_STATE_LEVEL,
-  'alter-topic-defaults': BOUNDED_STATE_LEVEL,
-};
-
-const LEVEL_4_SETTINGS = [
-  'offsets',
-  'minInSyncReplicas',
-  'targetReplicas',
-  'machine',
-  'uncleanRecovery',
-  'maxCompactionLagMs',
-];
-
-export const LEVEL_6_SETTINGS: readonly string[] = ['localRetentionMs', 'localRetentionBytes', 'compression'];
 
 /** What an 'alter-topics' command does to each of its topics. */
 export function alterationsOf({
@@ -303,20 +228,6 @@ export function alterationsOf({
   return topics.map(({ topicId, properties: own }) => {
     return { type: 'alter-topic', topicId, settings: {}, properties: { ...properties, ...own }, ifProperties };
   });
-}
-
-/** The lowest feature level that supports a command. */
-export function levelOf(command: ControllerCommand): number {
-  const settings = 'settings' in command ? command.settings : {};
-  const level = LEVELS[command.type] ?? 2;
-  if ('recovery' in command) return SAFE_RECOVERY_LEVEL;
-  if (settings['machine'] === TABLE_MACHINE) return STORED_MOVES_LEVEL;
-  if ('details' in command || 'ifProperties' in command) return Math.max(level, STORED_MOVES_LEVEL);
-  if (LEVEL_6_SETTINGS.some((name) => (settings[name] ?? null) !== null)) return BOUNDED_STATE_LEVEL;
-  if ('properties' in command || 'assignments' in command || LEVEL_4_SETTINGS.some((name) => name in settings))
-    return Math.max(level, 4);
-  if ('name' in command && isLongTopic(command.name)) return 4;
-  return level;
 }
 
 /**
@@ -352,11 +263,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** Ids of the topics whose replica growth is suspended. */
   #growthSuspended = new Set<string>();
   #retiredDirectories: readonly string[] = [];
-  #hasBegunLevel5 = false;
-  #hasBegunLevel6 = false;
-  #hasBegunLevel7 = false;
-  #hasBegunLevel8 = false;
-  #hasBegunLevel9 = false;
+  #begunLevel = 0;
   #identity = '';
   #storeId = '';
   #storeClaims = new Map<number, readonly string[]>();
@@ -370,24 +277,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.version = level;
   }
 
-  get hasBegunLevel5(): boolean {
-    return this.#hasBegunLevel5;
-  }
-
-  get hasBegunLevel6(): boolean {
-    return this.#hasBegunLevel6;
-  }
-
-  get hasBegunLevel7(): boolean {
-    return this.#hasBegunLevel7;
-  }
-
-  get hasBegunLevel8(): boolean {
-    return this.#hasBegunLevel8;
-  }
-
-  get hasBegunLevel9(): boolean {
-    return this.#hasBegunLevel9;
+  /** The highest feature level that has begun, since every node supported it; 0 below level 5, the first that begins by itself. */
+  get begunLevel(): number {
+    return this.#begunLevel;
   }
 
   /** What tells this cluster from others with the same cluster id. It is set from level 7 on, and a restore or recovery replaces it. */
@@ -462,7 +354,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
    * other anyway, and below level 9 placement must agree with that of earlier releases.
    */
   partnersOf(node: number): Set<number> | undefined {
-    return this.#hasBegunLevel9 && this.#nodes.size > MAX_INTERNAL_VOTERS ? this.#partners.of(node) : undefined;
+    return supports(this.#begunLevel, 'few-neighbors') && this.#nodes.size > MAX_INTERNAL_VOTERS
+      ? this.#partners.of(node)
+      : undefined;
   }
 
   isGrowthSuspended(topicId: string): boolean {
@@ -522,11 +416,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       growthSuspended: [...this.#growthSuspended],
       fences: this.#fences.rows,
       retiredDirectories: this.#retiredDirectories,
-      hasBegunLevel5: this.#hasBegunLevel5,
-      hasBegunLevel6: this.#hasBegunLevel6,
-      hasBegunLevel7: this.#hasBegunLevel7,
-      hasBegunLevel8: this.#hasBegunLevel8,
-      hasBegunLevel9: this.#hasBegunLevel9,
+      ...storedLevels(this.#begunLevel),
       identity: this.#identity,
       storeId: this.#storeId,
       storeClaims: [...this.#storeClaims],
@@ -549,18 +439,13 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     growthSuspended = [],
     fences,
     retiredDirectories = [],
-    hasBegunLevel5 = false,
-    hasBegunLevel6 = false,
-    hasBegunLevel7 = false,
-    hasBegunLevel8 = false,
-    hasBegunLevel9 = false,
     identity = '',
     storeId = '',
     storeClaims = [],
     access,
     quotas,
     topicDefaults = {},
-    ...moves
+    ...others
   }: ControllerSnapshot): void {
     this.#nextProducerId = nextProducerId;
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
@@ -575,18 +460,14 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#growthSuspended = new Set(growthSuspended);
     this.#fences = new Fences(fences);
     this.#retiredDirectories = retiredDirectories;
-    this.#hasBegunLevel5 = hasBegunLevel5;
-    this.#hasBegunLevel6 = hasBegunLevel6;
-    this.#hasBegunLevel7 = hasBegunLevel7;
-    this.#hasBegunLevel8 = hasBegunLevel8;
-    this.#hasBegunLevel9 = hasBegunLevel9;
+    this.#begunLevel = begunLevelOf(others);
     this.#identity = identity;
     this.#storeId = storeId;
     this.#storeClaims = new Map(storeClaims);
     this.#access = new AccessState(access);
     this.#quotas = new Quotas(quotas);
     this.#topicDefaults = topicDefaults;
-    this.#moves = new Moves(moves);
+    this.#moves = new Moves(others);
     this.#replicaCounts = new Map();
     this.#partners = new Partners();
     for (const topic of topics) this.#count(topic, 1);
@@ -597,19 +478,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     switch (command.type) {
       case 'begin-level-5':
       case 'begin-level-6':
-        this.#hasBegunLevel5 = true;
-        if (command.type === 'begin-level-6' && !this.#hasBegunLevel6) this.#beginLevel6();
-        return null;
       case 'begin-level-7':
-        if (!this.#hasBegunLevel7) this.#identity = command.identity;
-        this.#hasBegunLevel7 = true;
-        return this.#change({ type: 'begin-level-6' });
       case 'begin-level-8':
-        this.#hasBegunLevel8 = true;
-        return null;
       case 'begin-level-9':
-        this.#hasBegunLevel9 = true;
-        return null;
+      case 'begin-level-10':
+        return this.#beginLevel(command);
       case 'record-store':
         this.#storeId ||= command.storeId;
         return null;
@@ -620,7 +493,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'register-node':
         return this.#register(command.node);
       case 'add-node':
-        if (this.#hasBegunLevel7 && !this.#nodes.has(command.node)) this.#moves.newcomers.add(command.node);
+        if (supports(this.#begunLevel, 'self-healing') && !this.#nodes.has(command.node))
+          this.#moves.newcomers.add(command.node);
         this.#members.set(command.node, { host: command.host, port: command.port });
         return null;
       case 'remove-node':
@@ -674,9 +548,17 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
   }
 
-  /** Begins feature level 6, and gives each topic the settings that its properties imply, except for unaltered configured topics. */
-  #beginLevel6(): void {
-    this.#hasBegunLevel6 = true;
+  #beginLevel(command: LevelCommand): null {
+    const before = this.#begunLevel;
+    this.#begunLevel = Math.max(before, levelOf(command));
+    const isNew = (feature: Feature): boolean => !supports(before, feature) && supports(this.#begunLevel, feature);
+    if (isNew('cluster-identity') && 'identity' in command) this.#identity = command.identity;
+    if (isNew('implied-settings')) this.#implySettings();
+    return null;
+  }
+
+  /** Gives each topic the settings that its properties imply, except for unaltered configured topics. */
+  #implySettings(): void {
     for (const topic of this.#topics.values()) {
       if (topic.isConfigured && !topic.isAltered) continue;
       this.#set({ ...topic, settings: merged(impliedSettings(topic.properties), topic.settings) as TopicSettings });
@@ -792,7 +674,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       ? this.#assign(assignments, partitions, nodes)
       : this.#place(0, partitions, replicas, nodes);
     if (initialVoters instanceof VarveError) return initialVoters;
-    const implied = this.#hasBegunLevel6 ? impliedSettings(properties) : {};
+    const implied = supports(this.#begunLevel, 'implied-settings') ? impliedSettings(properties) : {};
     return this.#set({
       name,
       topicId,
@@ -880,7 +762,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (topic === undefined) return unknownTopic(topicId);
     if (Object.entries(ifProperties).some(([name, value]) => topic.properties?.[name] !== value))
       return new VarveError('CHANGE_FAILED', `another command has changed topic "${topic.name}"`);
-    const changes = this.#hasBegunLevel6 ? withImpliedChanges(topic.properties, given) : given;
+    const changes = supports(this.#begunLevel, 'implied-settings')
+      ? withImpliedChanges(topic.properties, given)
+      : given;
     const settings = merged(topic.settings, changes.settings);
     if (topic.settings['offsets'] === 'dense' && settings['offsets'] !== 'dense') {
       return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has dense offsets, which cannot be undone`);
@@ -985,7 +869,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       const candidates = records.map(({ id, rack }): Candidate => {
         return { id, rack, load: load.get(id) ?? 0, isUp: nodes.up.includes(id), partners: partners.get(id) };
       });
-      const chosen = replicas === 0 ? undefined : placeReplicas(candidates, replicas, partition, this.#hasBegunLevel9);
+      const chosen =
+        replicas === 0
+          ? undefined
+          : placeReplicas(candidates, replicas, partition, supports(this.#begunLevel, 'few-neighbors'));
       if (chosen === undefined) return notEnough(replicas, records.length, nodes);
       chosen.forEach(add);
       for (const id of chosen) for (const other of chosen) partners.get(id)?.add(other);

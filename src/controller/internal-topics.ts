@@ -6,6 +6,7 @@
  * Commands are checked before they enter the controller's log, and never in `apply`, so old logs replay as they always did.
  */
 import { VarveError } from '../errors.js';
+import { supports } from '../features.js';
 import type { ControllerCommand, ControllerState, TopicProperties, TopicRecord } from './controller-state.js';
 
 interface Owner {
@@ -82,7 +83,8 @@ export function guardInternal(command: ControllerCommand, state: ControllerState
   const topic = 'topicId' in command ? state.topicOf(command.topicId) : undefined;
   if (topic === undefined) return;
   const isOwned = isInternal(topic.name, topic.settings['machine']);
-  const isGrownByOwner = from === 'node' && state.hasBegunLevel9 && KAFKA_COORDINATORS.includes(topic.name);
+  const isGrownByOwner =
+    from === 'node' && supports(state.begunLevel, 'growing-coordinators') && KAFKA_COORDINATORS.includes(topic.name);
   if (command.type === 'add-shards' && !(isOwned && (topic.name === SHARD_TOPIC || isGrownByOwner)))
     throw new VarveError('INVALID_TOPIC', `topic "${topic.name}" does not hold the shards of the queues`);
   if (!isOwned) return;

@@ -1,5 +1,5 @@
 /** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
-import { BROKER_SAFETY_LEVEL } from '../main.js';
+import { FEATURES, supports } from '../features.js';
 import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
 import { requireRights } from '../queue/contract/rights.js';
@@ -119,8 +119,11 @@ function checkNewExchange(host: VirtualHost, definition: ExchangeDefinition): vo
 
 /** Refuses a feature that older nodes could not route. */
 function checkUpgraded({ router }: VirtualHost, what: string): void {
-  if (router.node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL) return;
-  throw new AmqpError('PRECONDITION_FAILED', `${what} needs feature level ${BROKER_SAFETY_LEVEL}: upgrade all nodes`);
+  if (supports(router.node.cluster.view.featureLevel, 'extended-routing')) return;
+  throw new AmqpError(
+    'PRECONDITION_FAILED',
+    `${what} needs feature level ${FEATURES['extended-routing']}: upgrade all nodes`,
+  );
 }
 
 /** Deletes an exchange. As in RabbitMQ, deleting a missing one succeeds. */

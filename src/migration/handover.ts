@@ -10,8 +10,9 @@
  */
 import { describeCluster, type TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
-import { alterationsOf, MAX_ALTERED_TOPICS, SAFE_RECOVERY_LEVEL } from '../controller/controller-state.js';
+import { alterationsOf, MAX_ALTERED_TOPICS } from '../controller/controller-state.js';
 import { invariant, VarveError } from '../errors.js';
+import { FEATURES, supports } from '../features.js';
 import { inParallel } from '../in-parallel.js';
 import { FrameType } from '../rpc/protocol.js';
 import { expected, Stop } from './failures.js';
@@ -140,10 +141,10 @@ export class Handover {
         properties: { [MIGRATION]: null, [SUSPECT]: null, [STOPPED]: null, [RESTORING]: null },
         ifProperties: { [MIGRATION]: this.owner },
       } as const;
-      const isAtomic = (await describeCluster(target)).featureLevel >= SAFE_RECOVERY_LEVEL;
+      const isAtomic = supports((await describeCluster(target)).featureLevel, 'atomic-switch');
       if (!isAtomic && topics.length > 1)
         warn(
-          `below feature level ${SAFE_RECOVERY_LEVEL}, topics are opened one by one: repeat this switch if it is interrupted now`,
+          `below feature level ${FEATURES['atomic-switch']}, topics are opened one by one: repeat this switch if it is interrupted now`,
         );
       for (const each of isAtomic ? [command] : alterationsOf(command))
         await target.requestAny('the controller', FrameType.Command, [each]).catch(async (error: unknown) => {

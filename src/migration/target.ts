@@ -14,8 +14,8 @@ import type { ClusterClient } from '../client/cluster-client.js';
 import { EARLIEST, LATEST, listOffset } from '../client/list-offset.js';
 import { MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { alterCommand } from '../cluster/topic-commands.js';
-import { STORED_MOVES_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
+import { FEATURES, supports } from '../features.js';
 import { inParallel } from '../in-parallel.js';
 import { wholeBatches } from '../kafka-client/kafka-cluster.js';
 import { baseOffsetAt, isControlAt, recordCountAt } from '../record/record-batch.js';
@@ -41,8 +41,8 @@ export interface Clusters {
 
 export async function requireLevel(target: ClusterClient): Promise<void> {
   const { featureLevel } = await describeCluster(target);
-  if (featureLevel >= STORED_MOVES_LEVEL) return;
-  const message = `a migration needs feature level ${STORED_MOVES_LEVEL}, and Varve is at ${featureLevel}: finish its upgrade`;
+  if (supports(featureLevel, 'migrations')) return;
+  const message = `a migration needs feature level ${FEATURES['migrations']}, and Varve is at ${featureLevel}: finish its upgrade`;
   throw new VarveError('UNSUPPORTED_VERSION', message);
 }
 

@@ -4,14 +4,11 @@
  * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
  * such as an administrator's, has the cluster's rights. A target that a policy has chosen needs no right, but must not be denied.
  */
+import { supports } from '../features.js';
 import { type FullClientAccess, type Node, VarveError } from '../main.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';
 
-/** The feature level from which principals are stored. */
-const PRINCIPALS_LEVEL = 6;
-/** The feature level from which a queue without a target of its own has declarers. Older nodes would require rights on a policy's. */
-const POLICY_DECLARERS_LEVEL = 7;
 /** How many clients that redeclare a queue are remembered: enough for credentials that overlap during a rotation. */
 const LATER_DECLARERS = 8;
 /** Stored in place of an administrator's principal. */
@@ -21,7 +18,7 @@ type Client = Requester['access'];
 
 /** The principal to store with a message that is routed later. */
 export function storablePrincipal(node: Node, principal: string | undefined): string | undefined {
-  return node.cluster.view.featureLevel >= PRINCIPALS_LEVEL ? principal : undefined;
+  return supports(node.cluster.view.featureLevel, 'queue-principals') ? principal : undefined;
 }
 
 /**
@@ -29,7 +26,7 @@ export function storablePrincipal(node: Node, principal: string | undefined): st
  * @param choosesTarget false if only a policy can give the queue a dead-letter target
  */
 export function declarerFor(node: Node, client: Client, choosesTarget = true): string | undefined {
-  if (!choosesTarget && node.cluster.view.featureLevel < POLICY_DECLARERS_LEVEL) return undefined;
+  if (!choosesTarget && !supports(node.cluster.view.featureLevel, 'policy-declarers')) return undefined;
   const isUnbound = client.allows('admin') && deniedTargetsOf(client) === undefined;
   return isUnbound ? undefined : storablePrincipal(node, client.principal);
 }

@@ -1,5 +1,6 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
-import { type AbortOptions, BROKER_SAFETY_LEVEL, type Node, VarveError } from '../main.js';
+import { supports } from '../features.js';
+import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { check, checkFields, FUNCTION, integer, invalid, oneOf } from '../arguments.js';
 import { checkConsumer, checkDeclaration, checkMessage, idOf, NAME } from './contract/arguments.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
@@ -411,7 +412,7 @@ export class Engine implements QueueEngine {
 
   /** Records a refused sequence number, or the producer's later messages would make the retry look like a duplicate. */
   #noteRefusal(queues: readonly Queue[], { producer, sequence }: Message): void {
-    if (producer === undefined || this.#node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL) return;
+    if (producer === undefined || !supports(this.#node.cluster.view.featureLevel, 'shard-version-2')) return;
     check('producer', producer, NAME);
     check('sequence', sequence, integer(0));
     for (const [{ session }, ids] of this.shards.group(queues))

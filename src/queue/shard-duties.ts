@@ -2,12 +2,13 @@
  * The background duties of a shard's leader. Each duty reads committed state and is idempotent, so a deposed leader may
  * safely still be running it when the next one begins.
  */
-import { BROKER_SAFETY_LEVEL, Pacer, type RunningMachine } from '../main.js';
+import { supports } from '../features.js';
+import { Pacer, type RunningMachine } from '../main.js';
 import type { Adjustments } from './adjustments.js';
 import { firstBySize } from './contract/arguments.js';
 import { LetterMover, type MoverOptions } from './dead-letters.js';
 import { LogReclaimer } from './log-reclaimer.js';
-import { type Notice, SHARD_VERSION, VERSION_3_LEVEL, VERSION_4_LEVEL } from './shard/shard-commands.js';
+import { type Notice, SHARD_VERSION } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import type { ShardState, Transaction } from './shard/shard-state.js';
 import type { Shard } from './shards.js';
@@ -122,8 +123,8 @@ export class ShardDuties {
   /** The latest version of the shard's rules that every node knows. */
   get #knownVersion(): number {
     const { featureLevel } = this.#options.node.cluster.view;
-    if (featureLevel >= VERSION_4_LEVEL) return 4;
-    return featureLevel >= VERSION_3_LEVEL ? 3 : featureLevel >= BROKER_SAFETY_LEVEL ? 2 : 1;
+    if (supports(featureLevel, 'shard-version-4')) return 4;
+    return supports(featureLevel, 'shard-version-3') ? 3 : supports(featureLevel, 'shard-version-2') ? 2 : 1;
   }
 
   get #isOutdated(): boolean {

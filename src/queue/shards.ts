@@ -5,7 +5,8 @@
  * shard for each past shard count, and is looked for on the earlier ones first. That also fences them: they create no more queues
  * for a node that has yet to hear of the new number, so two shards never have the same name.
  */
-import { BROKER_SAFETY_LEVEL, type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
+import { supports } from '../features.js';
+import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { invalid } from '../arguments.js';
 import { idOf } from './contract/arguments.js';
 import { HoldQuotas } from './hold-quotas.js';
@@ -35,7 +36,7 @@ export class Shard {
     this.sendQuota = () => quotas.update(this);
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
-    this.isUpgraded = () => node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
+    this.isUpgraded = () => supports(node.cluster.view.featureLevel, 'shard-version-2');
     this.#lifetime = lifetime;
     this.#onError = onError;
   }

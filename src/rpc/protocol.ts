@@ -31,12 +31,6 @@ export const MAX_HANDSHAKE_BYTES = 4096;
 export const DATA_FRAME_BYTES = 1024 * 1024;
 /** The largest body of a request or reply, unless it is one larger record batch (MAX_STORED_BATCH_BYTES). */
 export const MAX_BATCH_BYTES = 4 * 1024 * 1024;
-/** The feature level of FetchMany, EndTransaction, RaftTable, read-committed, forwarding and in-sync replicas. */
-export const PARTITION_API_LEVEL = 4;
-/** The feature level of pipelined fetches, which continue where the previous Fetch ended. */
-export const CONTINUED_FETCH_LEVEL = 6;
-/** The feature level of `expectedOffset` in a produce request. */
-export const CONDITIONAL_APPEND_LEVEL = 6;
 /** The most reads that one FetchMany request may add. */
 export const MAX_NEW_READS = 2048;
 /** The most unanswered requests that a node may forward to one other node. */

@@ -1,6 +1,6 @@
 /** One node's access to the share groups of one protocol, which consume partitions record by record. */
+import { FEATURES, supports } from '../features.js';
 import {
-  BROKER_SAFETY_LEVEL,
   ensureInternalTopic,
   type GroupOffset,
   type GroupStore,
@@ -150,9 +150,9 @@ export class Shares {
 
   async #createTopic(): Promise<void> {
     const { cluster } = this.#node;
-    if (cluster.view.featureLevel < BROKER_SAFETY_LEVEL) await cluster.sync();
-    if (cluster.view.featureLevel < BROKER_SAFETY_LEVEL) {
-      const needs = `needs feature level ${BROKER_SAFETY_LEVEL}: finish the upgrade of the cluster`;
+    if (!supports(cluster.view.featureLevel, 'share-groups')) await cluster.sync();
+    if (!supports(cluster.view.featureLevel, 'share-groups')) {
+      const needs = `needs feature level ${FEATURES['share-groups']}: finish the upgrade of the cluster`;
       throw new VarveError('UNSUPPORTED_VERSION', `shared consumption ${needs}`);
     }
     const topic = { machine: SHARE_MACHINE, partitions: SHARDS };

@@ -1,8 +1,8 @@
 /** Starts, stops and injects faults into the nodes of a test broker, in this thread. */
 import { setMaxListeners } from 'node:events';
-import { FEATURE_LEVEL } from '../controller/controller-state.js';
 import { applyDeclarations } from '../declarations/apply.js';
 import { sleep } from '../environment.js';
+import { FEATURE_LEVEL } from '../features.js';
 import { type Node, VarveError } from '../main.js';
 import { LISTENERS, type ListenerName, type LoadedListener } from './listeners.js';
 import { ManualClock } from './manual-clock.js';

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
+import { levelOf } from '../../src/controller/command-features.js';
 import {
   type ControllerAnswer,
   type ControllerCommand,
   ControllerState,
   type KnownNodes,
-  levelOf,
   type TopicRecord,
 } from '../../src/controller/controller-state.js';
 

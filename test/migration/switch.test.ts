@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { OffsetFetch } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { askBroker } from '../../src/client/admin/group-offsets.js';
-import { levelOf } from '../../src/controller/controller-state.js';
+import { levelOf } from '../../src/controller/command-features.js';
 import { VarveError } from '../../src/errors.js';
 import { switchTopics } from '../../src/migration/switch.js';
 import { alterCopy, isSwitched, openWriter, targetTopic } from '../../src/migration/target.js';

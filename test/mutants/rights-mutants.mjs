@@ -195,8 +195,8 @@ const CHECKS = [
   [
     'policy-declarer',
     'src/queue/declarers.ts',
-    'POLICY_DECLARERS_LEVEL = 7',
-    'POLICY_DECLARERS_LEVEL = 99',
+    "!supports(node.cluster.view.featureLevel, 'policy-declarers')",
+    'true',
     'dead letters go by name: a queue',
   ],
   [

@@ -10,7 +10,7 @@
  */
 import { BrokerListener, type ListenerOptions } from '../../src/brokers/shared/listener.js';
 import { checkStop } from '../../src/cluster/node/stop-check.js';
-import { FEATURE_LEVEL } from '../../src/controller/controller-state.js';
+import { FEATURE_LEVEL } from '../../src/features.js';
 import { Admin, type Node, Producer, VarveError } from '../../src/main.js';
 import { readinessOf } from '../../src/metrics/readiness.js';
 import type { SimNode } from '../sim/sim-node.js';

@@ -1,5 +1,6 @@
 /** A client's identity and rights: the checks of a CONNECT, and RabbitMQ's permissions for MQTT as ACLs. */
 import type { IConnectPacket } from 'mqtt-packet';
+import { supports } from '../../features.js';
 import { type Node, type Operation, qualifyName, type VarveError } from '../../main.js';
 import type { BrokerConnection } from '../shared/kit.js';
 import type { Claim, Will } from './machine.js';
@@ -10,8 +11,6 @@ import { EXCHANGE } from './topics.js';
 
 /** The client id limit, which keeps the name of the session's queue within AMQP's 255 bytes. */
 const MAX_CLIENT_ID_BYTES = 233;
-/** From this feature level, the replicated state records the owners of sessions and wills. */
-const OWNERS_LEVEL = 6;
 const DEFAULT_VHOST = '/';
 
 export class Client implements Receiver {
@@ -145,7 +144,7 @@ export class Client implements Receiver {
   }
 
   get #storesOwners(): boolean {
-    return this.#node.cluster.view.featureLevel >= OWNERS_LEVEL;
+    return supports(this.#node.cluster.view.featureLevel, 'mqtt-owners');
   }
 
   #allows(operation: Operation, type: 'exchange' | 'queue'): boolean {

@@ -1,4 +1,5 @@
 /** Adds a RocketMQ listener to a node. */
+import { supports } from '../../features.js';
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
 import { shareMachines } from '../../share/main.js';
@@ -21,7 +22,7 @@ const IDLE_MS = 120_000;
 export const rocketmqMachines: NonNullable<NodeOptions['machines']> = {
   ...queueMachines(),
   ...shareMachines,
-  [GROUP_MACHINE]: ({ node }) => new GroupMachine(() => node.cluster.view.featureLevel >= 6),
+  [GROUP_MACHINE]: ({ node }) => new GroupMachine(() => supports(node.cluster.view.featureLevel, 'bounded-state')),
 };
 
 /** A running RocketMQ listener. */

@@ -5,9 +5,9 @@
  */
 import { sleep } from '../../environment.js';
 import { checkOwnCommand } from '../../cluster/control/controller-commands.js';
+import { supports } from '../../features.js';
 import { isInternalTopic } from '../../topic-name.js';
 import { INTERNAL_LOGS } from '../../cluster/node-options.js';
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { minimizesPartners } from '../../controller/balance/teams.js';
 import { Partners } from '../../controller/partners.js';
@@ -52,7 +52,7 @@ export async function drainNode(
   const { nodes, featureLevel } = await describeCluster(cluster);
   const leaving = new Set([node].flat());
   // Self-healing must not give a node a share of the replicas while it is drained.
-  for (const { id } of featureLevel >= SAFE_DELETION_LEVEL ? nodes : []) {
+  for (const { id } of supports(featureLevel, 'self-healing') ? nodes : []) {
     if (leaving.has(id))
       await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node: id }]);
   }

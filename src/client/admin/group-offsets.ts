@@ -1,5 +1,6 @@
 /** The offsets of consumer groups, wherever they are kept: in the cluster's own log, or by a broker (cluster/group-store.ts). */
 import { type GroupOffset, offsetRowOf } from '../../cluster/group-store.js';
+import { supports } from '../../features.js';
 import { POSITIONS_TOPIC } from '../../topic-name.js';
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
 import { allPages } from '../../rpc/pages.js';
@@ -15,15 +16,13 @@ export interface GroupName {
   readonly protocol: string;
 }
 
-/** The feature level that introduced protocol brokers. Older nodes close the connection if asked for broker groups. */
-const BROKERS_LEVEL = 4;
 /** Offsets per request. More might not fit in a frame header. */
 const OFFSETS_MAX = 2000;
 
 /** Lists the groups, sorted by name and then by protocol. */
 export async function listGroups(cluster: ClusterClient): Promise<GroupName[]> {
   const groups = (await listNames(cluster)).map((name) => ({ name, protocol: NATIVE_PROTOCOL as string }));
-  if ((await describeCluster(cluster)).featureLevel < BROKERS_LEVEL) return groups;
+  if (!supports((await describeCluster(cluster)).featureLevel, 'broker-groups')) return groups;
   for (let after: string | undefined = ''; after !== undefined; ) {
     const [keys]: BrokerGroupsReplyHeader = await askBroker(cluster, ['list', after]);
     for (const key of keys) groups.push({ name: key.slice(key.indexOf(' ') + 1), protocol: key.split(' ', 1)[0]! });

@@ -1,8 +1,8 @@
 /** Shows and pauses self-healing (docs/guides/self-healing.md). */
 import { HEALING_CHANNEL, type HealingDescription } from '../../cluster/healing.js';
 import { responseOf } from '../../cluster/machine/channels.js';
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster } from './topics.js';
@@ -21,7 +21,7 @@ export async function pauseHealing(cluster: ClusterClient, isPaused: boolean): P
 /** A node of an earlier release would take these requests for malformed ones. */
 async function requireHealing(cluster: ClusterClient): Promise<void> {
   const { featureLevel } = await describeCluster(cluster);
-  if (featureLevel >= SAFE_DELETION_LEVEL) return;
-  const message = `self-healing needs feature level ${SAFE_DELETION_LEVEL}, and the cluster is at ${featureLevel}: upgrade all nodes first`;
+  if (supports(featureLevel, 'self-healing')) return;
+  const message = `self-healing needs feature level ${FEATURES['self-healing']}, and the cluster is at ${featureLevel}: upgrade all nodes first`;
   throw new VarveError('UNSUPPORTED_VERSION', message);
 }

@@ -1,8 +1,8 @@
 /** Asks the leaders of partitions whether the object store has every object that they have recorded. */
 import { responseOf } from '../../cluster/machine/channels.js';
 import { OBJECT_CHECK_CHANNEL, type ObjectCheck } from '../../cluster/tier/object-audit.js';
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import { inParallel } from '../../in-parallel.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
@@ -27,8 +27,8 @@ export interface PartitionObjects extends ObjectCheck {
  */
 export async function checkObjects(cluster: ClusterClient, only: string | undefined): Promise<PartitionObjects[]> {
   const { featureLevel } = await describeCluster(cluster);
-  if (featureLevel < SAFE_DELETION_LEVEL) {
-    const message = `a check of objects needs feature level ${SAFE_DELETION_LEVEL}, and the cluster is at ${featureLevel}`;
+  if (!supports(featureLevel, 'object-checks')) {
+    const message = `a check of objects needs feature level ${FEATURES['object-checks']}, and the cluster is at ${featureLevel}`;
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }
   const topics = await listTopics(cluster, only === undefined ? undefined : [only]);

@@ -1,8 +1,8 @@
 /** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
 import { responseOf } from '../../cluster/machine/channels.js';
-import { BROKER_SAFETY_LEVEL } from '../../controller/controller-state.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster, listTopics } from './topics.js';
@@ -68,8 +68,8 @@ export async function queueShards(cluster: ClusterClient, shards?: number): Prom
   if (topic === undefined) throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES);
   if (shards === undefined) return shardCounts(topic.properties).at(-1)!;
   const { featureLevel } = await describeCluster(cluster);
-  if (featureLevel < BROKER_SAFETY_LEVEL) {
-    const message = `adding shards needs feature level ${BROKER_SAFETY_LEVEL}, and the cluster is at ${featureLevel}: finish the upgrade`;
+  if (!supports(featureLevel, 'added-shards')) {
+    const message = `adding shards needs feature level ${FEATURES['added-shards']}, and the cluster is at ${featureLevel}: finish the upgrade`;
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }
   await cluster.requestAny('the controller', FrameType.Command, [

@@ -4,9 +4,10 @@
  * The offset of a fetch is unknown until the one before is answered, so each asks the node to continue from there. A response is
  * used only if it begins where the reader is; otherwise all are dropped, and an ordinary fetch follows.
  */
+import { supports } from '../../features.js';
 import { baseOffsetAt, BATCH_HEADER_BYTES } from '../../record/record-batch.js';
 import type { Reply } from '../../rpc/connection.js';
-import { CONTINUED_FETCH_LEVEL, type FetchHeader, type FetchReplyHeader, FrameType } from '../../rpc/protocol.js';
+import { type FetchHeader, type FetchReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { NodeLink } from '../node-link.js';
 import { type FetchOptions, fetchFrom, PIPELINE_BYTES, type Read } from './node-fetches.js';
 
@@ -72,7 +73,7 @@ export class FetchPipeline {
 
   #refill(link: NodeLink, [topic, partition, offset, topicId]: Read, { header, body }: Reply): void {
     const { maxBytes, isolation, requestTimeoutMs } = this.#options;
-    if (this.#isClosed || link.featureLevel < CONTINUED_FETCH_LEVEL) return;
+    if (this.#isClosed || !supports(link.featureLevel, 'pipelined-fetches')) return;
     const [highWatermark, _logStart, nextOffset, lastStableOffset = highWatermark] = header as FetchReplyHeader;
     const end = isolation === 'read_committed' ? lastStableOffset : highWatermark;
     // Pipeline only after a large response within `maxBytes`. An oversized batch would exceed the window's memory

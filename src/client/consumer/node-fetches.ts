@@ -6,6 +6,7 @@
  */
 import type { Environment } from '../../environment.js';
 import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import type { Connection, Reply } from '../../rpc/connection.js';
 import {
   type FetchHeader,
@@ -13,7 +14,6 @@ import {
   type FetchManyReplyHeader,
   FrameType,
   MAX_NEW_READS,
-  PARTITION_API_LEVEL,
 } from '../../rpc/protocol.js';
 import type { NodeLink } from '../node-link.js';
 import type { ResolvedConsumerOptions } from '../resolved-options.js';
@@ -41,7 +41,7 @@ export function fetchFrom(link: NodeLink, read: Read, options: FetchOptions, tim
   return new Promise((resolve, reject) => {
     link.use((error, connection) => {
       if (connection === undefined) return reject(error);
-      if (link.featureLevel < PARTITION_API_LEVEL) return resolve(fetchOne(link, read, options, timeoutMs));
+      if (!supports(link.featureLevel, 'partition-api')) return resolve(fetchOne(link, read, options, timeoutMs));
       let fetches = byConnection.get(connection);
       if (fetches === undefined) {
         fetches = new NodeFetches(connection, options, link.environment);
@@ -56,7 +56,7 @@ async function fetchOne(link: NodeLink, read: Read, options: FetchOptions, timeo
   const [topic, partition, offset, topicId] = read;
   const { maxBytes, minBytes, maxWaitMs, isolation } = options;
   if (isolation === 'read_committed') {
-    const message = `read_committed needs feature level ${PARTITION_API_LEVEL}: upgrade the node at ${link.address}`;
+    const message = `read_committed needs feature level ${FEATURES['partition-api']}: upgrade the node at ${link.address}`;
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }
   const header: FetchHeader = [topic, partition, offset, maxBytes, minBytes, maxWaitMs, topicId];

@@ -13,8 +13,8 @@
  * If only two nodes restart and their clocks disagree, the earlier one is used, unless it is behind the stored logs.
  * Two wrong clocks can make the time jump, because after a restart a clock that is ahead looks the same as downtime.
  */
-import { BROKER_SAFETY_LEVEL } from '../../controller/controller-state.js';
 import type { Environment, Timer } from '../../environment.js';
+import { supports } from '../../features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -248,5 +248,5 @@ function beyond(time: number, low: number, high: number): number {
 
 /** Whether a connected peer runs a release that does not tell its time. */
 function isTooOld(peer: ClockPeer): boolean {
-  return peer.isUp('control') && peer.featureLevel < BROKER_SAFETY_LEVEL;
+  return peer.isUp('control') && !supports(peer.featureLevel, 'cluster-clock');
 }

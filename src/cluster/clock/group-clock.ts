@@ -13,6 +13,7 @@
  * help a slow peer. After two timeouts the peer is disconnected. Timed work, such as a long poll or retention, sets an
  * alarm.
  */
+import { supports } from '../../features.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import { HeartbeatRoll } from './heartbeat-roll.js';
@@ -25,8 +26,6 @@ import type { Replica } from '../replica/replica.js';
 export const TICKS_PER_HEARTBEAT = 2;
 /** How long a leader expects follower reads: twice the interval at which a Kafka consumer asks it for a preferred read replica. */
 const FOLLOWER_READS_MS = 600_000;
-/** Builds that support this feature level defer commits, and accept the heartbeat's list of groups with readers. */
-const DEFERRING_LEVEL = 7;
 
 export interface GroupClockHost extends PeerWatchHost {
   readonly partitions: Pick<Partitions, 'replicas' | 'find'>;
@@ -116,7 +115,7 @@ export class GroupClock {
       replica.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
       replica.ticksSinceFollowerReads = 0;
       this.wake(replica);
-    } else if ((this.#host.links.get(replica.leader)?.supportedLevel ?? 0) >= DEFERRING_LEVEL) {
+    } else if (supports(this.#host.links.get(replica.leader)?.supportedLevel ?? 0, 'deferred-commits')) {
       this.#rolls.get(replica.leader)?.noteRead(replica, replica.host.now());
     }
   }

@@ -2,7 +2,8 @@
  * Says which peers a node depends on, and so must watch (docs/internals/raft.md, "Who watches whom"). Their number follows from where
  * the node's partitions are placed, and not from the size of the cluster.
  */
-import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS, SAFE_RECOVERY_LEVEL } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
+import { supports } from '../../features.js';
 import type { NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC } from '../../topic-name.js';
 import type { Partitions } from '../replica/partitions.js';
@@ -44,7 +45,7 @@ export class Neighbors {
     // In a small cluster, there is little to save.
     if (this.#links.size < MAX_INTERNAL_VOTERS) return 'close';
     // An earlier release disconnects every peer that sends it no heartbeats.
-    if (peer !== undefined && supportedLevel < SAFE_RECOVERY_LEVEL) return 'close';
+    if (peer !== undefined && !supports(supportedLevel, 'few-neighbors')) return 'close';
     if (this.#survey?.replicaCount !== this.#partitions.replicas.length) this.#survey = this.#takeSurvey();
     const { close, hubs } = this.#survey;
     if (close.has(id)) return 'close';

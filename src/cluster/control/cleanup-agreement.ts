@@ -3,8 +3,8 @@
  * retention deletes on all replicas. So nodes tell each other their settings when they connect, and a node applies its own only if
  * the nodes that would delete as much outnumber those that would keep more.
  */
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { Log } from '../../log/log.js';
 import type { LogOptions } from '../../log/options.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
@@ -42,7 +42,7 @@ export class CleanupAgreement {
 
   /** Call this first on a new control connection, so that the settings arrive before any vote. */
   connected(link: PeerLink): void {
-    if (link.featureLevel < SAFE_DELETION_LEVEL) return;
+    if (!supports(link.featureLevel, 'cleanup-agreement')) return;
     const rows = this.#configured.all.map(({ topicId, log }) => [topicId, ...limitsOf(resolveLogOptions(log))]);
     // If the connection is lost, the next one repeats this.
     while (rows.length > 0) link.ask(FrameType.Cleanup, rows.splice(0, TOPICS_PER_FRAME), ANSWER_MS).catch(() => {});

@@ -1,9 +1,10 @@
 /** A node's control plane: the controller and its state, the resulting topics and partitions, their leaders, and producer ids. */
-import { BOUNDED_STATE_LEVEL, ControllerState } from '../../controller/controller-state.js';
+import { ControllerState } from '../../controller/controller-state.js';
 import { isInternal, isReservedTopicName } from '../../controller/internal-topics.js';
 import { PositionState } from '../../controller/position-state.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
+import { supports } from '../../features.js';
 import type { Store } from '../../store/store.js';
 import { stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
@@ -11,7 +12,7 @@ import type { Member, NodeId } from '../../raft/types.js';
 import { isSoleVoter } from '../../raft/membership.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
-import { FrameType, type MetadataReplyHeader, NATIVE_LISTENER, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import { FrameType, type MetadataReplyHeader, NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { type Finding, found } from '../finding.js';
 import { Controller } from './controller.js';
 import { ControllerDuties } from './controller-duties.js';
@@ -107,7 +108,7 @@ export class ControlPlane {
     this.positionsReplica = positionsReplica;
     const positionsLog = new ReplicaMachineLog(positionsReplica);
     // `this.controller` may be undefined, since this function is first called before it is created.
-    const allowsParts = (): boolean => this.controller?.machine.version >= BOUNDED_STATE_LEVEL;
+    const allowsParts = (): boolean => supports(this.controller?.machine.version, 'bounded-state');
     this.positions = new RunningMachine(positionsLog, new PositionState(allowsParts), {}, parts.environment);
     const state = new ControllerState((topicId) => {
       this.#known.changed(topicId);
@@ -153,8 +154,7 @@ export class ControlPlane {
         this.release.look(each);
         this.recoverer.look();
       },
-      isAtLevel5: () => controller.isAtLevel5,
-      isUpgraded: () => controller.nodesBelow(PARTITION_API_LEVEL).length === 0,
+      commonLevel: () => controller.commonLevel,
       onTopics: (topicIds) => {
         this.#leaderships.forgetDeleted(topicIds);
         parts.partitions.watchers.forgetDeleted(isDeleted, topicIds);

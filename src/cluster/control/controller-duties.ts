@@ -6,23 +6,15 @@
  * Every change rechecks all unsettled items. Failures are retried after a delay.
  */
 import { isDeepStrictEqual } from 'node:util';
-import {
-  BOUNDED_STATE_LEVEL,
-  BROKER_SAFETY_LEVEL,
-  type ControllerCommand,
-  LEVEL_6_SETTINGS,
-  SAFE_DELETION_LEVEL,
-  SAFE_RECOVERY_LEVEL,
-  STORED_MOVES_LEVEL,
-  type StoredMember,
-} from '../../controller/controller-state.js';
+import type { ControllerCommand, StoredMember } from '../../controller/controller-state.js';
+import { levelCommands, TIER_SETTINGS } from '../../controller/command-features.js';
 import { isLater } from '../../controller/placements.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { isJoint, isMember, membersOf, sameMembers } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
-import { PARTITION_API_LEVEL } from '../../rpc/protocol.js';
 import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
 import type { Controller } from './controller.js';
 import type { NodeAddresses } from './node-addresses.js';
@@ -174,34 +166,24 @@ export class ControllerDuties {
     const commands: ControllerCommand[] = [];
     const move = addresses.moveCommand();
     if (move !== undefined) commands.push(move);
-    const location = state.hasBegunLevel9 && options.rack !== '' ? this.#parts.location : undefined;
+    const location =
+      supports(state.begunLevel, 'disk-locations') && options.rack !== '' ? this.#parts.location : undefined;
     const node = { ...self, ...addresses.own, rack: options.rack, ...(location && { location }) };
     const known = state.nodes.find(({ id }) => id === self.id);
     if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
     const members = initialVoters();
     if (members === undefined) return commands;
-    // Feature levels 5 to 9 need every node, even those that are down, since they change what nodes store and send.
-    if (
-      controller.replica.isLeader &&
-      !state.hasBegunLevel7 &&
-      controller.nodesBelow(SAFE_DELETION_LEVEL).length === 0
-    ) {
-      // The identity is not random, so that a copy of the disks that is upgraded separately gets the same one, and is recognized.
-      commands.push({ type: 'begin-level-7', identity: state.identity || members[0]!.directory });
-    } else if (controller.replica.isLeader && !state.hasBegunLevel6) {
-      if (controller.nodesBelow(BOUNDED_STATE_LEVEL).length === 0) commands.push({ type: 'begin-level-6' });
-      else if (!state.hasBegunLevel5 && controller.nodesBelow(BROKER_SAFETY_LEVEL).length === 0)
-        commands.push({ type: 'begin-level-5' });
-    }
-    if (controller.replica.isLeader && !state.hasBegunLevel8 && controller.nodesBelow(STORED_MOVES_LEVEL).length === 0)
-      commands.push({ type: 'begin-level-8' });
-    if (controller.replica.isLeader && !state.hasBegunLevel9 && controller.nodesBelow(SAFE_RECOVERY_LEVEL).length === 0)
-      commands.push({ type: 'begin-level-9' });
+    // The identity is not random, so that a copy of the disks that is upgraded separately gets the same one, and is recognized.
+    const identity = state.identity || members[0]!.directory;
+    if (controller.replica.isLeader)
+      commands.push(...levelCommands(state.begunLevel, controller.commonLevel, identity));
     for (const configured of this.#unsettled) {
       const { name, topicId, partitions, log, partitionSettings } = configured;
-      const isSupported = partitionSettings !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0;
+      const isSupported = partitionSettings !== undefined && supports(controller.commonLevel, 'topic-properties');
       const wanted = Object.entries(isSupported ? { ...log, ...partitionSettings } : log);
-      const usable = wanted.filter(([setting]) => state.hasBegunLevel6 || !LEVEL_6_SETTINGS.includes(setting));
+      const usable = wanted.filter(
+        ([setting]) => supports(state.begunLevel, 'tiered-topics') || !TIER_SETTINGS.includes(setting),
+      );
       const settings = Object.fromEntries(usable);
       const topic = state.topics.get(name);
       const key = toldKey({ topicId, settings });
@@ -222,7 +204,7 @@ export class ControllerDuties {
     }
     for (const topicId of this.#machines) {
       if (state.topicOf(topicId)?.holdsMachine || state.isDeleted(topicId)) this.#machines.delete(topicId);
-      else if (state.topicOf(topicId) !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0)
+      else if (state.topicOf(topicId) !== undefined && supports(controller.commonLevel, 'state-machines'))
         commands.push({ type: 'protect-machine', topicId });
     }
     for (const replica of this.#led) {

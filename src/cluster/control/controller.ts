@@ -5,19 +5,16 @@
  * Commands are idempotent: they refer to objects by id, and a repeat changes nothing.
  */
 import {
-  BOUNDED_STATE_LEVEL,
-  BROKER_SAFETY_LEVEL,
   type ControllerCommand,
   type ControllerState,
   type KnownNodes,
-  levelOf,
   DEFAULT_REPLICAS,
   MAX_INTERNAL_VOTERS,
-  SAFE_DELETION_LEVEL,
-  SAFE_RECOVERY_LEVEL,
 } from '../../controller/controller-state.js';
+import { featureOf, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, type Feature, supports } from '../../features.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
@@ -26,12 +23,7 @@ import type { Member, NodeId } from '../../raft/types.js';
 import { MAX_LEVEL_4_BATCH_BYTES, MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
-import {
-  type CommandReplyHeader,
-  type ControllerIndexReplyHeader,
-  FrameType,
-  PARTITION_API_LEVEL,
-} from '../../rpc/protocol.js';
+import { type CommandReplyHeader, type ControllerIndexReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { rackOf } from '../../controller/racks.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
 import { isTiered, splitSettings } from '../partition-settings.js';
@@ -44,6 +36,19 @@ import type { FeatureHold } from './feature-hold.js';
 import { staticTopicId } from './topic-id.js';
 
 const ANSWER_TIMEOUT_MS = 5000;
+
+/**
+ * Features that a client's command must not bring in while an older node is down. That node would return and enforce no ACLs or
+ * quotas, misplace queues, or stop following the controller's log.
+ */
+const NEEDED_ON_ALL_NODES: readonly Feature[] = [
+  'stored-access',
+  'added-shards',
+  'quotas',
+  'tiered-topics',
+  'topic-defaults',
+  'self-healing',
+];
 
 export interface ControllerParts {
   readonly self: NodeId;
@@ -87,22 +92,25 @@ export class Controller {
     return this.#wasCurrent;
   }
 
-  /** The nodes, connected or not, that have not announced support for this feature level to this process. */
-  nodesBelow(level: number): NodeId[] {
+  /** The nodes, connected or not, that have not announced support for this feature to this process. */
+  nodesWithout(feature: Feature): NodeId[] {
     const { self, hold, links } = this.#parts;
     return [{ id: self, featureLevel: hold.announced }, ...links.values()]
-      .filter((node) => node.featureLevel < level)
+      .filter((node) => !supports(node.featureLevel, feature))
       .map(({ id }) => id);
   }
 
-  /** Whether feature level 5 is in effect, or all nodes support it. */
-  get isAtLevel5(): boolean {
-    return this.state.hasBegunLevel5 || this.nodesBelow(BROKER_SAFETY_LEVEL).length === 0;
+  /** The highest feature level that has begun, or that every node has announced, including those that are down. */
+  get commonLevel(): number {
+    const { hold, links } = this.#parts;
+    let announced = hold.announced;
+    for (const link of links.values()) announced = Math.min(announced, link.featureLevel);
+    return Math.max(this.state.begunLevel, announced);
   }
 
   /** The highest `maxBatchBytes` that a topic can have. */
   get maxBatchBytes(): number {
-    return this.isAtLevel5 ? MAX_STORED_BATCH_BYTES : MAX_LEVEL_4_BATCH_BYTES;
+    return supports(this.commonLevel, 'large-batches') ? MAX_STORED_BATCH_BYTES : MAX_LEVEL_4_BATCH_BYTES;
   }
 
   /**
@@ -115,7 +123,8 @@ export class Controller {
     guardInternal(command, this.state, 'node');
     if (this.#leads) return this.#take(command);
     const link = this.#leader;
-    if (link.featureLevel < levelOf(command)) throw tooOld(levelOf(command), [link.id]);
+    const level = levelOf(command);
+    if (link.featureLevel < level) throw tooOld(level, [link.id]);
     const [answer] = await link.ask(FrameType.Command, [command], ANSWER_TIMEOUT_MS);
     return answer as CommandReplyHeader[0];
   }
@@ -191,20 +200,10 @@ export class Controller {
     if (command.type === 'alter-topic' && command.settings['offsets'] === 'dense')
       this.#checkMayBecomeDense(command.topicId);
     if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
-      throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // Require level 5 on all nodes: an older one that is down now would return and enforce no ACLs, or misplace queues.
-    if ((command.type === 'change-access' || command.type === 'add-shards') && !this.isAtLevel5)
-      throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // Feature level 6 needs every node, even those that are down.
-    const old = this.state.hasBegunLevel6 ? [] : this.nodesBelow(BOUNDED_STATE_LEVEL);
-    if (levelOf(command) === BOUNDED_STATE_LEVEL && old.length > 0) throw tooOld(BOUNDED_STATE_LEVEL, old);
-    // A client's command must not raise the feature level to 7 while an older node is down.
-    if ((command.type === 'pause-healing' || command.type === 'end-share') && !this.state.hasBegunLevel7) {
-      const older = this.nodesBelow(SAFE_DELETION_LEVEL);
-      if (older.length > 0) throw tooOld(SAFE_DELETION_LEVEL, older);
-    }
-    if (command.type === 'alter-topics' && this.machine.version < SAFE_RECOVERY_LEVEL)
-      throw tooOld(SAFE_RECOVERY_LEVEL, this.nodesBelow(SAFE_RECOVERY_LEVEL));
+      throw this.#lacking('large-batches');
+    const feature = featureOf(command);
+    if (NEEDED_ON_ALL_NODES.includes(feature) && !supports(this.commonLevel, feature)) throw this.#lacking(feature);
+    if (command.type === 'alter-topics' && !supports(this.machine.version, feature)) throw this.#lacking(feature);
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
@@ -230,6 +229,10 @@ export class Controller {
     if (places) this.#checkPlacesByPartners();
     if (places) this.#checkRacksKnown();
     return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
+  }
+
+  #lacking(feature: Feature): VarveError {
+    return tooOld(FEATURES[feature], this.nodesWithout(feature));
   }
 
   async #alter(command: ControllerCommand & { type: 'alter-topic' }): Promise<number | null> {
@@ -277,11 +280,11 @@ export class Controller {
    */
   #checkMayBecomeDense(topicId: string): void {
     if (this.state.topicOf(topicId)?.settings['offsets'] === 'dense') return;
-    const old = this.nodesBelow(PARTITION_API_LEVEL);
+    const old = this.nodesWithout('dense-offsets');
     if (old.length === 0) return;
     throw new VarveError(
       'UNSUPPORTED_VERSION',
-      `dense offsets need feature level ${PARTITION_API_LEVEL} on every node: upgrade and start node ${old.join(', ')} first`,
+      `dense offsets need feature level ${FEATURES['dense-offsets']} on every node: upgrade and start node ${old.join(', ')} first`,
     );
   }
 
@@ -348,9 +351,12 @@ export class Controller {
 
   /** Throws in the moment before a large cluster begins level 9. A topic that is placed then would give each node more neighbors for good. */
   #checkPlacesByPartners(): void {
-    if (this.state.hasBegunLevel9 || this.#parts.links.size < MAX_INTERNAL_VOTERS) return;
-    if (this.nodesBelow(SAFE_RECOVERY_LEVEL).length > 0) return;
-    throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${SAFE_RECOVERY_LEVEL}: retry`);
+    if (supports(this.state.begunLevel, 'few-neighbors') || this.#parts.links.size < MAX_INTERNAL_VOTERS) return;
+    if (this.nodesWithout('few-neighbors').length > 0) return;
+    throw new VarveError(
+      'NOT_LEADER',
+      `the cluster is about to begin feature level ${FEATURES['few-neighbors']}: retry`,
+    );
   }
 
   /** Throws if a new cluster has lost a host before its nodes registered. Another host would get two of three replicas for good. */

@@ -8,8 +8,8 @@
  *
  *   level.json   {"released":7}
  */
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { Metric } from '../../metric.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { NodeId } from '../../raft/types.js';
@@ -90,7 +90,7 @@ export class FeatureHold {
 
   /** Tells a peer of the release. Call it for each new control connection. */
   tell(link: PeerLink): void {
-    if (this.#released > 0 && link.supportedLevel >= SAFE_DELETION_LEVEL)
+    if (this.#released > 0 && supports(link.supportedLevel, 'level-release'))
       link.sendReleased(Math.min(this.#released, this.#parts.supported));
   }
 

@@ -5,10 +5,11 @@
  * partitions.
  */
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { membersOf } from '../../raft/membership.js';
 import type { NodeId } from '../../raft/types.js';
 import { unpackHeader } from '../../rpc/frame.js';
-import { type LeadershipsHeader, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import type { LeadershipsHeader } from '../../rpc/protocol.js';
 import type { Replica } from '../replica/replica.js';
 
 /** A partition's leader and replicas, as that leader has announced them. */
@@ -62,10 +63,9 @@ export class Leaderships {
     const led = replicas.filter(({ isLeader }) => isLeader).map((replica) => entryOf(replica));
     if (led.length === 0) return;
     for (const peer of peers) {
-      const news =
-        peer.featureLevel >= PARTITION_API_LEVEL
-          ? led
-          : led.filter(([_topicId, _partition, _term, members]) => !members.includes(peer.id));
+      const news = supports(peer.featureLevel, 'partition-api')
+        ? led
+        : led.filter(([_topicId, _partition, _term, members]) => !members.includes(peer.id));
       for (let at = 0; at < news.length; at += MAX_ENTRIES) peer.sendLeaderships(news.slice(at, at + MAX_ENTRIES));
     }
   }

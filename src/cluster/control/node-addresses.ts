@@ -9,6 +9,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ControllerCommand, ControllerState, Listeners } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { isWildcard, sameAddress } from '../../input/address.js';
 import { NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { type Address, type PeerOptions, type ResolvedNodeOptions, resolveListeners } from '../node-options.js';
@@ -81,7 +82,8 @@ export class NodeAddresses {
     const { nodeId } = this.#options;
     // Below feature level 6, omit extra listeners such as `kafka.external`: a node of an earlier release lacks them, and would report
     // itself as not ready.
-    const isPublic = ([name]: [string, Address]): boolean => this.#state.hasBegunLevel6 || !NAMED.test(name);
+    const isPublic = ([name]: [string, Address]): boolean =>
+      supports(this.#state.begunLevel, 'named-listeners') || !NAMED.test(name);
     const listeners = Object.fromEntries(Object.entries(this.#advertised).filter(isPublic));
     if (isDeepStrictEqual(this.#state.listenersOf(nodeId), listeners)) return undefined;
     return { type: 'advertise', node: nodeId, listeners };

@@ -15,6 +15,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { Environment, Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
 import { isInternalTopic, shortenedTopic } from '../../topic-name.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
@@ -49,10 +50,8 @@ export interface NodeTopicsParts {
   saveState(): Promise<void>;
   /** Called when the replica may have been moved away. */
   onPlacement(replica: Replica): void;
-  /** Whether every node is known to support dense offsets. */
-  isUpgraded(): boolean;
-  /** @see Controller.isAtLevel5 */
-  isAtLevel5(): boolean;
+  /** @see Controller.commonLevel */
+  commonLevel(): number;
   /** Called for replicas opened after startup. */
   onOpened(replica: Replica): void;
   /** Called when these topics may have been created or deleted; undefined means any topic. */
@@ -347,15 +346,16 @@ export class NodeTopics {
   }
 
   #policyOf({ name, topicId }: KnownTopic, partition: number): ReplicaPolicy {
-    const { state, isUpgraded } = this.#parts;
+    const { state, commonLevel } = this.#parts;
     const settings = (): KnownTopic['partitionSettings'] | undefined => this.known.get(name)?.partitionSettings;
     // Dense offsets need support on all nodes. The controller checks that, but not for a topic from the node's
     // configuration.
-    const isAgreed = (): boolean => state.topicOf(topicId)?.settings['offsets'] === 'dense' || isUpgraded();
+    const isAgreed = (): boolean =>
+      state.topicOf(topicId)?.settings['offsets'] === 'dense' || supports(commonLevel(), 'dense-offsets');
     const place = { topicId, partition };
     return {
       hidesControlBatches: () => settings()?.offsets === 'dense' && isAgreed(),
-      isAtLevel5: () => this.#parts.isAtLevel5(),
+      commonLevel,
       minInSyncReplicas: () => settings()?.minInSyncReplicas ?? 1,
       recoveringReplicas: () => state.moves.recoveringReplicasOf(place),
       owedReplicas: () => (state.fences.of(place)?.confirmed ? 0 : state.moves.recoveringReplicasOf(place)),

@@ -1,7 +1,7 @@
 /** Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's leader. */
-import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import type { PositionState } from '../../controller/position-state.js';
 import type { Environment, Timer } from '../../environment.js';
+import { supports } from '../../features.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { Pacer } from '../../scheduler.js';
 import type { Controller } from './controller.js';
@@ -15,7 +15,7 @@ export function sweepPositions(
   controller: Controller,
 ): Timer {
   const sweep = async (): Promise<void> => {
-    if (!positions.isLeading || controller.machine.version < BOUNDED_STATE_LEVEL) return;
+    if (!positions.isLeading || !supports(controller.machine.version, 'bounded-state')) return;
     const stale = await new Pacer(environment).filter(positions.machine.topicsByName(), ([, topicId]) =>
       controller.state.isDeleted(topicId),
     );

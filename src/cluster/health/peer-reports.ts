@@ -2,7 +2,7 @@
  * Exchanges the nodes' reports, and answers what the others are good for. A close peer gets the report at every check, and any other
  * for a few checks after a change.
  */
-import { SAFE_DELETION_LEVEL, STORED_MOVES_LEVEL } from '../../controller/controller-state.js';
+import { supports } from '../../features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -128,7 +128,11 @@ export class PeerReports {
     const standing = [works, accessChangedBefore, isFull, isSlow, hears].join();
     for (const link of this.#parts.links.values()) {
       const peer = this.of(link.id);
-      if (!peer || (link.featureLevel < SAFE_DELETION_LEVEL && link.supportedLevel < STORED_MOVES_LEVEL)) continue;
+      if (
+        !peer ||
+        (!supports(link.featureLevel, 'health-reports') && !supports(link.supportedLevel, 'reports-while-held'))
+      )
+        continue;
       const { data } = peer;
       const isStuck = data.check(link.dataBytesIn);
       if (isStuck) replaceData(link, data);

@@ -2,7 +2,7 @@
  * Tests a node's disk and data connections on request. A hung fsync, or a path that drops large packets, shows only once something is
  * written, so an idle node cannot vouch for them otherwise.
  */
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
+import { supports } from '../../features.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { found } from '../finding.js';
 import { succeeds } from '../moves/parts.js';
@@ -30,8 +30,8 @@ export class Probe {
 
   /** Runs the tests. In the status, a failed write is a reason, and a data connection that has failed its test is down. */
   async status(): Promise<OwnStatus> {
-    const links = [...this.#replication.links.values()].filter(
-      ({ featureLevel }) => featureLevel >= SAFE_DELETION_LEVEL,
+    const links = [...this.#replication.links.values()].filter(({ featureLevel }) =>
+      supports(featureLevel, 'health-reports'),
     );
     const [hasSynced, ...echoes] = await Promise.all([
       this.#testDisk(),

@@ -5,10 +5,10 @@
  * A replica without a working machine (no factory, or one that threw) still stores and votes, but gives up leadership. Calls wait for the
  * next leader, unless no replica has a working machine.
  */
-import { SAFE_RECOVERY_LEVEL } from '../../controller/controller-state.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { type Environment, sleep, type Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { messageOf, stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
 import type { SessionRow } from '../../machine/session-table.js';
@@ -282,8 +282,7 @@ export class HostedMachines {
       memory: node.memory,
       segmentBytes: options.segmentBytes,
       pinIdleMs: TABLE_PIN_IDLE_MS,
-      mayUpgrade: () =>
-        plane.controller.state.hasBegunLevel9 || plane.controller.nodesBelow(SAFE_RECOVERY_LEVEL).length === 0,
+      mayUpgrade: () => supports(plane.controller.commonLevel, 'large-table-batches'),
       keepHeadroom: () => node.keepHeadroom([topic]),
       readFailure: (error) => replica.readFailure(error),
     });

@@ -1,7 +1,7 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
-import { STORED_MOVES_LEVEL } from '../../controller/controller-state.js';
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { type BatchTarget, type CommandBatch, withoutCommands } from '../../machine/batcher.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
@@ -114,7 +114,7 @@ export class MachineRoute implements BatchTarget {
     }
     const { controller } = plane;
     const mayCut =
-      controller.machine.version >= STORED_MOVES_LEVEL || controller.nodesBelow(STORED_MOVES_LEVEL).length === 0;
+      supports(controller.machine.version, 'answer-limits') || controller.nodesWithout('answer-limits').length === 0;
     return askMachine(running, () => callMachine(running, operation, bytes, mayCut, authorize));
   }
 

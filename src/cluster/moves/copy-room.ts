@@ -10,10 +10,10 @@
  * that it has approved.
  */
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
@@ -51,7 +51,7 @@ export class CopyRoom {
     const lacks = nodes.map(async (node) => {
       if (node === this.#parts.self.id) return this.#lackHere({ topicId, partition, sizeBytes });
       const link = this.#parts.links.get(node);
-      if (link === undefined || link.featureLevel < SAFE_DELETION_LEVEL) return '';
+      if (link === undefined || !supports(link.featureLevel, 'room-checks')) return '';
       const [lack] = await link.ask(FrameType.ReserveRoom, [topicId, partition, sizeBytes], ANSWER_MS).catch(() => []);
       return typeof lack === 'string' ? lack : '';
     });
@@ -87,7 +87,7 @@ export class CopyRoom {
     const [key, at, owed] = [partitionKey(copy), environment.monotonic(), this.#owed(copy, copy.sizeBytes)];
     const incoming = controller.state.moves.all.filter(({ receivers }) => receivers.includes(self.id));
     const isInTable =
-      (isCurrent && controller.state.hasBegunLevel8) ||
+      (isCurrent && supports(controller.state.begunLevel, 'stored-moves')) ||
       incoming.some((move) => move.bytes && partitionKey(move) === key);
     this.#approved.delete(key);
     let room = roomOn(disk) - (isInTable ? 0 : this.#approvedBytes(at));

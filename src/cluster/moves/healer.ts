@@ -18,6 +18,7 @@ import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { inParallel } from '../../in-parallel.js';
 import type { HealingDescription, HealingMoveDescription } from '../healing.js';
 import { type PartitionReport, reportPartitions } from './led-partitions.js';
@@ -141,7 +142,7 @@ export class Healer {
   async #round(): Promise<void> {
     const { environment, event } = this.#parts;
     const controller = this.#controller;
-    if (!controller.replica.mayRead || !controller.state.hasBegunLevel7) return;
+    if (!controller.replica.mayRead || !supports(controller.state.begunLevel, 'self-healing')) return;
     const watch = this.#currentWatch();
     if (watch.isHalted) watch.since = environment.monotonic();
     const isActive = !watch.isHalted && !controller.state.moves.isHealingPaused;
@@ -167,7 +168,8 @@ export class Healer {
     await Promise.all(movesToStart(plan.moves, facts).map((move) => this.#start(move)));
     // A survivor that refuses reports why, and is asked again after the next survey.
     await inParallel(plan.takeovers ?? [], PARALLEL_TAKEOVERS, async (takeover) => {
-      if (controller.state.hasBegunLevel9) await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
+      if (supports(controller.state.begunLevel, 'recovery-attempts'))
+        await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
     });
     for (const node of plan.served) await controller.submit({ type: 'end-share', node });
   }
@@ -261,7 +263,7 @@ export class Healer {
     const factsOf = (place: NamedPlace, members: readonly StoredMember[], isPinned: boolean): PartitionFacts => {
       const known = led.get(partitionKey(place)) ?? leaderless(members, directories);
       // A leader below feature level 8 gives up every healing move of a partition that is being reassigned.
-      const isReassigned = !state.hasBegunLevel8 && state.moves.requestOf(place) !== undefined;
+      const isReassigned = !supports(state.begunLevel, 'stored-moves') && state.moves.requestOf(place) !== undefined;
       const isBusy = known.isBusy || isReassigned || state.fences.of(place)?.attempt !== undefined;
       // The only voter of a partition would keep its records after a move.
       return { ...place, ...known, isBusy, isPinned: isPinned || known.voters.length === 1 };
@@ -312,7 +314,7 @@ export class Healer {
       if (from !== 0 || replica.leader === 0 || replica.isLeader) throw replica.notLeader();
       return (await channel.request(replica.leader, ['describe'])) as HealingDescription;
     }
-    if (!state.hasBegunLevel7)
+    if (!supports(state.begunLevel, 'self-healing'))
       throw new VarveError('UNSUPPORTED_VERSION', 'self-healing needs feature level 7: upgrade all nodes first');
     const facts = await this.#surveyPartitions(await this.#surveyNodes(this.#currentWatch(), null));
     const plan = planHealing(facts);

@@ -4,6 +4,7 @@
  */
 import { type ControllerState, MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
 import { addReplicas, type Candidate } from '../../controller/placement.js';
+import { supports } from '../../features.js';
 import { includes } from '../../raft/membership.js';
 import { majority } from '../../raft/quorum.js';
 import type { Member } from '../../raft/types.js';
@@ -12,7 +13,12 @@ import type { Replica } from '../replica/replica.js';
 
 /** Whether this is an internal log with more voters than it needs, which no operator has asked for. */
 export function hasSpareVoters(state: ControllerState, { log, membership }: Replica): boolean {
-  if (!isInternalTopic(log.topic) || !state.hasBegunLevel9 || state.isGrowthSuspended(log.topicId)) return false;
+  if (
+    !isInternalTopic(log.topic) ||
+    !supports(state.begunLevel, 'few-internal-voters') ||
+    state.isGrowthSuspended(log.topicId)
+  )
+    return false;
   return membership.configuration.voters.length > MAX_INTERNAL_VOTERS;
 }
 

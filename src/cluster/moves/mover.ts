@@ -8,6 +8,7 @@ import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
+import { supports } from '../../features.js';
 import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';
@@ -130,7 +131,8 @@ export class Mover {
     if (assignment.has(wanted) && (request === undefined || (isStated ? !isCurrent : isWaiting)))
       return { state: 'done' };
     const isStored = this.#unstored.requestOf(log) === undefined;
-    const mayStoreNow = !isStored && !isWaiting && isCurrent && this.parts.controller.state.hasBegunLevel8;
+    const mayStoreNow =
+      !isStored && !isWaiting && isCurrent && supports(this.parts.controller.state.begunLevel, 'stored-moves');
     if (isStated && !mayStoreNow && (isWaiting || request!.bytesPerSecond === bytesPerSecond)) {
       const copy = this.#copies.get(replica);
       const error = copy?.error;
@@ -190,13 +192,11 @@ export class Mover {
       to: idsOf(wanted),
       details,
     };
-    const { hasBegunLevel8 } = controller.state;
+    const storesMoves = supports(controller.state.begunLevel, 'stored-moves');
     const isStored =
-      hasBegunLevel8 &&
-      (await succeeds(this.parts, controller.submit(command), STORE_MS)) &&
-      (await catchUp(this.parts));
+      storesMoves && (await succeeds(this.parts, controller.submit(command), STORE_MS)) && (await catchUp(this.parts));
     this.#forget(log);
-    if (!isStored && (reason === 'operator' || !hasBegunLevel8)) this.#unstored.apply(command);
+    if (!isStored && (reason === 'operator' || !storesMoves)) this.#unstored.apply(command);
     this.look();
     return isStored;
   }
@@ -419,7 +419,7 @@ export class Mover {
     if (isHealing(move) || isStored) return;
     const command = { type: 'delay-move', topicId, partition, to, obstacle: message } as const;
     if (this.#unstored.requestOf(move) === move) this.#unstored.apply(command);
-    else if (controller.state.hasBegunLevel8) await controller.submit(command);
+    else if (supports(controller.state.begunLevel, 'stored-moves')) await controller.submit(command);
     copy.stored = obstacle;
   }
 

@@ -4,6 +4,7 @@
  */
 import type { Attempt, Fence, RecoveryPlan } from '../../controller/fences.js';
 import { invariant, VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { includes, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { Replica } from '../replica/replica.js';
@@ -134,7 +135,9 @@ export class Recoverer {
   #round(): void {
     const { controller, partitions } = this.parts;
     const involved = new Set<Replica>();
-    for (const fence of controller.state.hasBegunLevel9 ? controller.state.fences.rows : []) {
+    for (const fence of supports(controller.state.begunLevel, 'recovery-attempts')
+      ? controller.state.fences.rows
+      : []) {
       const replica = partitions.find(fence.topicId, fence.partition);
       if (replica === undefined || replica.stopped !== undefined) continue;
       const isPast = replica.log.lastEpoch > fence.epoch && !replica.membership.configuration.isProvisional;

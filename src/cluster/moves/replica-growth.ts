@@ -8,6 +8,7 @@
 import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
+import { supports } from '../../features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
@@ -18,8 +19,6 @@ import { judge, targetOf } from './move-rules.js';
 import type { Mover } from './mover.js';
 import { catchUp, type MoveParts, Rounds } from './parts.js';
 
-/** The feature level from which replicas are added automatically. Older nodes could not record that this growth is suspended. */
-const GROWTH_LEVEL = 4;
 /** The delay before a growth step, so that one step handles the changes of many partitions. */
 const STEP_MS = 20;
 const RETRY_MS = 1000;
@@ -75,9 +74,9 @@ export class ReplicaGrowth {
 
   get #isSupported(): boolean {
     const { controller, links } = this.#parts;
-    if (controller.hold.announced < GROWTH_LEVEL) return false;
-    if (controller.machine.version >= GROWTH_LEVEL) return true;
-    return [...links.values()].every((link) => !link.isUp('control') || link.featureLevel >= GROWTH_LEVEL);
+    if (!supports(controller.hold.announced, 'replica-growth')) return false;
+    if (supports(controller.machine.version, 'replica-growth')) return true;
+    return [...links.values()].every((link) => !link.isUp('control') || supports(link.featureLevel, 'replica-growth'));
   }
 
   async #round(): Promise<void> {
@@ -131,7 +130,7 @@ export class ReplicaGrowth {
     return controller.state.nodes.filter(({ id, directory }) => {
       if (membership.configuration.voters.some((voter) => voter.id === id)) return false;
       const link = links.get(id);
-      return link?.connectedDirectory === directory && link.featureLevel >= GROWTH_LEVEL;
+      return link?.connectedDirectory === directory && supports(link.featureLevel, 'replica-growth');
     });
   }
 

@@ -8,6 +8,7 @@
  */
 import { termOfAttempt } from '../../controller/fences.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { includes, membersOf, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
@@ -32,7 +33,7 @@ export async function recoverFromSurvivor(
 ): Promise<UncleanRecovery> {
   const { parts } = recoverer;
   const hasController = replica.log.topic !== CONTROLLER_TOPIC && (await catchUp(parts));
-  if (!hasController || !parts.controller.state.hasBegunLevel9) {
+  if (!hasController || !supports(parts.controller.state.begunLevel, 'recovery-attempts')) {
     if (request.by === 'healing') throw refusal(replica, 'self-healing needs the controller, at feature level 9');
     return takeOverDirectly(recoverer, replica, request, hasController);
   }
@@ -138,8 +139,8 @@ async function takeOverDirectly(
     throw refusal(replica, `the controller has no leader: see "varve partition describe ${CONTROLLER_TOPIC}-0"`);
   check();
   if (!isLossless && !request.mayLose) throw refusal(replica, `node ${self.id} may lack acknowledged records`);
-  const { hasBegunLevel8 } = controller.state;
-  if (!isLossless && !hasBegunLevel8) throw refusal(replica, 'this needs feature level 8: upgrade all nodes first');
+  const hasFences = supports(controller.state.begunLevel, 'fences');
+  if (!isLossless && !hasFences) throw refusal(replica, 'this needs feature level 8: upgrade all nodes first');
 
   // The internal logs regain their voters by growth.
   if (!isInternalTopic(log.topic)) {
@@ -150,12 +151,12 @@ async function takeOverDirectly(
     const to = [...new Set([self.id, ...chosen, ...preferred])].slice(0, replicas);
     const reason = givesUpAllOthers(parts, request) ? 'operator' : 'recovery';
     const details = { reason, receivers: to.slice(1), bytes: log.sizeBytes } as const;
-    await controller.submit({ type: 'reassign', ...place, from: [self.id], to, ...(hasBegunLevel8 && { details }) });
+    await controller.submit({ type: 'reassign', ...place, from: [self.id], to, ...(hasFences && { details }) });
     // The survivor must know of that move before it leads.
     await controller.query(Boolean);
     check();
   }
-  if (hasController && hasBegunLevel8) {
+  if (hasController && hasFences) {
     await controller.submit({ type: 'fence-partition', ...place, epoch, previous });
     // The fence has ended all elections, so a replica that lacks nothing goes on even if its partner is back.
     if (!isLossless || !holdsEverything(replica, fence)) check();

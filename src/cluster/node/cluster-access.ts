@@ -2,9 +2,9 @@
 import { checkCallback } from '../../arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
-import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import { printable } from '../../input/terminal-text.js';
 import { shown } from '../../shown.js';
 import { type AccessChange, ANONYMOUS, checkPatterns, toStoredChanges } from '../../access/access-changes.js';
@@ -254,13 +254,13 @@ export class ClusterAccess {
     const { controller, cluster } = this.#parts;
     const rules = changes.flatMap((change) => ('rule' in change ? [change.rule] : []));
     const needsLevel = rules.some(({ isDeny, host, who }) => isDeny || host !== undefined || who.startsWith('Group:'));
-    let hasLevel = controller.state.hasBegunLevel6;
+    let hasLevel = supports(controller.state.begunLevel, 'access-conditions');
     if (!hasLevel && (needsLevel || rules.some(({ isExact }) => isExact))) {
-      const old = controller.nodesBelow(BOUNDED_STATE_LEVEL);
+      const old = controller.nodesWithout('access-conditions');
       hasLevel = old.length === 0;
       if (hasLevel) await cluster.submit({ type: 'begin-level-6' });
       else if (needsLevel) {
-        const needs = `rules that deny, or name a host or a group, need feature level ${BOUNDED_STATE_LEVEL} on every node`;
+        const needs = `rules that deny, or name a host or a group, need feature level ${FEATURES['access-conditions']} on every node`;
         throw new VarveError('UNSUPPORTED_VERSION', `${needs}: upgrade and start node ${old.join(', ')} first`);
       }
     }

@@ -5,8 +5,8 @@
  * A node that cannot store a term must not vote, so all of this stops when the disk fails. The node still serves
  * committed records.
  */
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { schedulerOf } from '../../scheduler.js';
 import type { Store } from '../../store/store.js';
 import type { NodeId, Sender } from '../../raft/types.js';
@@ -342,7 +342,7 @@ export class Replication {
       },
       checksTombstones: () => {
         const { controller } = this.plane;
-        return controller.state.hasBegunLevel7 || controller.nodesBelow(SAFE_DELETION_LEVEL).length === 0;
+        return supports(controller.commonLevel, 'tombstone-checks');
       },
       checkCopy: (replica, peer) => this.care.checkCopy(replica, this.links.get(peer)),
       schedule: (replica) => this.turns.schedule(replica),

@@ -8,6 +8,7 @@ import type { ControllerCommand } from '../../controller/controller-state.js';
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { checkInteger, checkOptionNames } from '../../arguments.js';
+import { FEATURES, supports } from '../../features.js';
 import type { Member } from '../../raft/types.js';
 import { retry } from '../../retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -47,7 +48,7 @@ export interface RetryOptions extends AbortOptions {
 }
 
 export interface ClusterParts
-  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireLevel' | 'closing' | 'compressor' | 'compressionOf'>,
+  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireFeature' | 'closing' | 'compressor' | 'compressionOf'>,
     Omit<ForwarderHost, 'nodes'> {
   readonly options: ResolvedNodeOptions;
   readonly plane: ControlPlane;
@@ -99,7 +100,7 @@ export class Cluster {
       compressionOf: (topic) => plane.topics.get(topic)?.partitionSettings.compression ?? 'producer',
       stateOf: (topic, topicId, index) => plane.stateOf(topic, topicId, index),
       isDeleted: (topicId) => plane.controller.state.isDeleted(topicId),
-      requireLevel: (level) => plane.controller.requireLevel(level),
+      requireFeature: (feature) => plane.controller.requireLevel(FEATURES[feature]),
     };
     this.#view = new LiveClusterView(parts.options, plane);
     this.#forwarder = new Forwarder({ ...parts, nodes: () => plane.nodes });
@@ -200,13 +201,18 @@ export class Cluster {
         onEvent,
       },
       topic,
-      (found, nodes) => (this.hasBegunLevel9 ? rule(found, nodes) : undefined),
+      (found, nodes) => (supports(this.begunLevel, 'growing-coordinators') ? rule(found, nodes) : undefined),
     );
   }
 
-  /** Whether every node is known to support feature level 9, even one that is down. @internal */
+  /** The highest feature level that every node is known to support, even one that is down. @internal */
+  get begunLevel(): number {
+    return this.#plane.controller.state.begunLevel;
+  }
+
+  /** Kept for programs written against 0.5.0. Ask `begunLevel` instead. @internal */
   get hasBegunLevel9(): boolean {
-    return this.#plane.controller.state.hasBegunLevel9;
+    return supports(this.begunLevel, 'growing-coordinators');
   }
 
   /** Changes settings and properties; null removes one. @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT */
@@ -325,7 +331,7 @@ export class Cluster {
     const receivers = (nodes ?? []).filter((node) => !from.includes(node));
     const bytes = receivers.length > 0 ? await this.#sizeOf(topic, index) : 0;
     await this.#plane.mover.room.require(receivers, { topic, topicId, partition: index, sizeBytes: bytes });
-    const sized = bytes > 0 && this.#plane.controller.state.hasBegunLevel8;
+    const sized = bytes > 0 && supports(this.#plane.controller.state.begunLevel, 'stored-moves');
     const details = { reason: 'reassignment', receivers, bytes } as const;
     const command = {
       type: 'reassign',

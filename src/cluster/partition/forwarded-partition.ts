@@ -11,7 +11,6 @@ import type { Isolation, ProducerDescription } from '../../log/log.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Reply } from '../../rpc/connection.js';
 import {
-  CONDITIONAL_APPEND_LEVEL,
   type EndOfEpochReplyHeader,
   type EndTransactionHeader,
   type EndTransactionReplyHeader,
@@ -121,7 +120,7 @@ export class ForwardedPartition implements Partition {
     if (options.expectedOffset !== undefined) {
       // An older leader would ignore `expectedOffset`. If the leader is downgraded after this check, its restart ends the leader epoch that
       // the request names, so the append is refused.
-      this.#local.host.requireLevel(CONDITIONAL_APPEND_LEVEL);
+      this.#local.host.requireFeature('conditional-appends');
       part.push(options.expectedOffset);
     }
     // Acks 0 is forwarded as acks 1, since with acks 0 a refusal would close the connection that other calls share.

@@ -4,11 +4,12 @@
  */
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { FEATURES, supports } from '../../features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection, Reply } from '../../rpc/connection.js';
 import { dial } from '../../rpc/dial.js';
 import type { Identity } from '../../rpc/handshake.js';
-import { FORWARDED_MAX, type FrameType, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import { FORWARDED_MAX, type FrameType } from '../../rpc/protocol.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { WriteScheduler } from '../../rpc/write-scheduler.js';
 import type { PeerOptions } from '../node-options.js';
@@ -53,8 +54,8 @@ export class Forwarder {
   ): Promise<Reply> {
     const link = this.#host.links.get(node);
     if (!link?.isUp('control')) throw new VarveError('CONNECTION_LOST', `node ${node} is not connected`);
-    if (link.featureLevel < PARTITION_API_LEVEL) {
-      const message = `forwarding needs feature level ${PARTITION_API_LEVEL}: upgrade node ${node}`;
+    if (!supports(link.featureLevel, 'partition-api')) {
+      const message = `forwarding needs feature level ${FEATURES['partition-api']}: upgrade node ${node}`;
       throw new VarveError('UNSUPPORTED_VERSION', message);
     }
     link.forwardedRequests++;

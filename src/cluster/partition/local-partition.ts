@@ -14,12 +14,12 @@ import { type AbortOptions, abortable, unlessAborted } from '../../abort.js';
 import { checkInteger, checkOptionNames } from '../../arguments.js';
 import type { Environment } from '../../environment.js';
 import { type ErrorCode, VarveError } from '../../errors.js';
+import type { Feature } from '../../features.js';
 import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
 import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
 import { hasOtherCodec } from '../../record/recompress.js';
 import { readBatchHeader } from '../../record/record-batch.js';
 import type { Compression } from '../../record/types.js';
-import { CONDITIONAL_APPEND_LEVEL } from '../../rpc/protocol.js';
 import type { ObjectCache } from '../../tier/object-cache.js';
 import { withStart } from '../../tier/remote-log.js';
 import type { PartitionState } from '../control/metadata.js';
@@ -60,7 +60,7 @@ export interface PartitionHost {
   compressionOf(topic: string): 'producer' | Compression;
   readonly compressor: Compressor;
   /** @see Controller.requireLevel */
-  requireLevel(level: number): void;
+  requireFeature(feature: Feature): void;
   /** Aborted, with CLOSED, when the node stops. */
   readonly closing: AbortSignal;
   /** Whether the disk has failed. This node then leads nothing, but committed records can be read. */
@@ -167,7 +167,7 @@ export class LocalPartition implements Partition, FetchSource {
     return new Promise((resolve, reject) => {
       const { bytes, acks, timeoutMs } = appendArguments(batches, options);
       const { expectedOffset } = options;
-      if (expectedOffset !== undefined) this.host.requireLevel(CONDITIONAL_APPEND_LEVEL);
+      if (expectedOffset !== undefined) this.host.requireFeature('conditional-appends');
       const request = this.#request(acks, timeoutMs, resolve, reject);
       this.produce(request, 0, bytes, 0, bytes.length, undefined, expectedOffset);
     });

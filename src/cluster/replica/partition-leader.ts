@@ -5,6 +5,7 @@
  * Appends go straight to the log. The core learns of them once, at the end of the turn (replica.ts).
  */
 import { invariant, VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { AppendedRange, Log } from '../../log/log.js';
 import { checkSizes } from '../../log/partition/batch-run.js';
 import { isJoint, sameMembers } from '../../raft/membership.js';
@@ -129,7 +130,7 @@ export class PartitionLeader {
     this.#refuseWhileRestoring();
     this.#refuseIfFollowersAreFull();
     // Enforce the level 4 batch size limit, since this node's configuration may raise it before its peers are upgraded.
-    if (end - start > MAX_LEVEL_4_BATCH_BYTES && this.#replica.policy.isAtLevel5?.() !== true)
+    if (end - start > MAX_LEVEL_4_BATCH_BYTES && !supports(this.#replica.policy.commonLevel?.() ?? 0, 'large-batches'))
       checkSizes(body, start, end, MAX_LEVEL_4_BATCH_BYTES);
     try {
       this.#append(request, part, (term) => this.#log.appendProduced(body, start, end, term, expectedOffset));

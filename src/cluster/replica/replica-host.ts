@@ -11,8 +11,8 @@ import type { ReplicationBudget } from './replication-budget.js';
 export interface ReplicaPolicy {
   /** Whether the topic has dense offsets, and every node that could lead it supports them. */
   hidesControlBatches(): boolean;
-  /** Whether every node supports feature level 5. Default: false. */
-  isAtLevel5?(): boolean;
+  /** The feature level that every node supports. Without it, no feature may be used. */
+  commonLevel?(): number;
   minInSyncReplicas(): number;
   /** Whether an accepted loss leaves a gap in the offsets (record/loss-gap.ts). Default: false. */
   skipsLostOffsets?(): boolean;

@@ -13,6 +13,7 @@
  */
 import { termOfAttempt } from '../../controller/fences.js';
 import { invariant, VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import { OtherHistoryError } from '../../raft/invariant.js';
@@ -165,7 +166,7 @@ export class Replica {
       now: host.now,
     });
     this.#raft = this.#createCore();
-    log.mayRemoveMarkers = () => policy.isAtLevel5?.() === true;
+    log.mayRemoveMarkers = () => supports(policy.commonLevel?.() ?? 0, 'marker-compaction');
     log.compactionLimits = {
       mayCleanUp: () => host.mayCleanUp(this),
       keepsTombstonesFrom: () => {

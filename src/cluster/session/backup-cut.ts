@@ -13,6 +13,7 @@
 import type { Environment, Timer } from '../../environment.js';
 import { isReservedTopicName } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { Controller } from '../control/controller.js';
@@ -107,8 +108,8 @@ export class BackupCuts {
   /** The bounds of the partitions that are not `led`. @throws VarveError NOT_LEADER if one of them is needed */
   async #leaderless(nodes: NodeId[], led: ReadonlySet<string>, needed: unknown): Promise<Map<string, CutBounds>> {
     const { clusterId, controller } = this.#host;
-    const { topics, hasBegunLevel7 } = controller.state;
-    const names = Array.isArray(needed) && hasBegunLevel7 ? new Set(needed) : undefined;
+    const { topics, begunLevel } = controller.state;
+    const names = Array.isArray(needed) && supports(begunLevel, 'cluster-identity') ? new Set(needed) : undefined;
     const found = new Map<string, CutBounds>();
     for (const [topic, topicId, count] of logsOf(clusterId, topics)) {
       for (let partition = 0; partition < count; partition++) {

@@ -1,5 +1,6 @@
 /** Relays an administrator's requests to the group stores of this node's brokers. */
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { pageOf, readPlace, rowPlace } from '../../rpc/pages.js';
 import type { BrokerGroupsReplyHeader } from '../../rpc/protocol.js';
@@ -47,7 +48,7 @@ export async function serveBrokerGroups(
       for (const { topic } of offsets) requireMigration(controller.state, topic, migration);
     }
     // An older coordinator would show the mark to consumers.
-    const isCopied = migration !== undefined && controller.state.hasBegunLevel9;
+    const isCopied = migration !== undefined && supports(controller.state.begunLevel, 'rewound-groups');
     await store.commit(group, isCopied ? offsets.map((each) => ({ ...each, isCopied })) : offsets);
   } else {
     throw malformed();

@@ -8,8 +8,8 @@
  * was started elsewhere. Neither side can tell which is the original, so neither deletes objects. A node claims when it starts, at
  * intervals, and in answer to an unknown claim; before its first deletion, it waits for such an answer.
  */
-import { SAFE_DELETION_LEVEL } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { inParallel } from '../../in-parallel.js';
 import type { NodeEvent } from '../../node-event.js';
 import { EMPTY_BODY, unavailable } from '../../objects/object-store.js';
@@ -72,10 +72,10 @@ export class ClusterStore {
     channel.serve(async ([marker, objects]) => (await this.#absent(objects)).size === 0 && this.#has(marker));
   }
 
-  /** Whether some node may be below feature level 7. There is then no marker, no claim, and no other node to ask. */
-  get isAtLevel6(): boolean {
+  /** Whether every node supports the marker and claims. Until then there is neither, and no other node to ask. */
+  get supportsClaims(): boolean {
     const { controller } = this.#parts.plane;
-    return !controller.state.hasBegunLevel7 && controller.nodesBelow(SAFE_DELETION_LEVEL).length > 0;
+    return supports(controller.commonLevel, 'store-claims');
   }
 
   /**
@@ -127,12 +127,12 @@ export class ClusterStore {
   }
 
   async #look(): Promise<boolean> {
-    if (this.isAtLevel6) {
+    if (!this.supportsClaims) {
       if (!this.isOwn) await this.#requireOldObjects();
       this.isOwn = true;
       return true;
     }
-    if (!this.#state.hasBegunLevel7) return false;
+    if (!supports(this.#state.begunLevel, 'store-claims')) return false;
     if (this.#state.storeId === '') await this.#record();
     await this.#requireMarker();
     if (this.#candidate !== undefined && this.#candidate !== this.#state.storeId)

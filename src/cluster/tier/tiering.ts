@@ -5,6 +5,7 @@
  */
 import type { Environment, Timer } from '../../environment.js';
 import { invariant, VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import type { Metric, Sample } from '../../metric.js';
 import type { ObjectStore } from '../../objects/object-store.js';
 import { ObjectCache } from '../../tier/object-cache.js';
@@ -241,7 +242,7 @@ export class Tiering implements TierHost {
     const { topicId } = replica.log;
     const { state } = plane.controller;
     const [topic, record] = [plane.topicOf(topicId), state.topicOf(topicId)];
-    const isReady = leader.isLeading && state.hasBegunLevel6 && plane.hasItsSettings(replica);
+    const isReady = leader.isLeading && supports(state.begunLevel, 'tiered-topics') && plane.hasItsSettings(replica);
     if (!isReady || topic === undefined || record === undefined) return TICK_MS;
     const isAstray = !this.clusterStore.isOwn && this.#watch.error !== '';
     if (isAstray) await this.#handOver(replica);

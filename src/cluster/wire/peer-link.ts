@@ -15,6 +15,7 @@
  */
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import { supports } from '../../features.js';
 import { formatAddress, sameAddress } from '../../input/address.js';
 import type { Message, Sender } from '../../raft/types.js';
 import type { Connection, ConnectionOptions } from '../../rpc/connection.js';
@@ -31,7 +32,6 @@ import {
   type HeartbeatHeader,
   type LeadershipsHeader,
   type LostBatchesHeader,
-  PARTITION_API_LEVEL,
 } from '../../rpc/protocol.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address, PeerOptions } from '../node-options.js';
@@ -331,7 +331,7 @@ export class PeerLink {
 
   /** Tells the peer that this node is about to stop, if its release understands that. */
   sendStopping(): void {
-    if (this.#featureLevel >= PARTITION_API_LEVEL) this.#connections.control?.send(FrameType.Stopping, NO_HEADER);
+    if (supports(this.#featureLevel, 'partition-api')) this.#connections.control?.send(FrameType.Stopping, NO_HEADER);
   }
 
   /** Sends a small request. @returns the header of the reply; @throws VarveError as `Connection.request` */
@@ -372,7 +372,7 @@ export class PeerLink {
 
   /** Resets the frame builders for a new peer process, which may run another release. Queued messages are dropped. */
   #beginFrames(featureLevel: number): void {
-    const Builder = featureLevel >= PARTITION_API_LEVEL ? RaftTableBuilder : RaftListBuilder;
+    const Builder = supports(featureLevel, 'partition-api') ? RaftTableBuilder : RaftListBuilder;
     this.#control = new Builder();
     this.#data = new Builder();
     this.#dataBodies = [];

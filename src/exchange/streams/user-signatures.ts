@@ -6,6 +6,7 @@
  * Earlier releases do not sign, so a stream gets its secret at feature level 6, and its records up to then are trusted as before.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { supports } from '../../features.js';
 import { Pacer, type Record as TopicRecord, type Timer } from '../../main.js';
 import type { Queue, Topology } from '../../queue/main.js';
 import { isStream } from '../routing/queue-declaration.js';
@@ -13,7 +14,6 @@ import type { Router } from '../routing/router.js';
 import { type StreamRecord, USER_ID, USER_SIGNATURE } from './records.js';
 import { topicOf } from './topics.js';
 
-const SIGNING_LEVEL = 6;
 const SWEEP_MS = 10_000;
 
 /** The keys of a stream's topology entries: its secret, and each partition's first offset that must be signed. */
@@ -54,7 +54,7 @@ export async function beginSigning(
   stream: Queue,
   isNew: boolean,
 ): Promise<void> {
-  if (node.cluster.view.featureLevel < SIGNING_LEVEL) return;
+  if (!supports(node.cluster.view.featureLevel, 'signed-user-ids')) return;
   await topology.add({
     key: secretKey(stream),
     value: node.environment.randomBytes(32).toString('hex'),

@@ -12,10 +12,6 @@ import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contr
  * dead letters of a deleted queue in steps.
  */
 export const SHARD_VERSION = 4;
-/** The feature level from which every node supports shard version 3. */
-export const VERSION_3_LEVEL = 6;
-/** The feature level from which every node supports shard version 4. */
-export const VERSION_4_LEVEL = 7;
 /** The most shards. A queue's id modulo this value is the index of its shard. */
 export const MAX_SHARDS = 256;
 /** An encoded message is cut into pieces of this size. All but the last are `chunk` commands. */

@@ -2,8 +2,8 @@
 import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Controller } from '../../../src/cluster/control/controller.js';
-import { FEATURE_LEVEL } from '../../../src/controller/controller-state.js';
 import { VarveError } from '../../../src/errors.js';
+import { FEATURE_LEVEL } from '../../../src/features.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { eventually, simulateCluster, type TestClient, type TestCluster, until } from '../harness.js';
@@ -81,7 +81,7 @@ test('an invalid command is refused before it reaches the log', async () => {
   await expect(create(client, 'x', newId(), wrong)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
   const unknown = { settings: { topicId: newId() } };
   await expect(create(client, 'x', newId(), unknown)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
-  expect(await topicsAt(client)).toEqual(['events']);
+  await eventually(async () => expect(await topicsAt(client)).toEqual(['events']));
 });
 
 test.each([

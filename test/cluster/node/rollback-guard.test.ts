@@ -13,7 +13,7 @@ async function rolledBack() {
   const find = vi.fn(() => ({}));
   const link = { id: 2, featureLevel: 7, sendDiskVersion: vi.fn(() => true) };
   const plane = {
-    controller: { state: { hasBegunLevel7: true }, query: async (read) => read(), replica: { log: { flush } } },
+    controller: { state: { begunLevel: 7 }, query: async (read) => read(), replica: { log: { flush } } },
     topics: new Map([['later', { topicId: 't', initialVoters: [[self]] }]]),
   };
   const guard = new RollbackGuard({

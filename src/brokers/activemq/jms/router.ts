@@ -7,7 +7,8 @@
  * A producer does not pay for its subscribers' selectors beyond a small allowance. A subscription whose selector would cost more gets
  * the message *unfiltered*, and its consumer drops what the selector rejects.
  */
-import { BROKER_SAFETY_LEVEL, invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
+import { supports } from '../../../features.js';
+import { invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
 import { onBehalfOf, storablePrincipal } from '../../../queue/declarers.js';
 import {
   type DeadLetterReason,
@@ -252,7 +253,7 @@ export class Router {
   /** @returns undefined if the consumer must evaluate the selector */
   #selects(subscription: Subscription, message: JmsMessage, allowance: { steps: number }): boolean | undefined {
     // Below this feature level, always evaluate here: older nodes would deliver an unfiltered message.
-    if (this.#node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
+    if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-2'))
       return this.#filterOf(subscription, allowance)(message);
     const isKept =
       subscription.filter !== undefined ||

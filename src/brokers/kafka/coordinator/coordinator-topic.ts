@@ -2,6 +2,7 @@
  * The internal topic of a coordinator. Each of its partitions is a state machine, a key (a group id or a transactional id) belongs
  * to one of them (homes.ts), and that partition's leader is the key's coordinator.
  */
+import { supports } from '../../../features.js';
 import {
   type AnyStateMachine,
   ensureInternalTopic,
@@ -207,8 +208,8 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
 
   async #create(): Promise<void> {
     const { name, machine } = this.#spec;
-    const { hasBegunLevel9, view } = this.#node.cluster;
-    const partitions = hasBegunLevel9 ? countFor(view.nodes.length) : MIN_PARTITIONS;
+    const { begunLevel, view } = this.#node.cluster;
+    const partitions = supports(begunLevel, 'growing-coordinators') ? countFor(view.nodes.length) : MIN_PARTITIONS;
     const topic = {
       machine,
       partitions,

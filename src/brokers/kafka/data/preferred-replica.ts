@@ -1,10 +1,11 @@
 /** KIP-392: a leader sends a consumer that names its rack to a follower in that rack. */
-import { BROKER_SAFETY_LEVEL, type Node, type Partition } from '../../../main.js';
+import { supports } from '../../../features.js';
+import type { Node, Partition } from '../../../main.js';
 
 /** The ids of the nodes to which a consumer in this rack may be sent. */
 export function nodesInRack(node: Node, rack: string, listener: string): number[] {
   const { view } = node.cluster;
-  if (rack === '' || rack === node.options.rack || view.featureLevel < BROKER_SAFETY_LEVEL) return [];
+  if (rack === '' || rack === node.options.rack || !supports(view.featureLevel, 'follower-fetches')) return [];
   return view.nodes
     .filter((each) => each.rack === rack && each.isUp && listener in each.advertised && each.id !== view.nodeId)
     .map(({ id }) => id);

@@ -1,5 +1,6 @@
 /** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
-import { BROKER_SAFETY_LEVEL, type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
+import { FEATURES, supports } from '../../../features.js';
+import { type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
 import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
 import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
@@ -29,12 +30,12 @@ export function sharesOf(node: Node): Shares {
 /** Requires the feature level of share groups, whose commands older nodes cannot apply. @throws KafkaError UNSUPPORTED_VERSION */
 export async function requireFeatureLevel(context: RequestContext): Promise<void> {
   const { cluster } = context.node;
-  if (cluster.view.featureLevel >= BROKER_SAFETY_LEVEL) return;
+  if (supports(cluster.view.featureLevel, 'share-groups')) return;
   if (!(await catchUp(context))) throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
-  if (cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
+  if (!supports(cluster.view.featureLevel, 'share-groups'))
     throw new KafkaError(
       'UNSUPPORTED_VERSION',
-      `share groups need feature level ${BROKER_SAFETY_LEVEL}: finish the upgrade`,
+      `share groups need feature level ${FEATURES['share-groups']}: finish the upgrade`,
     );
 }
 
@@ -80,8 +81,8 @@ function storeOf(node: Node, shares: Shares): GroupStore {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
   const submit = async (command: GroupCommand & { readonly group: string }): Promise<void> => {
     const { group } = command;
-    if (node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
-      throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${BROKER_SAFETY_LEVEL}`);
+    if (!supports(node.cluster.view.featureLevel, 'share-groups'))
+      throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${FEATURES['share-groups']}`);
     if (group.length > ORDINARY_LENGTH)
       throw new VarveError('INVALID_ARGUMENT', `the name of a share group has at most ${ORDINARY_LENGTH} characters`);
     await coordinators.ensure().catch(({ message }: Error) => {
@@ -102,7 +103,7 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     async names() {
       const started = await store.names();
       // Do not ask coordinators below this feature level: they would list all their groups, not only share groups.
-      const indexes = node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL ? coordinators.indexes : [];
+      const indexes = supports(node.cluster.view.featureLevel, 'share-groups') ? coordinators.indexes : [];
       const lists = await Promise.all(indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },

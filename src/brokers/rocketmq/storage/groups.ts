@@ -2,8 +2,8 @@
  * A node's client of the group state machine. Commands take effect in call order, and queries see earlier commands,
  * because clients commit without waiting for a response and then unlock, leave or query.
  */
+import { FEATURES, supports } from '../../../features.js';
 import {
-  BROKER_SAFETY_LEVEL,
   type Channel,
   ensureInternalTopic,
   type GroupOffset,
@@ -257,11 +257,14 @@ export class Groups implements GroupStore {
 
 /** Whether every node supports feature level 5. */
 export function isUpgraded({ cluster }: Node): boolean {
-  return cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
+  return supports(cluster.view.featureLevel, 'rocketmq-group-settings');
 }
 
 function notUpgraded(): RemotingError {
-  return new RemotingError(Status.NotSupported, `this needs feature level ${BROKER_SAFETY_LEVEL}: upgrade every node`);
+  return new RemotingError(
+    Status.NotSupported,
+    `this needs feature level ${FEATURES['rocketmq-group-settings']}: upgrade every node`,
+  );
 }
 
 function refOf({ topic, topicId, index }: Partition): QueueRef {

@@ -1,0 +1,95 @@
+/** The feature that each controller command needs, and the commands and snapshot fields by which a feature level begins. */
+import { FEATURES, type Feature } from '../features.js';
+import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
+import type { ControllerCommand } from './controller-state.js';
+
+/** The levels that begin by themselves, once every node supports them. Lower ones begin when a command first needs them. */
+const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10] as const;
+type AutomaticLevel = (typeof AUTOMATIC_LEVELS)[number];
+
+/** Begins a feature level and those below it. Level 7 gives the cluster its identity. */
+export type LevelCommand =
+  | { readonly type: `begin-level-${Exclude<AutomaticLevel, 7>}` }
+  | { readonly type: 'begin-level-7'; readonly identity: string };
+
+/** How a snapshot says which levels have begun. */
+export type BegunLevels = { readonly [Level in AutomaticLevel as `hasBegunLevel${Level}`]?: boolean };
+
+/** Commands that are not listed need 'dynamic-topics'. */
+const COMMAND_FEATURES: Partial<Record<ControllerCommand['type'], Feature>> = {
+  'allocate-producer-ids': 'producer-ids',
+  'add-node': 'membership-changes',
+  'remove-node': 'membership-changes',
+  'place-replicas': 'membership-changes',
+  advertise: 'advertised-addresses',
+  'suspend-growth': 'replica-growth',
+  'protect-machine': 'state-machines',
+  reassign: 'reassignments',
+  'end-reassignment': 'reassignments',
+  'change-access': 'stored-access',
+  'add-shards': 'added-shards',
+  'begin-tier': 'tiered-topics',
+  'change-quotas': 'quotas',
+  'alter-topic-defaults': 'topic-defaults',
+  'record-store': 'store-claims',
+  'claim-store': 'store-claims',
+  'start-healing': 'self-healing',
+  'end-healing': 'self-healing',
+  'pause-healing': 'self-healing',
+  'end-share': 'self-healing',
+  'delay-move': 'stored-moves',
+  'fence-partition': 'fences',
+  'confirm-recovery': 'recovery-attempts',
+  'alter-topics': 'atomic-switch',
+};
+
+/** The settings that came with 'topic-properties'. */
+const PARTITION_SETTINGS = [
+  'offsets',
+  'minInSyncReplicas',
+  'targetReplicas',
+  'machine',
+  'uncleanRecovery',
+  'maxCompactionLagMs',
+];
+
+/** The settings that came with 'tiered-topics'. */
+export const TIER_SETTINGS: readonly string[] = ['localRetentionMs', 'localRetentionBytes', 'compression'];
+
+/** The newest of the features that a command uses, by its type or by its fields. */
+export function featureOf(command: ControllerCommand): Feature {
+  const settings = 'settings' in command ? command.settings : {};
+  const used: Feature[] = [COMMAND_FEATURES[command.type] ?? 'dynamic-topics'];
+  if ('name' in command && isLongTopic(command.name)) used.push('long-topic-names');
+  if ('properties' in command || 'assignments' in command) used.push('topic-properties');
+  if (PARTITION_SETTINGS.some((name) => name in settings)) used.push('topic-properties');
+  if (TIER_SETTINGS.some((name) => (settings[name] ?? null) !== null)) used.push('tiered-topics');
+  if ('details' in command) used.push('stored-moves');
+  if ('ifProperties' in command) used.push('migrations');
+  if (settings['machine'] === TABLE_MACHINE) used.push('tables');
+  if ('recovery' in command) used.push('recovery-attempts');
+  return used.reduce((newest, feature) => (FEATURES[feature] > FEATURES[newest] ? feature : newest));
+}
+
+/** The lowest feature level that supports a command. */
+export function levelOf(command: ControllerCommand): number {
+  return AUTOMATIC_LEVELS.find((level) => command.type === `begin-level-${level}`) ?? FEATURES[featureOf(command)];
+}
+
+/** The commands that take a cluster from the level that has begun to the one that all nodes support, in order. */
+export function levelCommands(begunLevel: number, commonLevel: number, identity: string): LevelCommand[] {
+  const due = AUTOMATIC_LEVELS.filter((level) => level > begunLevel && level <= commonLevel);
+  // Levels 6 and 7 begin the earlier ones too, in every release. Releases 0.4.0 and 0.5.0 need a command for each later level.
+  return due
+    .filter((level) => level >= Math.min(commonLevel, 7))
+    .map((level) => (level === 7 ? { type: 'begin-level-7', identity } : { type: `begin-level-${level}` }));
+}
+
+export function storedLevels(begunLevel: number): Required<BegunLevels> {
+  const fields = AUTOMATIC_LEVELS.map((level) => [`hasBegunLevel${level}`, begunLevel >= level]);
+  return Object.fromEntries(fields);
+}
+
+export function begunLevelOf(stored: BegunLevels): number {
+  return AUTOMATIC_LEVELS.findLast((level) => stored[`hasBegunLevel${level}`]) ?? 0;
+}
