@@ -20,16 +20,16 @@ test("weeks of Kafka connections, groups, transactional ids and topics do not gr
     await send(CreateTopics, 7, { topics: missing.map((name) => ({ name, numPartitions: 1, replicationFactor: 1 })) });
     for (const keyType of [0, 1]) await send(groups.FindCoordinator, 3, { key: name, keyType });
 
-    // No member leaves its group, and no group or id is deleted.
+    // No member leaves its group, and no group or id is deleted. Share groups never expire, so all rounds use the same one.
     const topics = names.map((name) => ({ name, partitions: [{ committedOffset: 1 }] }));
     const protocols = [{ name: 'range', metadata: Buffer.alloc(6) }];
     for (const groupId of [name, `${name}-848`]) await send(groups.OffsetCommit, 8, { groupId, topics });
     await send(groups.JoinGroup, 0, { groupId: name, sessionTimeoutMs: 45_000, protocolType: 'consumer', protocols });
     const member = { memberId: name, subscribedTopicNames: names, rebalanceTimeoutMs: 45_000, topicPartitions: [] };
     await send(groups.ConsumerGroupHeartbeat, 1, { groupId: `${name}-848`, ...member });
-    await send(ShareGroupHeartbeat, 1, { groupId: shareGroupOf(name), ...member });
+    await send(ShareGroupHeartbeat, 1, { groupId: shareGroupOf('lasting'), ...member });
     const shared = names.map((each) => ({ topicId: node.partition(each, 0).topicId, partitions: [{}] }));
-    await send(ShareFetch, 2, { groupId: shareGroupOf(name), memberId: name, maxRecords: 1, topics: shared });
+    await send(ShareFetch, 2, { groupId: shareGroupOf('lasting'), memberId: name, maxRecords: 1, topics: shared });
 
     for (const committed of [true, false]) {
       const transactionalId = `${name}-${committed}`;

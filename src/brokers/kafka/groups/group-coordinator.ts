@@ -167,7 +167,6 @@ export function leaderFor(context: RequestContext, operation: AclOperation, grou
  */
 export function store(context: RequestContext, leader: GroupLeader, command: Growth): Promise<number> {
   const { machine } = leader;
-  if (leader.expiring?.has(command.group)) throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS');
   const refusal = command.type === 'commit' ? 'INVALID_COMMIT_OFFSET_SIZE' : 'GROUP_MAX_SIZE_REACHED';
   checkCapacity(context.broker, machine.bytes, refusal, () => additionOf(command, machine.groups.get(command.group)));
   return leader.submit(command);

@@ -25,8 +25,6 @@ interface Issued {
 export class GroupLeader implements GroupObserver {
   readonly partition: number;
   readonly machine: GroupMachine;
-  /** The share groups whose progress is being deleted. No member may join them meanwhile. */
-  expiring: ReadonlySet<string> | undefined;
   readonly #running: RunningMachine<GroupMachine>;
   readonly #environment: Environment;
   readonly #consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number;

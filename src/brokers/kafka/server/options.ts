@@ -28,7 +28,7 @@ export interface KafkaSettings {
   readonly consumerSessionTimeoutMs?: number;
   /** `group.consumer.heartbeat.interval.ms`: for KIP-848 members. Default 5,000. */
   readonly consumerHeartbeatIntervalMs?: number;
-  /** `offsets.retention.minutes`: how long an offset is kept once its group no longer uses it, and a share group without members. Default 7 days. */
+  /** `offsets.retention.minutes`: how long an offset is kept once its group no longer uses it. Default 7 days. */
   readonly offsetsRetentionMs?: number;
   /** `offsets.retention.check.interval.ms`: how often expired offsets are removed. Default 600,000. */
   readonly offsetsRetentionCheckMs?: number;

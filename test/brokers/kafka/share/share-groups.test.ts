@@ -1,14 +1,16 @@
 /** Share groups over the wire, on one node. test/clients/kafka compares the error cases with Kafka's. */
 import { expect, onTestFinished, test } from 'vitest';
 import { IncrementalAlterConfigs } from '../../../../src/brokers/kafka/protocol/apis/admin.js';
-import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
+import { FindCoordinator, ListGroups, OffsetCommit } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import * as apis from '../../../../src/brokers/kafka/protocol/apis/share.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { ShareGroup } from '../../../../src/brokers/kafka/groups/machine/share-group.js';
 import { Admin, BatchBuilder } from '../../../../src/main.js';
 import { until, useKafka } from '../support/cluster.js';
 
-const kafka = useKafka({ kafka: { consumerSessionTimeoutMs: 3_600_000 } });
+const kafka = useKafka({
+  kafka: { consumerSessionTimeoutMs: 3_600_000, offsetsRetentionMs: 1, offsetsRetentionCheckMs: 50 },
+});
 
 function append(
   topic: string,
@@ -95,6 +97,26 @@ test("a share fetch returns one second's worth of the client's quota, and report
   const { acquiredRecords, records } = responses[0].partitions[0];
   expect(acquiredRecords).toMatchObject([{ firstOffset: 0, lastOffset: 99 }]);
   expect(throttleTimeMs / 1000 / Buffer.concat([records].flat()).length).toBeCloseTo(1, 0);
+});
+
+test('a share group without members outlasts the retention of offsets, and continues with its backlog', async () => {
+  const topic = await kafka.createTopic();
+  await append(topic.name, 2);
+  const first = await memberOf('paused', 'a', topic);
+  await first.fetch();
+  await first.fetch({}, accept(0, 1));
+  await first.beat(-1);
+  await append(topic.name, 3);
+  // A consumer group that expires shows that a clean-up has run.
+  for (const groupId of ['brief-1', 'brief-2', 'brief-3']) {
+    const topics = [{ name: topic.name, partitions: [{ committedOffset: 1 }] }];
+    await first.client.send(OffsetCommit, 8, { groupId, topics });
+    const isListed = async () =>
+      (await first.client.send(ListGroups, 4, {})).groups.some((group) => group.groupId === groupId);
+    await until('the consumer group has expired', async () => !(await isListed()));
+  }
+  const second = await memberOf('paused', 'b', topic, { 'share.auto.offset.reset': 'latest' });
+  expect(await second.fetch()).toEqual(['2-4#1']);
 });
 
 test('operators see a share group, and can reset and delete it once it is empty', async () => {

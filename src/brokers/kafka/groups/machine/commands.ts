@@ -179,7 +179,7 @@ export interface CleanUp {
   readonly type: 'clean-up';
   readonly retentionMs: number;
   readonly deletedTopicIds: readonly string[];
-  /** From feature level 6, only these groups are cleaned up, and the expiry time of the empty share groups among them starts to run. */
+  /** From feature level 6, only these groups are cleaned up, and the empty share groups among them are marked as idle. */
   readonly groups?: readonly string[];
 }
 

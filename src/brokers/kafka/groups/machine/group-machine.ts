@@ -437,7 +437,7 @@ function restoreMembership(stored: ClassicSnapshot | ConsumerSnapshot | ShareSna
   return stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
 }
 
-/** Whether a group has no members or offsets. False for a share group: its progress is stored elsewhere, so ../clean-up.ts expires it. */
+/** Whether a group has no members or offsets. False for a share group: its progress is stored elsewhere, and is kept until it is deleted. */
 function isUnused({ membership, offsets }: Group): boolean {
   return membership.type !== 'share' && membership.members.size === 0 && offsets.isEmpty;
 }

@@ -33,7 +33,7 @@ export class ShareGroup {
   topics: readonly SubscribedTopic[] = [];
   /** The members, in the order in which they joined. */
   readonly members = new MemberMap<ShareMember>();
-  /** When a clean-up first found the group without members. Its expiry counts from then. */
+  /** When a clean-up first found the group without members. Only release 0.5.0 acts on it, and its replicas must agree. */
   idleSince: number | undefined;
   /** A cache of each member's rank among the subscribers of each topic. */
   #ranks: Map<string, Map<string, number>> | undefined;
