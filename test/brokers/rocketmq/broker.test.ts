@@ -396,3 +396,30 @@ test('requests with unusual field values are answered, and the broker keeps work
   expect([...seen]).toEqual(expect.arrayContaining([0, 17, 29]));
   expect((await client.read(topic, 1))[0]!.text).toBe('first');
 });
+
+test('a new group starts at 0 in an empty queue, unless the client asks only for a stored offset', async () => {
+  const { client, topic } = await setUp();
+  const fields = { consumerGroup: 'early', topic, queueId: 0 };
+  expect(await client.call(14, fields)).toMatchObject({ code: 0, extFields: { offset: '0' } });
+  expect(await client.call(14, { ...fields, setZeroIfNotFound: false })).toMatchObject({ code: 22 });
+});
+
+test('the broker divides the queues among consumers that ask it for their assignment', async () => {
+  const { client, topic } = await setUp({ partitions: 5 });
+  await client.heartbeat('b', 'assigned');
+  await new TestClient(listener.port).heartbeat('a', 'assigned');
+  const ask = (clientId: string, strategyName: string, messageModel = 'CLUSTERING') =>
+    client.call(400, {}, { topic, consumerGroup: 'assigned', clientId, strategyName, messageModel });
+  const queuesOf = async (...request: Parameters<typeof ask>) =>
+    JSON.parse(`${(await ask(...request)).body}`).messageQueueAssignments.map(
+      ({ messageQueue }) => messageQueue.queueId,
+    );
+  expect([await queuesOf('a', 'AVG'), await queuesOf('b', 'AVG'), await queuesOf('c', 'AVG')]).toEqual([
+    [0, 1, 2],
+    [3, 4],
+    [],
+  ]);
+  expect(await queuesOf('b', 'AVG_BY_CIRCLE')).toEqual([1, 3]);
+  expect(await queuesOf('b', 'AVG', 'BROADCASTING')).toEqual([0, 1, 2, 3, 4]);
+  expect(await ask('a', 'MACHINE_ROOM')).toMatchObject({ code: 1, remark: expect.stringContaining('AVG_BY_CIRCLE') });
+});

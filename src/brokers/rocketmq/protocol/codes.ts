@@ -50,6 +50,7 @@ export const Request = {
   TopicConfig: 351,
   GroupConfig: 352,
   LitePull: 361,
+  QueryAssignment: 400,
 } as const;
 
 export const Status = {

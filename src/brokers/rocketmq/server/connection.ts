@@ -6,6 +6,7 @@ import type { BrokerConnection, FrameHandler } from '../../shared/connection.js'
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, decodeCommand, Flag, frameBytes, parsedBytes } from '../protocol/command.js';
+import { queryAssignment } from './assignment.js';
 import type { Broker, Handler } from './broker.js';
 import { Client } from './client.js';
 import * as groupAdmin from './group-admin.js';
@@ -54,6 +55,7 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.Heartbeat, heartbeat],
   [Request.Unregister, unregister],
   [Request.Members, members],
+  [Request.QueryAssignment, queryAssignment],
   [Request.CheckSubscription, checkSubscription],
   [Request.QueryOffset, queryOffset],
   [Request.UpdateOffset, updateOffset],

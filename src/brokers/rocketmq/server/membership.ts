@@ -129,13 +129,11 @@ export const queryOffset: Handler = async (broker, client, request) => {
   const offset = await broker.groups.offset(group, topic, queue.partition);
   if (offset !== undefined) return { fields: { offset: String(shownOffset(broker, queue, offset)) } };
   // As in RocketMQ, a new group reads a recent queue from its start, whatever the client's own setting.
-  const first = request.optional('setZeroIfNotFound') === 'false' ? undefined : await firstSince(client, queue, 0);
-  if (
-    first !== undefined &&
-    first.timestamp > broker.node.environment.now() - RECENT_MS &&
-    (await queue.bound('start')) === 0
-  ) {
-    return { fields: { offset: '0' } };
+  // So it does an empty queue: the client would ask for the end next, and skip a message that is stored in between.
+  if (request.optional('setZeroIfNotFound') !== 'false') {
+    const first = await firstSince(client, queue, 0);
+    const isRecent = first === undefined || first.timestamp > broker.node.environment.now() - RECENT_MS;
+    if (isRecent && (await queue.bound('start')) === 0) return { fields: { offset: '0' } };
   }
   throw new RemotingError(Status.QueryNotFound, `group ${quote(group)} has no offset in this queue`);
 };
