@@ -235,6 +235,10 @@ export class DevCluster {
     if (isKilled && (state !== 'starting' || signal === 'SIGKILL')) {
       this.#events.onChange(`node ${id} was killed${signal === null ? '' : ` by ${signal}`}; restarting it`);
       this.#start(id);
+    } else if (code === 0 && this.#phase === 'running') {
+      // A node handles SIGTERM and SIGINT by closing, and ends with 0 for no other reason while its channel is open.
+      this.#events.onChange(`node ${id} was stopped by a signal; restarting it`);
+      this.#start(id);
     } else {
       this.#fail(
         new VarveError('CLOSED', `node ${id} exited unexpectedly (${signal ?? `code ${code}`}): ${lastWords(log)}`),

@@ -53,7 +53,7 @@ test('a folder that cannot be created gives a one-line error and exit code 2', a
   });
 });
 
-test('records survive a killed node and SIGINT, the AMQP URL works for a declared user or else for guest, and the nodes end when varve dev is killed', async () => {
+test('records survive a killed or terminated node and SIGINT, the AMQP URL works for a declared user or else for guest, and the nodes end when varve dev is killed', async () => {
   const [port] = await freePorts(1);
   const data = temporaryDirectory();
   const args = ['--nodes', '1', '--port', String(port), '--data', data, '--topic', 'lines:partitions=2', '--no-http'];
@@ -85,6 +85,11 @@ test('records survive a killed node and SIGINT, the AMQP URL works for a declare
   const rest = await varve('consume', 'lines', '--name', 'me', '--exit-at-end', ...broker);
   expect(`${first.stdout}${rest.stdout}`.split('\n').sort()).toEqual(['', '1', '2', '3']);
   expect(first.stdout.split('\n')).toHaveLength(2);
+
+  process.kill(JSON.parse((await varve('status', '--json', ...broker)).stdout).pid, 'SIGTERM');
+  await expect
+    .poll(() => dev.output.stdout + dev.output.stderr, { timeout: 60_000 })
+    .toContain('was stopped by a signal');
 
   const json = await varve('consume', 'lines', '--exit-at-end', '--json', ...broker);
   const bad = await varveWithInput(`${json.stdout}{"value":7}\n`, 'produce', 'lines', '--from-json', ...broker);
