@@ -99,6 +99,10 @@ export const FEATURES = {
   'revision-jumps': 9,
   'rewound-groups': 9,
 
+  /** MQTT's replicated state records which sessions have no queue. */
+  'mqtt-bare-sessions': 10,
+  /** Remote clients, their takeovers and interrupted deliveries. */
+  'shard-version-5': 10,
   /** Moves that spread a crowded partition, and placement of new partitions by disks and by who hears whom. */
   'spread-replicas': 10,
 } as const;

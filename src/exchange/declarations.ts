@@ -176,6 +176,7 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
   if (given.startsWith(REPLY_TO)) return declareReplyQueue(host, given);
   if (request.passive) {
     host.authorize('any', 'queue', given);
+    await host.awaitRelease(given);
     const queue = host.queue(given);
     const { ready, consumers } = await host.on(queue, host.engine.touch(queue));
     const messageCount = isStream(queue) ? await host.streams.count(queue) : ready;
@@ -258,8 +259,10 @@ export async function deleteQueue(
 ): Promise<number> {
   const name = withoutLineBreaks(given);
   host.authorize('configure', 'queue', name);
+  await host.awaitRelease(name);
   const queue = host.findQueue(name);
   try {
+    if (queue !== undefined && request.ifUnused) await host.engine.whenReleased?.(queue);
     return queue === undefined
       ? 0
       : await host.streams.delete(queue, { ifUnused: request.ifUnused, ifEmpty: request.ifEmpty }, host);

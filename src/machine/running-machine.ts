@@ -35,7 +35,7 @@ import {
 } from './machine-record.js';
 import { isParted, MachineState } from './machine-state.js';
 import { isBrokenInvariant, watched } from './mistakes.js';
-import type { RequestOutcome, SessionTable } from './session-table.js';
+import type { RequestOutcome, SessionRow, SessionTable } from './session-table.js';
 import { SnapshotSearch } from './snapshot-search.js';
 import { Snapshotter } from './snapshotter.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from './state-machine.js';
@@ -56,6 +56,8 @@ export interface MachineHost {
   /** These two reject if the state or code of another replica speaks against the step. */
   beforeSnapshot(isForced: boolean): Promise<void>;
   beforeUpgrade(version: number): Promise<void>;
+  /** Whether this node has lost contact with a session's process. */
+  isAbsent(session: SessionRow): boolean;
   /** Reports an exception that has left the state intact. */
   onMistake(callback: string, cause: unknown): void;
 }

@@ -3,7 +3,7 @@
  * are handed on, so a consumer without a prefetch, or a paused one, cannot draw a whole backlog into memory.
  */
 import { check, integer } from '../arguments.js';
-import type { ShardErrorCode } from './shard/shard-commands.js';
+import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
@@ -64,9 +64,10 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     return this.#options.origin;
   }
 
-  async start(): Promise<ShardErrorCode | null> {
+  /** @param released if given, the consumer gets no messages before it resolves */
+  async start(released?: Promise<void>): Promise<ShardErrorCode | null> {
     const session = this.#session;
-    const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter } = this.#options;
+    const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter, client } = this.#options;
     const settings = {
       prefetch: this.#prefetch,
       priority,
@@ -74,11 +75,14 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
       isSingle,
       isFiltered: filter !== undefined,
       limit: this.#limit,
+      ...(client !== undefined && session.supports('shard-version-5') && { client }),
+      ...(released !== undefined && { hasYielded: true }),
     };
     try {
       const refusal = await session.submit<'consume'>(['consume', this.queue.id, this.#id, settings]);
       if (refusal !== null) session.receivers.delete(this.#id);
       else session.lifetime.environment.nextTurn(() => this.#begin());
+      if (refusal === null) void released?.then(() => session.send<'resume'>(['resume', this.#id]));
       return refusal;
     } catch (error) {
       session.receivers.delete(this.#id);
@@ -100,7 +104,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   }
 
   giveBack(): void {
-    if (this.#isPaused && this.#session.isUpgraded())
+    if (this.#isPaused && this.#session.supports('shard-version-2'))
       this.#yield(this.#onYield ?? ((reclaim) => (this.#reclaim = reclaim)));
   }
 
@@ -137,9 +141,17 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   }
 
   cancel(): Promise<void> {
+    return this.#cancel(['cancel', this.#id, this.#lastSeen]);
+  }
+
+  handOver(): Promise<void> {
+    return this.#cancel(['cancel', this.#id, this.#lastSeen, this.#session.supports('shard-version-5')]);
+  }
+
+  #cancel(command: CommandOf<'cancel'>): Promise<void> {
     this.#stop('cancelled');
     this.#cancelling ??= this.#session
-      .submit<'cancel'>(['cancel', this.#id, this.#lastSeen])
+      .submit<'cancel'>(command)
       .then((notice) => (notice > 0 ? this.#onDeleted(notice) : undefined))
       // Ignore the failure: if the session fails, its consumers are cancelled with it.
       .catch(() => {});
@@ -198,7 +210,8 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     const look = (): void => {
       this.#isYieldTimerSet = false;
       const hasWaited = (this.#waiting[0]?.number ?? Infinity) <= number;
-      if (hasWaited && this.#onYield !== undefined && this.#session.isUpgraded()) this.#yield(this.#onYield);
+      if (hasWaited && this.#onYield !== undefined && this.#session.supports('shard-version-2'))
+        this.#yield(this.#onYield);
       else this.#watchWaiting();
     };
     this.#isYieldTimerSet = true;

@@ -2,7 +2,7 @@
 import { supports } from '../features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { check, checkFields, FUNCTION, integer, invalid, oneOf } from '../arguments.js';
-import { checkConsumer, checkDeclaration, checkMessage, idOf, NAME } from './contract/arguments.js';
+import { checkConsumer, checkDeclaration, checkGet, checkMessage, idOf, NAME } from './contract/arguments.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
 import { LocalConsumer } from './consumer.js';
@@ -14,6 +14,7 @@ import {
   type MessageRow,
   type Place,
   placeOf,
+  redeliveriesOf,
   type ShardErrorCode,
   shardOf,
 } from './shard/shard-commands.js';
@@ -29,8 +30,8 @@ import type {
   DeadLetterRouter,
   Declaration,
   Delivery,
+  GetOptions,
   Message,
-  MessageFilter,
   Queue,
   QueueAdjuster,
   QueueConsumer,
@@ -40,6 +41,7 @@ import type {
   QueueSettings,
   QueueStats,
   QueueTransaction,
+  RemoteClient,
   TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
@@ -168,7 +170,7 @@ export class Engine implements QueueEngine {
   }
 
   owner(): QueueOwner {
-    return new Owner(this.#lifetime.environment.randomBytes(12).toString('base64url'), this);
+    return new Owner(this.#lifetime.environment.randomBytes(12).toString('base64url'), this.shards, this.topology);
   }
 
   /** Not async: each further promise would live as long as the message is in flight. */
@@ -214,26 +216,40 @@ export class Engine implements QueueEngine {
   async consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
     checkConsumer(options);
     const shard = this.shards.of(queue);
-    const { session, index } = shard;
-    this.#checkMemory('the consumer was not started', this.#consumerCount);
-    shard.sendQuota();
-    const consumer = new LocalConsumer(session, queue, options, (notice) => this.topology.complete([index, notice]));
-    accepted(queue, await consumer.start());
-    return consumer;
+    const { absent } = shard;
+    if (options.client === undefined || !absent.mayExist || !(await absent.use(queue.id)))
+      return this.#consume(shard, queue, options);
+    // The consumer is added at once, so that an auto-delete queue outlives the lost one. If the wait fails, so has this node's session.
+    const released = absent.whenReleased(queue.id).catch(() => {});
+    return this.#consume(shard, queue, options, released).catch(async (error: VarveError) => {
+      if (error.code !== 'QUEUE_IN_USE') throw error;
+      await released;
+      return this.#consume(shard, queue, options);
+    });
   }
 
-  async get(queue: Queue, options: { readonly filter?: MessageFilter | undefined } = {}): Promise<Taken | undefined> {
-    checkFields('get options', options, { filter: FUNCTION });
-    if (options.filter === undefined) return this.#get(queue);
+  async takeOver(queue: Queue, client: RemoteClient): Promise<void> {
+    const { session } = this.shards.of(queue);
+    if (session.supports('shard-version-5')) await session.submit<'takeOver'>(['takeOver', queue.id, client]);
+  }
+
+  whenReleased(queue: Queue): Promise<void> {
+    return this.shards.of(queue).absent.whenReleased(queue.id);
+  }
+
+  async get(queue: Queue, options: GetOptions = {}): Promise<Taken | undefined> {
+    checkGet(options);
+    const { filter, client } = options;
+    if (client !== undefined && this.shards.of(queue).absent.mayExist) await this.whenReleased(queue);
+    if (filter === undefined) return this.#get(queue, undefined, client);
     await this.touch(queue);
-    const { filter } = options;
     for await (const [queued, place] of this.#browse(queue, false)) {
       let isWanted = false;
       await this.#lifetime.filters.run(filter, () => {
         isWanted = filter(queued.message);
         return false;
       });
-      const taken = isWanted ? await this.#get(queue, place) : undefined;
+      const taken = isWanted ? await this.#get(queue, place, client) : undefined;
       if (taken !== undefined) return taken;
     }
     return undefined;
@@ -435,13 +451,28 @@ export class Engine implements QueueEngine {
     return answer;
   }
 
-  async #get(queue: Queue, place?: Place): Promise<Taken | undefined> {
+  async #consume(
+    shard: Shard,
+    queue: Queue,
+    options: ConsumeOptions,
+    released?: Promise<void>,
+  ): Promise<QueueConsumer> {
+    const { session, index } = shard;
+    this.#checkMemory('the consumer was not started', this.#consumerCount);
+    shard.sendQuota();
+    const consumer = new LocalConsumer(session, queue, options, (notice) => this.topology.complete([index, notice]));
+    accepted(queue, await consumer.start(released));
+    return consumer;
+  }
+
+  async #get(queue: Queue, place?: Place, client?: RemoteClient): Promise<Taken | undefined> {
     const { session } = this.shards.of(queue);
+    const holder = session.supports('shard-version-5') ? client : undefined;
     let delivery: Delivery | undefined;
     const id = session.addReceiver({ queue, receive: (received) => (delivery = received), end: () => {} });
     try {
       let answer: Exclude<AnswerOf<'get'>, ShardErrorCode>;
-      do answer = accepted(queue, await session.submitIfNeeded<'get'>(['get', queue.id, id, place]));
+      do answer = accepted(queue, await session.submitIfNeeded<'get'>(['get', queue.id, id, place, holder]));
       while (answer?.delivery === 0);
       if (answer === null) return undefined;
       await session.whenReceived(answer.delivery);
@@ -475,7 +506,8 @@ export class Engine implements QueueEngine {
       const page = Array.isArray(answer) ? { rows: answer, end: 0 } : answer;
       const encoded = await reader.read(page.rows);
       const messageAt = (i: number): QueuedMessage => {
-        const [_pieces, storedAt, redeliveries, _priority, seq] = page.rows[i]!;
+        const [_pieces, storedAt, _failures, _priority, seq] = page.rows[i]!;
+        const redeliveries = redeliveriesOf(page.rows[i]!);
         return withMessage({ storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined }, encoded[i]!);
       };
       return { ...page, messageAt };

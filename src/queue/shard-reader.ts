@@ -117,21 +117,13 @@ export class ShardReader {
     return inSyncReplicas.includes(this.#node.options.nodeId) ? local : undefined;
   }
 
-  async #ask(request: Request): Promise<Response> {
-    const { leader } = this.#handle;
-    if (leader === 0) throw new VarveError('NOT_LEADER', `${SHARD_TOPIC}-${this.#index} has no leader`);
-    return this.#channel.request(leader, request);
+  #ask(request: Request): Promise<Response> {
+    return askLeader(this.#channel, this.#handle, this.#index, request);
   }
 
   async #serve(request: Request): Promise<Response> {
     this.#lifetime.check();
-    const running = this.#handle.local;
-    if (!running?.isLeading) {
-      throw new VarveError(
-        'NOT_LEADER',
-        `node ${this.#node.options.nodeId} does not lead ${SHARD_TOPIC}-${this.#index}`,
-      );
-    }
+    const running = leadingMachine(this.#node, this.#handle, this.#index);
     if (request[0] === 'feed')
       return request[2] ? this.#pollPatiently(running, request[1]) : this.#poll(running, request[1]);
     if (request[0] === 'scan') return this.#pollScan(running, request[1]);
@@ -167,6 +159,27 @@ export class ShardReader {
     await this.#lifetime.wait(POLL_MS, machine.delivered);
     return machine.feed(position);
   }
+}
+
+/** Sends a request to a shard's leader. @throws VarveError NOT_LEADER, or what the channel throws */
+export async function askLeader<Question, Answer>(
+  channel: Channel<Question, Answer>,
+  { leader }: MachineHandle<ShardMachine>,
+  index: number,
+  request: Question,
+): Promise<Answer> {
+  if (leader === 0) throw new VarveError('NOT_LEADER', `${SHARD_TOPIC}-${index} has no leader`);
+  return channel.request(leader, request);
+}
+
+/** @throws VarveError NOT_LEADER unless this node leads the shard */
+export function leadingMachine(
+  node: Node,
+  { local }: MachineHandle<ShardMachine>,
+  index: number,
+): RunningMachine<ShardMachine> {
+  if (local?.isLeading) return local;
+  throw new VarveError('NOT_LEADER', `node ${node.options.nodeId} does not lead ${SHARD_TOPIC}-${index}`);
 }
 
 /** A message that went to many queues is in consecutive rows, and is read once. */

@@ -6,6 +6,7 @@
  */
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
 import { check } from '../arguments.js';
+import type { Feature } from '../features.js';
 import { DURATION } from './contract/arguments.js';
 import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import { OrderedCommands } from './contract/ordered-commands.js';
@@ -21,6 +22,7 @@ import {
   type MessageRow,
   type Outcome,
   placeOf,
+  redeliveriesOf,
   type Settlement,
   type ShardCommand,
 } from './shard/shard-commands.js';
@@ -75,6 +77,7 @@ export class HeldDelivery implements Delivery {
   declare readonly message: Message;
   readonly storedAt: number;
   readonly redeliveries: number;
+  readonly failures: number;
   readonly ticket: number | undefined;
   readonly #session: ShardSession;
   readonly #receiver: Receiver;
@@ -83,10 +86,12 @@ export class HeldDelivery implements Delivery {
 
   constructor(session: ShardSession, receiver: Receiver, delivery: DeliveryRow, stored: StoredMessage) {
     const { queue } = receiver;
-    const [number, _consumer, spent, [_pieces, storedAt, failures, _priority, seq]] = delivery;
+    const [number, _consumer, spent, row] = delivery;
+    const [_pieces, storedAt, failures, _priority, seq] = row;
     this.queue = queue;
     this.storedAt = storedAt;
-    this.redeliveries = failures;
+    this.redeliveries = redeliveriesOf(row);
+    this.failures = failures;
     this.ticket = queue.settings.tickets ? seq : undefined;
     this.#session = session;
     this.#receiver = receiver;
@@ -105,11 +110,15 @@ export class HeldDelivery implements Delivery {
   }
 
   postpone(): Promise<boolean> {
-    return this.#settle(this.#session.isUpgraded() ? 'postpone' : 'release');
+    return this.#settle(this.#session.supports('shard-version-2') ? 'postpone' : 'release');
   }
 
   requeue(): Promise<boolean> {
     return this.#settle('unseen');
+  }
+
+  interrupt(): Promise<boolean> {
+    return this.#settle(this.#session.supports('shard-version-5') ? 'interrupted' : 'release');
   }
 
   reject(): Promise<boolean> {
@@ -124,8 +133,8 @@ export class HeldDelivery implements Delivery {
 export class ShardSession {
   readonly lifetime: Lifetime;
   readonly onError: (error: Error) => void;
-  /** Whether every node supports the commands of shard version 2. */
-  readonly isUpgraded: () => boolean;
+  /** Whether every node supports a feature. */
+  readonly supports: (feature: Feature) => boolean;
   readonly receivers = new Map<number, Receiver>();
   /** The session's id on the shard; undefined until it has a consumer or a `get`. */
   id: number | undefined;
@@ -154,11 +163,11 @@ export class ShardSession {
     reader: ShardReader,
     lifetime: Lifetime,
     onError: (error: Error) => void,
-    isUpgraded: () => boolean,
+    supports: (feature: Feature) => boolean,
     onPage: () => void,
   ) {
     this.#onPage = onPage;
-    this.isUpgraded = isUpgraded;
+    this.supports = supports;
     this.#session = handle.session();
     this.#handle = handle;
     this.#commands = new OrderedCommands(this.#session, lifetime.environment);

@@ -5,11 +5,12 @@
  * shard for each past shard count, and is looked for on the earlier ones first. That also fences them: they create no more queues
  * for a node that has yet to hear of the new number, so two shards never have the same name.
  */
-import { supports } from '../features.js';
+import { type Feature, supports } from '../features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { invalid } from '../arguments.js';
 import { idOf } from './contract/arguments.js';
 import { HoldQuotas } from './hold-quotas.js';
+import { AbsentSessions } from './lost-connections.js';
 import { type Declared, hashOf, shardOf } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC, ShardReader } from './shard-reader.js';
@@ -23,9 +24,10 @@ export class Shard {
   readonly index: number;
   readonly handle: MachineHandle<ShardMachine>;
   readonly reader: ShardReader;
+  readonly absent: AbsentSessions;
   lastSession: ShardSession | undefined;
-  /** Whether every node supports the commands of shard version 2. */
-  readonly isUpgraded: () => boolean;
+  /** Whether every node supports a feature. */
+  readonly supports: (feature: Feature) => boolean;
   /** Tells the shard how much this node's consumers may hold, unless the shard already knows. */
   readonly sendQuota: () => void;
   readonly #lifetime: Lifetime;
@@ -36,7 +38,8 @@ export class Shard {
     this.sendQuota = () => quotas.update(this);
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
-    this.isUpgraded = () => supports(node.cluster.view.featureLevel, 'shard-version-2');
+    this.absent = new AbsentSessions(node, index, lifetime);
+    this.supports = (feature) => supports(node.cluster.view.featureLevel, feature);
     this.#lifetime = lifetime;
     this.#onError = onError;
   }
@@ -50,7 +53,7 @@ export class Shard {
         this.reader,
         this.#lifetime,
         this.#onError,
-        this.isUpgraded,
+        this.supports,
         this.sendQuota,
       );
     }

@@ -120,7 +120,7 @@ function* partsOf(
       // The delivery was deleted with its queue.
       if (topology.queueById(delivery.queue.id) === undefined) continue;
       const { shard, settlements } = partOf(shards.of(delivery.queue));
-      const known = outcome === 'postpone' && !shard.isUpgraded() ? 'release' : outcome;
+      const known = outcome === 'postpone' && !shard.supports('shard-version-2') ? 'release' : outcome;
       if (settlements.at(-1)?.[0] !== known) settlements.push([known, []]);
       settlements.at(-1)![1].push(delivery.number);
     }

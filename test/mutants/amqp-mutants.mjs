@@ -21,7 +21,7 @@ export const amqpMutants = [
     name: 'amqp-close-acknowledges',
     says: 'a closing channel drops its unacknowledged deliveries',
     file: 'src/brokers/amqp/server/consumers.ts',
-    changes: [["this.#take(0, true), 'release')", "this.#take(0, true), 'ack')"]],
+    changes: [["'interrupt' : 'release')", "'ack' : 'ack')"]],
     killer: simulation,
   },
   {

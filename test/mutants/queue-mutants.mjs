@@ -18,6 +18,20 @@ export const queueMutants = [
     killer: model,
   },
   {
+    name: 'queue-lost-node-uses-attempts',
+    says: "a lost node's deliveries to remote clients count as failed",
+    file: 'src/queue/shard/shard-state.ts',
+    changes: [["? 'release' : 'interrupted'", "? 'release' : 'release'"]],
+    killer: { files: ['test/queue/lost-connections.test.ts'], test: 'marked and not failed' },
+  },
+  {
+    name: 'queue-newcomer-overtakes',
+    says: 'a new consumer gets messages while a lost node still holds earlier ones',
+    file: 'src/queue/consumer.ts',
+    changes: [['{ hasYielded: true }', '{ hasYielded: false }']],
+    killer: { files: ['test/queue/lost-connections.test.ts'], test: 'marked and not failed' },
+  },
+  {
     name: 'queue-snapshot-without-ids',
     says: 'a snapshot omits the ids for deduplication',
     file: 'src/queue/shard/shard-snapshot.ts',

@@ -174,7 +174,7 @@ const CHECKS = [
   [
     'amqp-delete',
     DECLARATIONS,
-    "host.authorize('configure', 'queue', name);\n  const queue",
+    "host.authorize('configure', 'queue', name);\n  await host.awaitRelease(name);\n  const queue",
     'const queue',
     'AMQP deletes: a queue',
   ],

@@ -68,12 +68,15 @@ test('message references are packed in the fixed snapshot format', () => {
       priority: 9,
       group: 10,
     },
-    ...{ reason: 11, chunks: [300] },
+    ...{ reason: 11, chunks: [300], interruptions: 0 },
   };
   const refs = [first, { ...first, offset: 2, seq: 9, chunks: [] }];
   const stored = hex('ff1f 02 04 06 08 0a 0c 0e 10 12 14 16 02 ac02', '8110 02 01').toString('latin1');
   expect(packRefs(refs)).toBe(stored);
   expect(unpackRefs(stored)).toEqual(refs);
+  const interrupted = hex('ff3f 02 04 06 08 0a 0c 0e 10 12 14 16 02 06 ac02').toString('latin1');
+  expect(packRefs([{ ...first, interruptions: 3 }])).toBe(interrupted);
+  expect(unpackRefs(interrupted)).toEqual([{ ...first, interruptions: 3 }]);
 });
 
 test('the hash that assigns queues to shards does not change', () => {

@@ -105,10 +105,14 @@ test('random commands have the effect that the model says, also after snapshots'
     let [firstSession, consumers, moves] = [1, 0, 0];
     // A scan takes effect some commands later.
     const scans: (() => unknown)[] = [];
-    for (let step = 0; step < 500; step++) {
+    for (let step = 0; step < 750; step++) {
       if (step === 125) driver.version = 2;
       if (step === 250) driver.version = 3;
       if (step === 375) driver.version = 4;
+      if (step === 450) driver.version = 5;
+      const isRemote = () => driver.version >= 5 && random.chance(0.6);
+      const client = () => ({ id: random.pick(['a', 'b']), connection: random.below(3) });
+      const owner = () => random.pick(['owner', 'successor']);
       const { state } = machine;
       const session = firstSession + random.below(2);
       const some = <T>(items: Iterable<T>) => [...items].filter(() => random.chance(0.5));
@@ -128,7 +132,17 @@ test('random commands have the effect that the model says, also after snapshots'
           Math.max(0, step - random.below(30)),
         ] as const;
       const own = [...state.holds.values()].filter((hold) => hold.session === session || random.chance(0.05));
-      const outcome = () => random.pick(['ack', 'ack', 'release', 'postpone', 'reject', 'unseen', 40] as const);
+      const outcome = () =>
+        random.pick([
+          'ack',
+          'ack',
+          'release',
+          'postpone',
+          'reject',
+          'unseen',
+          40,
+          isRemote() ? 'interrupted' : 'ack',
+        ] as const);
       const settlements = () => some(own).map(({ number }) => [outcome(), [number]] as [never, number[]]);
       const transaction = () => random.pick(['none', ...state.transactions.keys()]);
       const body = Buffer.alloc(random.pick([10, 10, 5000]));
@@ -189,21 +203,24 @@ test('random commands have the effect that the model says, also after snapshots'
               isSingle: random.chance(0.2),
               isFiltered: random.chance(0.4),
               limit: 9,
+              ...(isRemote() && { client: client(), hasYielded: random.chance(0.2) }),
             },
           ]),
         ],
         [4, run(['flow', consumer(), random.below(4), random.below(99)])],
-        [2, run(['cancel', consumer(), lastSeen])],
+        [2, run(['cancel', consumer(), lastSeen, isRemote()])],
+        [4 * Number(isRemote()), run(['takeOver', queue(), client()])],
+        [2 * Number(isRemote()), run(['adopt', queue(), owner()])],
         [2, run(['yield', consumer(), lastSeen])],
         [4, run(['resume', consumer()])],
-        [4, run(['get', queue(), ++consumers])],
+        [4, run(['get', queue(), ++consumers, undefined, isRemote() ? client() : undefined])],
         [
           1,
           run(
             random.pick([
               ['purge', queue()],
               ['touch', queue()],
-              ['delete', queue(), random.chance(0.5), random.chance(0.5)],
+              ['delete', queue(), random.chance(0.5), random.chance(0.5), isRemote() ? owner() : undefined],
             ] as const),
           ),
         ],
@@ -264,6 +281,7 @@ test('a list of many blocks keeps its order through insertion, expiry, relocatio
     const message = back ?? {
       ...{
         seq,
+        interruptions: seq % 3,
         due: 0,
         offset: 2 ** 40 + seq,
         chunks: seq % 50 ? [] : [seq, seq + 1],

@@ -26,7 +26,11 @@ export class ShardOracle {
   }
 }
 
-const brief = ({ offset, failures }: Pick<MessageRef, 'offset' | 'failures'>): string => `${offset}:${failures}`;
+const brief = ({
+  offset,
+  failures,
+  interruptions,
+}: Pick<MessageRef, 'offset' | 'failures' | 'interruptions'>): string => `${offset}:${failures}+${interruptions}`;
 
 export class ModelledShard extends ShardMachine {
   readonly #oracle: ShardOracle;
@@ -64,12 +68,12 @@ export class ModelledShard extends ShardMachine {
     });
   }
 
-  #step(name: string, { time }: Entry, run: { model(): void; engine(): void }): void {
+  #step(name: string, { time, version }: Entry, run: { model(): void; engine(): void }): void {
     const { model, hashes } = this.#oracle;
     const first = hashes.get(name);
     const lastLetter = this.state.outbox.last;
     if (first === undefined) {
-      model.advance(time);
+      model.advance(time, version);
       run.model();
     }
     run.engine();

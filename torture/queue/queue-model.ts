@@ -10,7 +10,7 @@ import {
   type Outcome,
   type Place,
 } from '../../src/queue/shard/shard-commands.js';
-import type { DeadLetterReason, QueueSettings } from '../../src/queue/main.js';
+import type { DeadLetterReason, QueueSettings, RemoteClient } from '../../src/queue/main.js';
 
 export interface ModelMessage {
   offset: number;
@@ -19,12 +19,17 @@ export interface ModelMessage {
   due: number;
   expiresAt: number;
   failures: number;
+  interruptions: number;
   readonly size: number;
   readonly bodySize: number;
   priority: number;
   readonly group: number;
   /** The consumer that holds the message, as "session/consumer". */
   holder: string | undefined;
+  /** The remote client of the holder, if it has one. */
+  client?: RemoteClient | undefined;
+  /** Whether a single active consumer may start before the holder has settled the message. */
+  isHandedOver?: boolean;
   deadline: number;
   isPinned: boolean;
   /** Whether each consumer's filter matches the message. 'again': the message was requeued since the filter ran. */
@@ -66,8 +71,11 @@ export class ModelQueue {
   /** The dead letters since the last comparison, each as "offset reason". */
   readonly deadLetters: string[] = [];
   readonly settings: QueueSettings;
-  readonly ownerSession: number | undefined;
+  ownerSession: number | undefined;
+  adopter: string | undefined;
   usedAt: number;
+  /** When a delivery was last settled. */
+  settledAt = 0;
   readonly #ids = new Map<string, number>();
   /** Each producer's sends, without duplicates, as runs of sequence numbers. A refused send is an empty run. */
   readonly #runs = new Map<string, ModelRun[]>();
@@ -118,6 +126,7 @@ export class ModelQueue {
       due: delayMs === 0 ? 0 : now + delayMs,
       expiresAt: now + delayMs + Math.min(ttlMs ?? Infinity, this.settings.ttlMs ?? Infinity),
       failures: 0,
+      interruptions: 0,
       size,
       bodySize,
       priority: Math.min(priority, maxPriority),
@@ -170,16 +179,19 @@ export class ModelQueue {
     return this.ready.filter(({ verdicts }) => (verdicts.get(holder) ?? 'again') === 'again');
   }
 
-  redeem(ticket: number, outcome: 'ack' | 'reject'): boolean {
+  redeem(ticket: number, outcome: 'ack' | 'reject', now: number): boolean {
     const message = this.messages.find(({ seq, isPinned }) => seq === ticket && !isPinned);
+    if (message?.holder !== undefined) this.settledAt = now;
     if (message !== undefined) this.#remove(message, outcome === 'reject' ? 'rejected' : undefined);
     return message !== undefined;
   }
 
   settle(message: ModelMessage, outcome: Outcome, now: number): void {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
-    Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false });
-    if (outcome !== 'unseen') message.failures++;
+    Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false, isHandedOver: false });
+    this.settledAt = now;
+    if (outcome === 'interrupted') message.interruptions++;
+    else if (outcome !== 'unseen') message.failures++;
     if (outcome === 'postpone' && !this.settings.tickets) Object.assign(message, { seq: ++this.seq, priority: 0 });
     const backoff =
       outcome === 'release' || outcome === 'postpone' ? (backoffMs[message.failures - 1] ?? backoffMs.at(-1)!) : 0;
@@ -220,11 +232,12 @@ export class ModelQueue {
     const order = only === undefined ? byPriority : [only];
     for (const consumer of order) {
       const held = this.held.filter(({ holder }) => holder === consumer.holder).length;
-      if (isSingle && held < this.held.length) return false;
+      if (isSingle && held < this.held.filter(({ isHandedOver }) => !isHandedOver).length) return false;
       if (consumer.hasYielded) continue;
       if (held >= (consumer.prefetch || Infinity) || (held > 0 && consumer.spent >= consumer.limit)) continue;
       const message = this.take(consumer.holder, now);
       if (message === undefined) continue;
+      message.client = consumer.client;
       consumer.spent += 1 + Math.floor(message.size / CREDIT_BYTES);
       if (this.settings.stickyGroups) this.sticky.set(message.group, consumer.holder);
       if (only === undefined) this.consumers = [...this.consumers.filter((each) => each !== consumer), consumer];

@@ -12,6 +12,7 @@ import {
   type Settlement,
   type ShardCommand,
 } from '../../src/queue/shard/shard-commands.js';
+import type { RemoteClient } from '../../src/queue/main.js';
 import { reasonOf } from '../../src/queue/shard/letter-outbox.js';
 import type { ShardState } from '../../src/queue/shard/shard-state.js';
 import { type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
@@ -49,10 +50,12 @@ export class ShardModel {
     this.#index = index;
   }
 
-  advance(now: number): void {
+  advance(now: number, version: number): void {
     this.#now = now;
     for (const [id, queue] of this.queues) {
-      const isUnused = queue.consumers.length === 0 && now >= queue.usedAt + (queue.settings.expiresMs ?? Infinity);
+      const isUsed = queue.consumers.length > 0 || (version >= 5 && queue.held.length > 0);
+      const usedAt = version >= 5 ? Math.max(queue.usedAt, queue.settledAt) : queue.usedAt;
+      const isUnused = !isUsed && now >= usedAt + (queue.settings.expiresMs ?? Infinity);
       if (isUnused) this.queues.delete(id);
       else queue.advance(now);
     }
@@ -61,7 +64,8 @@ export class ShardModel {
   endSession(session: number): void {
     for (const [id, queue] of this.queues) {
       for (const message of queue.held) {
-        if (message.holder!.startsWith(`${session}/`) && !message.isPinned) queue.settle(message, 'release', this.#now);
+        if (message.holder!.startsWith(`${session}/`) && !message.isPinned)
+          queue.settle(message, message.client === undefined ? 'release' : 'interrupted', this.#now);
       }
       this.#cancel(id, (holder) => holder.startsWith(`${session}/`));
       if (queue.ownerSession === session) this.queues.delete(id);
@@ -105,7 +109,7 @@ export class ShardModel {
       this.#publish({ queues: [command[1]], envelope, offset, size: chunks * CHUNK_BYTES + body!.length }, true);
       return this.queues.get(command[1])?.seq;
     }
-    if (command[0] === 'redeem') return this.queues.get(command[1])?.redeem(command[2], command[3]);
+    if (command[0] === 'redeem') return this.queues.get(command[1])?.redeem(command[2], command[3], this.#now);
     if (command[0] === 'prepare') {
       const [, id, shards, _staged, settlements] = command;
       const settled = this.#held(settlements, session!.id, engine);
@@ -144,7 +148,12 @@ export class ShardModel {
   #consuming(command: ShardCommand, session: number, engine: ShardState): void {
     const now = this.#now;
     if (command[0] === 'settle') this.#settle(this.#held(command[1], session, engine));
-    if (command[0] === 'get') this.#use(command[1])?.take(`${session}/${command[2]}`, now, command[3]);
+    if (command[0] === 'get') {
+      const [, queue, consumer, place, client] = command;
+      const message = this.#use(queue)?.take(`${session}/${consumer}`, now, place);
+      if (message !== undefined) Object.assign(message, { client, isHandedOver: client !== undefined });
+    }
+    if (command[0] === 'takeOver') this.#takeOver(this.queues.get(command[1]), command[2]);
     if (command[0] === 'consume') {
       const consumers = this.queues.get(command[1])?.consumers;
       const added = { ...command[3], holder: `${session}/${command[2]}`, spent: 0 };
@@ -186,9 +195,21 @@ export class ShardModel {
         queue.settle(message, 'unseen', now);
         consumer.spent -= 1 + Math.floor(message.size / CREDIT_BYTES);
       }
+      if (command[0] === 'cancel' && command[3])
+        for (const message of queue.held) if (message.holder === consumer.holder) message.isHandedOver = true;
       if (command[0] === 'yield') consumer.hasYielded = true;
       else this.#cancel(id, (holder) => holder === consumer.holder);
     }
+  }
+
+  #takeOver(queue: ModelQueue | undefined, successor: RemoteClient): void {
+    if (queue === undefined) return;
+    const isEarlier = ({ client }: { readonly client?: RemoteClient | undefined }): boolean =>
+      client?.id === successor.id && client.connection < successor.connection;
+    for (const message of queue.held)
+      if (isEarlier(message) && !message.isPinned) queue.settle(message, 'interrupted', this.#now);
+    if (queue.consumers.some(isEarlier)) queue.usedAt = this.#now;
+    queue.consumers = queue.consumers.filter((consumer) => !isEarlier(consumer));
   }
 
   #managing(command: ShardCommand, { offset, session }: Entry): void {
@@ -207,11 +228,16 @@ export class ShardModel {
       }
       copies.clear();
     }
-    if (command[0] !== 'purge' && command[0] !== 'delete') return;
+    if (command[0] !== 'purge' && command[0] !== 'delete' && command[0] !== 'adopt') return;
     const queue = this.queues.get(command[1]);
     if (queue === undefined) return;
+    if (command[0] === 'adopt') {
+      if (queue.ownerSession !== undefined) Object.assign(queue, { ownerSession: session!.id, adopter: command[2] });
+      return;
+    }
     if (command[0] === 'purge') Object.assign(queue, { messages: queue.held, waiting: [] });
     else if (
+      (command[4] === undefined || queue.adopter === undefined || queue.adopter === command[4]) &&
       !(command[2] && queue.consumers.length > 0) &&
       !(command[3] && queue.messages.length + queue.waiting.length > queue.held.length)
     ) {

@@ -1,4 +1,5 @@
 /** What the MQTT connections of a node share: the replicated state, the exchanges, and the queues of sessions. */
+import { supports } from '../../features.js';
 import {
   type FullClientAccess,
   type Channel,
@@ -152,6 +153,12 @@ export class Broker {
       await Promise.race([ended, this.pause(EVICTION_MS)]);
     }
     return connected;
+  }
+
+  /** Records whether a session has no subscription, and so no queue. @returns false if not all nodes are upgraded */
+  async setBare({ key }: Client, { session }: Connected, isBare: boolean): Promise<boolean> {
+    if (!supports(this.node.cluster.view.featureLevel, 'mqtt-bare-sessions')) return false;
+    return (await this.submit(['bare', key, session, isBare])) === true;
   }
 
   /** Resolves with true once the wills of a client's earlier connections are published, or with false if it is closed before. */

@@ -105,6 +105,10 @@ export class Client implements Receiver {
     };
   }
 
+  get mayPublish(): boolean {
+    return this.#allows('produce', 'exchange');
+  }
+
   /** Whether the client may still publish. It also works after the connection was closed because its user was removed. */
   mayStillPublish(): boolean {
     const { access } = this.transport;

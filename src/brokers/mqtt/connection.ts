@@ -51,6 +51,8 @@ interface Session {
   sendsWill: boolean;
   /** Whether the session has no queue and no will, so that it need not be kept. */
   isEmpty: boolean;
+  /** Whether the replicated state says that the session has no subscription. */
+  isBare: boolean;
 }
 
 export class MqttConnection implements FrameHandler, Member {
@@ -182,8 +184,10 @@ export class MqttConnection implements FrameHandler, Member {
       case 'pingreq':
         return void this.#write({ cmd: 'pingresp' });
       case 'subscribe': {
-        const declare = (): Promise<Queue> => {
+        const declare = async (): Promise<Queue> => {
           session.isEmpty = false;
+          if (session.isBare) await broker.setBare(client, connected, false);
+          session.isBare = false;
           return broker.queues.declare(client.key, connected.session, session.expiryMs === 0);
         };
         const answer = (codes: number[]): void => {
@@ -245,21 +249,36 @@ export class MqttConnection implements FrameHandler, Member {
     if (transport.closed) return;
     const connected = await broker.join(this, client, clean, expiryMs, will);
     const wills = connected.hasPendingWill ? broker.whenWillsPublished(client) : undefined;
-    const [publisher, subscriptions] = [new Publisher(broker, client, wills), new Subscriptions(broker, client)];
+    const [publisher, subscriptions] = [
+      new Publisher(broker, client, wills),
+      new Subscriptions(broker, client, connected),
+    ];
     // A will takes effect only from the CONNACK on.
-    const session = { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill: false, isEmpty: false };
+    const session = {
+      broker,
+      client,
+      connected,
+      publisher,
+      subscriptions,
+      expiryMs,
+      sendsWill: false,
+      isEmpty: false,
+      isBare: false,
+    };
     this.#session = session;
     if (wills !== undefined) await Promise.race([wills, broker.pause(WILL_MS)]);
     await topology.whenCurrent();
     const queue = await broker.queues.find(client, connected.session, clean);
-    const sessionPresent = queue !== undefined;
-    if (sessionPresent && !transport.closed) await subscriptions.attach(queue);
+    // A client that is told of no session discards its unacknowledged messages, so the session of one that only publishes is kept too.
+    const sessionPresent = queue !== undefined || connected.isBare === true;
+    session.isBare = queue === undefined && (sessionPresent || (expiryMs > 0 && client.mayPublish));
+    if (session.isBare !== (connected.isBare === true))
+      session.isBare = (await broker.setBare(client, connected, session.isBare)) && session.isBare;
+    if (queue !== undefined && !transport.closed) await subscriptions.attach(queue);
     if (transport.closed) return;
-    [this.#state, session.sendsWill, session.isEmpty] = [
-      'open',
-      will !== undefined,
-      !sessionPresent && will === undefined,
-    ];
+    this.#state = 'open';
+    session.sendsWill = will !== undefined;
+    session.isEmpty = queue === undefined && !session.isBare && will === undefined;
     [this.#heardAt, this.#patienceMs] = [transport.environment.monotonic(), 1500 * keepalive || Infinity];
     const told = {
       maximumQoS: 1,

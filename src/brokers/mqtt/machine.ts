@@ -58,6 +58,8 @@ export interface Session {
   will: Will | undefined;
   /** The user who has claimed the client id. */
   readonly owner?: string;
+  /** True while the session needs no queue, since it has no subscription. Otherwise a missing queue means that its state is lost. */
+  isBare?: boolean;
 }
 
 /** The will of a connection that has ended. */
@@ -77,11 +79,14 @@ export interface Connected {
   /** The connection that was taken over. */
   readonly evicted: { readonly node: number; readonly connection: number } | undefined;
   readonly hasPendingWill: boolean;
+  /** Set if a session was resumed that has no subscription. */
+  readonly isBare?: true;
 }
 
 export type MqttCommand =
   | readonly ['connect', client: string, isClean: boolean, expiryMs: number, will: Will | undefined, claim?: Claim]
   | readonly ['disconnect', client: string, connection: number, expiryMs: number, sendsWill: boolean]
+  | readonly ['bare', client: string, session: number, isBare: boolean]
   | readonly ['published', client: string, connection: number]
   | readonly [
       'retain',
@@ -145,6 +150,11 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
       case 'disconnect':
         this.#disconnect(command[1], command[2], command[3], command[4], entry);
         return true;
+      case 'bare': {
+        const session = this.sessions.get(command[1]);
+        if (session?.id === command[2]) session.isBare = command[3];
+        return true;
+      }
       case 'published':
         this.#dropWills(command[1], ({ connection }) => connection === command[2]);
         return true;
@@ -242,11 +252,21 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
         this.#schedule(this.#addWill(pending(old, old.will, false)), entry.time + EVICTION_MS, entry);
     }
     const id = resumes ? old.id : connection;
-    const session = { client, id, connection, holder, expiryMs, expiresAt: Infinity, will: will && copied(will) };
+    const bare = resumes && old.isBare === true && ({ isBare: true } as const);
+    const session = {
+      client,
+      id,
+      connection,
+      holder,
+      expiryMs,
+      expiresAt: Infinity,
+      will: will && copied(will),
+      ...bare,
+    };
     this.#setSession(claim?.mayOwn ? { ...session, owner: claim.user } : session);
     this.#sortDue(client);
     if (!this.#evicted.has(holder.id)) this.#evicted.set(holder.id, new Set());
-    return { connection, session: id, holder: holder.id, evicted, hasPendingWill: this.#wills.has(client) };
+    return { connection, session: id, holder: holder.id, evicted, hasPendingWill: this.#wills.has(client), ...bare };
   }
 
   #disconnect(client: string, connection: number, expiryMs: number, sendsWill: boolean, entry: Entry): void {

@@ -1,6 +1,6 @@
 /** The messages in flight to one client, whether queued, direct or retained, limited by its Receive Maximum. */
 import { VarveError } from '../../main.js';
-import type { Delivery, Queue, QueueConsumer } from '../../queue/main.js';
+import type { Delivery, Queue, QueueConsumer, RemoteClient } from '../../queue/main.js';
 import type { BrokerConnection } from '../shared/kit.js';
 import type { Broker } from './broker.js';
 import { type MqttMessage, publishParts, type Sending } from './messages.js';
@@ -43,12 +43,18 @@ export class SendWindow {
   }
 
   /** @param onDelivery calls `send`, or settles the delivery */
-  async consume(queue: Queue, onDelivery: (delivery: Delivery) => void, fail: (error: unknown) => void): Promise<void> {
+  async consume(
+    queue: Queue,
+    client: RemoteClient,
+    onDelivery: (delivery: Delivery) => void,
+    fail: (error: unknown) => void,
+  ): Promise<void> {
     this.#consumer = await this.#broker.engine.consume(queue, {
       prefetch: PREFETCH,
       // An imported queue lacks the single-active-consumer setting, so the consumer asks for it.
       single: !queue.settings.singleActiveConsumer,
       origin: { client: this.#transport.identity, tag: this.#transport.name },
+      client,
       beforeDelivery: () => this.#hasRoom || this.adjust(),
       onDelivery,
       onCancel: (why) =>

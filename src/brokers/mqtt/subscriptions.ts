@@ -5,10 +5,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ISubscribePacket } from 'mqtt-packet';
 import { Pacer, VarveError } from '../../main.js';
-import type { Delivery, Queue, QueueStats } from '../../queue/main.js';
+import type { Delivery, Queue, QueueStats, RemoteClient } from '../../queue/main.js';
 import type { QueueBinding } from '../../exchange/exchange-access.js';
 import type { Broker } from './broker.js';
 import type { Client } from './client.js';
+import type { Connected } from './machine.js';
 import { FilterIndex } from './filter-index.js';
 import { type DirectMessage, MAX_BACKLOG_BYTES, Mailbox } from './mailbox.js';
 import { fromAmqp, type MqttMessage, type Sending, publisherOf, unpack } from './messages.js';
@@ -47,6 +48,9 @@ export class Subscriptions {
   readonly outbox: SendWindow;
   readonly #broker: Broker;
   readonly #client: Client;
+  readonly #remote: RemoteClient;
+  /** Whether the client id had a connection, which may still hold messages. */
+  readonly #isSuccessor: boolean;
   #queue: Queue | undefined;
   readonly #all = new FilterIndex<Subscription>();
   /** How many subscriptions have QoS 1. */
@@ -59,7 +63,10 @@ export class Subscriptions {
   #backlog = 0;
   #retainedSent: Promise<void> | undefined;
 
-  constructor(broker: Broker, client: Client) {
+  constructor(broker: Broker, client: Client, { connection, evicted }: Connected) {
+    // A session's queue has one client, so the connection's number is all that tells its consumers apart.
+    this.#remote = { id: 'mqtt', connection };
+    this.#isSuccessor = evicted !== undefined;
     this.#broker = broker;
     this.#client = client;
     this.outbox = new SendWindow(broker, client.transport, client, () => this.#drain());
@@ -67,6 +74,7 @@ export class Subscriptions {
 
   async attach(queue: Queue): Promise<void> {
     this.#load(queue);
+    if (this.#isSuccessor) await this.#broker.engine.takeOver?.(queue, this.#remote);
     await this.#consume();
   }
 
@@ -80,7 +88,7 @@ export class Subscriptions {
   }
 
   #consume(): Promise<void> {
-    return this.outbox.consume(this.#queue!, (delivery) => this.#deliver(delivery), this.#client.fail);
+    return this.outbox.consume(this.#queue!, this.#remote, (delivery) => this.#deliver(delivery), this.#client.fail);
   }
 
   /** Gives the unacknowledged messages back to the queue. Never rejects. */

@@ -263,6 +263,7 @@ export class HostedMachines {
     running.host = {
       beforeSnapshot: (isForced) => comparison.beforeSnapshot(isForced),
       beforeUpgrade: (version) => comparison.beforeUpgrade(version),
+      isAbsent: (session) => !this.#isConnected(session) || this.#channel.silentMs(session.node) > options.electionMs,
       onMistake: (callback, cause) => {
         if (environment.monotonic() < (quietUntil.get(callback) ?? 0)) return;
         quietUntil.set(callback, environment.monotonic() + REPEATED_MISTAKE_MS);

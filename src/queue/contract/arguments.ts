@@ -1,7 +1,7 @@
 /** Validates callers' arguments. A bad value in a log would stop the state machine on every replica. */
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
-import type { ConsumeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
+import type { ConsumeOptions, GetOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
 import {
   BOOLEAN,
   check,
@@ -99,6 +99,7 @@ const CONSUMER: Rules<ConsumeOptions> = {
   lazyAcks: BOOLEAN,
   filter: FUNCTION,
   origin: ANY,
+  client: ANY,
 };
 
 const ENTRY: Rules<TopologyEntry> = {
@@ -159,6 +160,10 @@ function isOptionalText(value: unknown): boolean {
 
 export function checkConsumer(options: ConsumeOptions): void {
   checkFields('consumer options', options, CONSUMER, 'onDelivery');
+}
+
+export function checkGet(options: GetOptions): void {
+  checkFields('get options', options, { filter: FUNCTION, client: ANY });
 }
 
 export function checkEntry(entry: TopologyEntry): void {

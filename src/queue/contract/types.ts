@@ -99,7 +99,7 @@ export interface QueueSettings {
   readonly deduplicationMs?: number | undefined;
   /** The queue is deleted when its last consumer is cancelled. */
   readonly autoDelete?: boolean | undefined;
-  /** The queue is deleted after this long without a consumer, `get`, `declare` or `touch`. */
+  /** The queue is deleted after this long without a consumer, an unsettled delivery, `get`, `declare` or `touch`. */
   readonly expiresMs?: number | undefined;
   /** The broker's own plain data, such as the arguments of the declaration. The engine does not interpret it. */
   readonly metadata?: unknown;
@@ -159,8 +159,22 @@ export interface Declaration {
 export interface QueueOwner {
   /** The owner's id, which is unique in the cluster. */
   readonly id: string;
+  /**
+   * Takes an exclusive queue, with its messages, from an earlier connection of the same client. Its `owner` field stays as it is.
+   * @returns false if the queue is gone, or not all nodes are upgraded
+   * @internal
+   */
+  adopt?(queue: Queue): Promise<boolean>;
   /** Deletes the owner's queues. Never rejects. */
   close(): Promise<void>;
+}
+
+/** The client in another process that a broker consumes for: see lost-connections.ts. @internal */
+export interface RemoteClient {
+  /** Stays the same when the client reconnects. It is empty if the protocol does not identify its clients. */
+  readonly id: string;
+  /** Rises with each connection of the client. */
+  readonly connection: number;
 }
 
 /** A message in a queue. */
@@ -183,6 +197,10 @@ export interface QueuedMessage {
 export interface Delivery extends QueuedMessage {
   /** The queue that the message came from. */
   readonly queue: Queue;
+  /** The earlier deliveries that count towards `maxDeliveries`: those of `redeliveries` that were not interrupted. @internal */
+  readonly failures?: number;
+  /** Puts the message back as a redelivery that has not failed. For a broker that closes a connection for reasons of its own. @internal */
+  interrupt?(): Promise<boolean>;
   /** Removes the message. This has no effect after the queue's `ackTimeoutMs`. */
   ack(): Promise<boolean>;
   /** Puts the message back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
@@ -232,6 +250,16 @@ export interface ConsumeOptions {
   readonly lazyAcks?: boolean | undefined;
   /** The consumer's client and tag, shown to operators. */
   readonly origin?: { readonly client: ClientIdentity; readonly tag: string } | undefined;
+  /** @internal */
+  readonly client?: RemoteClient | undefined;
+}
+
+/** Which message `get` takes. */
+export interface GetOptions {
+  /** Takes the first message that passes this filter. */
+  readonly filter?: MessageFilter | undefined;
+  /** @internal */
+  readonly client?: RemoteClient | undefined;
 }
 
 /** A subscription to one queue. Consumers of a queue take turns. */
@@ -253,6 +281,8 @@ export interface QueueConsumer {
    * rejects.
    */
   cancel(): Promise<void>;
+  /** Like `cancel`, but the next single active consumer starts without waiting for this one's unsettled messages. @internal */
+  handOver?(): Promise<void>;
 }
 
 /** Messages to publish and deliveries to settle, all or none. */
@@ -326,6 +356,8 @@ export type TopologyChange =
 export interface Topology {
   /** False while this node's lease has expired. The copy may then be stale, so do not route by it. */
   readonly isCurrent: boolean;
+  /** Counts the changes that this node has seen. @internal */
+  readonly version?: number;
   /** Resolves when `isCurrent`. @throws VarveError CLOSED */
   whenCurrent(options?: AbortOptions): Promise<void>;
   /** The queue of this name. */
@@ -393,11 +425,12 @@ export interface QueueEngine {
   whenUnblocked(options?: AbortOptions): Promise<void>;
   /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
   consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer>;
+  /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
+  takeOver?(queue: Queue, client: RemoteClient): Promise<void>;
+  /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
+  whenReleased?(queue: Queue): Promise<void>;
   /** Takes the next message, and says how many are still ready. Undefined if there is none. */
-  get(
-    queue: Queue,
-    options?: { readonly filter?: MessageFilter | undefined },
-  ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
+  get(queue: Queue, options?: GetOptions): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
   /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */

@@ -28,6 +28,8 @@ export class MessageRef {
   /** When the message expires; 0 for never. */
   expiresAt = 0;
   failures = 0;
+  /** Deliveries that ended with the outcome 'interrupted'. */
+  interruptions = 0;
   priority = 0;
   /** The hash of the message's group; 0 without one. */
   group = 0;
@@ -36,7 +38,7 @@ export class MessageRef {
 }
 
 export const NO_CHUNKS: readonly number[] = [];
-const FIELDS = 12;
+const FIELDS = 13;
 const SEQ = 6;
 const MAX_VARINT_BYTES = 10;
 
@@ -128,6 +130,7 @@ function toRow(message: MessageRef): void {
   row[9] = message.group;
   row[10] = message.reason;
   row[11] = message.chunks.length;
+  row[12] = message.interruptions;
 }
 
 function fromRow(chunks: readonly number[]): MessageRef {
@@ -143,6 +146,7 @@ function fromRow(chunks: readonly number[]): MessageRef {
   message.priority = field(8);
   message.group = field(9);
   message.reason = field(10);
+  message.interruptions = field(12);
   message.chunks = chunks;
   return message;
 }

@@ -14,7 +14,14 @@ import { firstMatch, forget, remember, type Selection } from './selection.js';
 import { CREDIT_BYTES, type Outcome, type Place } from './shard-commands.js';
 import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
-import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
+import type {
+  DeadLetterReason,
+  Queue,
+  QueueAdjustment,
+  QueueSettings,
+  QueueStats,
+  RemoteClient,
+} from '../contract/types.js';
 
 /** How many messages delivery may skip because their group is busy. */
 const GROUP_LOOKAHEAD = 1000;
@@ -29,7 +36,7 @@ const QUOTA_RETRY_MS = 1000;
 /** How many sticky groups a queue remembers. */
 const REMEMBERED = 1024;
 /** Estimated memory sizes. `entry` is one entry of a map with numeric keys, and `id` excludes the id's text. */
-const BYTES = { queue: 2400, lane: 600, consumer: 250, hold: 320, entry: 80, group: 140, id: 70, candidate: 100 };
+const BYTES = { queue: 2400, lane: 600, consumer: 250, hold: 336, entry: 80, group: 140, id: 70, candidate: 100 };
 
 /** A stored message that is being added to queues. */
 export interface Publication
@@ -47,6 +54,8 @@ export interface Publication
 export interface Holder {
   readonly session: number;
   readonly id: number;
+  /** Undefined if the messages are handled in the node's own process. */
+  readonly client?: RemoteClient | undefined;
 }
 
 export interface Consumer extends Holder {
@@ -68,6 +77,7 @@ export interface Consumer extends Holder {
 export class Hold implements Holder {
   readonly session: number;
   readonly id: number;
+  readonly client: RemoteClient | undefined;
   readonly number: number;
   readonly queue: QueueState;
   readonly message: MessageRef;
@@ -75,10 +85,13 @@ export class Hold implements Holder {
   readonly spent: number;
   /** Whether a prepared transaction has pinned this delivery, in which case only that transaction may settle it. */
   isPinned = false;
+  /** If true, a single active consumer does not wait for this delivery to be settled. */
+  isHandedOver = false;
 
   constructor(holder: Holder, number: number, queue: QueueState, message: MessageRef, at: number, spent: number) {
     this.session = holder.session;
     this.id = holder.id;
+    this.client = holder.client;
     this.number = number;
     this.queue = queue;
     this.message = message;
@@ -105,7 +118,9 @@ export interface QueueHost extends ProducersHost {
 
 /** A queue's counters and timestamps. The times are lower bounds, or Infinity. */
 export interface QueueCounters {
-  readonly ownerSession: number | undefined;
+  ownerSession: number | undefined;
+  /** The owner that has adopted an exclusive queue from its declarer. */
+  adopter?: string;
   /** The number of the notice that announced the queue to the topology. */
   readonly notice: number;
   nextSeq: number;
@@ -153,6 +168,7 @@ export class QueueState implements HeapItem {
   #settings: QueueSettings;
   #settingsBytes: number;
   #idBytes = 0;
+  #handedOverCount = 0;
   /** When to retry a delivery that a quota held back. Each `dispatch` sets it, so a snapshot needs only the resulting `due`. */
   #retryAt = Infinity;
   readonly #host: QueueHost;
@@ -202,7 +218,8 @@ export class QueueState implements HeapItem {
 
   /** When the queue is to be deleted for lack of use. */
   get unusedAt(): number {
-    return this.consumers.length > 0 ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
+    const isUsed = this.consumers.length > 0 || (this.holds.size > 0 && this.#host.version >= 5);
+    return isUsed ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
   }
 
   /** The earliest time at which one of the queue's timers may be due. */
@@ -299,6 +316,20 @@ export class QueueState implements HeapItem {
     return credits;
   }
 
+  /** Lets the next single active consumer start although this holder has unsettled deliveries. */
+  handOver(holder: Holder): void {
+    if (!this.#settings.singleActiveConsumer) return;
+    for (const hold of this.holds.values()) if (isSame(hold, holder)) this.#markHandedOver(hold);
+  }
+
+  /** Whether one of these sessions owns the queue, consumes from it or holds one of its messages. */
+  isUsedBy(sessions: ReadonlySet<number>): boolean {
+    const { ownerSession = -1 } = this.counters;
+    if (sessions.has(ownerSession) || this.consumers.some(({ session }) => sessions.has(session))) return true;
+    for (const { session } of this.holds.values()) if (sessions.has(session)) return true;
+    return false;
+  }
+
   restoreDelayed(block: BlockSnapshot): void {
     this.delayed.restore(block);
     if (!this.#settings.tickets) return;
@@ -342,7 +373,11 @@ export class QueueState implements HeapItem {
     this.#expire(now, this.#itemsPerEntry);
     if (this.#firstExpiry() <= now) return 0;
     const message = place === undefined ? this.#take(holder) : this.#takeAt(holder, place);
-    return message && this.#deliver(holder, 0, message, now);
+    if (message === undefined) return undefined;
+    const number = this.#deliver(holder, 0, message, now);
+    // A client that fetches a message beside a single active consumer must not stop that consumer.
+    if (holder.client !== undefined) this.#markHandedOver(this.holds.get(number)!);
+    return number;
   }
 
   /** Registers an unsettled delivery, whether new or restored from a snapshot. */
@@ -350,6 +385,7 @@ export class QueueState implements HeapItem {
     this.holds.add(hold.number, hold);
     this.#host.holds.add(hold.number, hold);
     this.#host.countHold(hold, 1);
+    if (hold.isHandedOver) this.#handedOverCount++;
     const { group } = hold.message;
     if (group === 0) return;
     const owner = this.#owners.get(group);
@@ -362,13 +398,16 @@ export class QueueState implements HeapItem {
     const wasHeld = this.holds.delete(hold.number) && this.#host.holds.delete(hold.number);
     invariant(wasHeld, 'a delivery is settled once');
     this.#host.countHold(hold, -1);
+    if (hold.isHandedOver) this.#handedOverCount--;
+    if (this.#host.version >= 5) this.counters.usedAt = now;
     const consumer = this.#host.consumerOf(hold);
     if (consumer !== undefined) consumer.held--;
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
     if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
+    if (outcome === 'interrupted') message.interruptions++;
     if (outcome === 'ack') this.acknowledged++;
     else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
-    else if (outcome === 'unseen') this.#requeue(message, 0, now);
+    else if (outcome === 'unseen' || outcome === 'interrupted') this.#requeue(message, 0, now);
     else this.#fail(message, outcome, now);
   }
 
@@ -456,11 +495,17 @@ export class QueueState implements HeapItem {
     return maxBytes !== undefined && this.#readyBytes + bodySize > maxBytes;
   }
 
+  #markHandedOver(hold: Hold): void {
+    invariant(!hold.isHandedOver, 'a delivery is handed over once');
+    hold.isHandedOver = true;
+    this.#handedOverCount++;
+  }
+
   #deliverOne(now: number): boolean {
     const { consumers } = this;
     if (consumers.length === 0 || this.ready === 0) return false;
     const takesTurns = this.#settings.singleActiveConsumer !== true;
-    if (!takesTurns && consumers[0]!.held < this.holds.size) return false;
+    if (!takesTurns && consumers[0]!.held < this.holds.size - this.#handedOverCount) return false;
     const single = takesTurns ? consumers.findIndex((each) => each.isSingle) : 0;
     const isSingle = single >= 0;
     for (let at = Math.max(single, 0); at < (isSingle ? single + 1 : consumers.length); at++) {

@@ -3,15 +3,16 @@
  * extended: a new command or rule needs a new version of the state machine. All commands are submitted through a
  * session.
  */
-import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
+import type { Queue, QueueAdjustment, QueueSettings, QueueStats, RemoteClient } from '../contract/types.js';
 
 /**
  * Version 2 added `refuse`, `defer`, `retry`, `adjust`, `yield`, `resume`, the outcome 'postpone', the last arguments of `move` and
  * `declare`, priorities among single active consumers, and the rules of producers.ts. Version 3 added `forget`, `quota` and the
  * argument of `relocate`, and limits the work of one entry. Version 4 limits the work of one millisecond instead, and moves the waiting
- * dead letters of a deleted queue in steps.
+ * dead letters of a deleted queue in steps. Version 5 added `takeOver`, `adopt`, the outcome 'interrupted', remote clients and the last
+ * arguments of `cancel` and `delete`, and keeps a queue from expiring while it has unsettled deliveries.
  */
-export const SHARD_VERSION = 4;
+export const SHARD_VERSION = 5;
 /** The most shards. A queue's id modulo this value is the index of its shard. */
 export const MAX_SHARDS = 256;
 /** An encoded message is cut into pieces of this size. All but the last are `chunk` commands. */
@@ -35,9 +36,10 @@ export type Envelope = readonly [
 
 /**
  * How a delivery is settled. A number is a release after that delay. 'unseen' means that the message never reached the application, so
- * the delivery has not failed.
+ * the delivery has not failed. 'interrupted' means that the broker lost its link to a remote client, which may or may not have seen the
+ * message: it becomes a redelivery, but the delivery has not failed either.
  */
-export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | number;
+export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | 'interrupted' | number;
 export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
 
 /** How much memory a session's unsettled deliveries may take on its node: see session-holds.ts. */
@@ -58,6 +60,10 @@ export interface ConsumerSettings {
   readonly isFiltered?: boolean;
   /** The consumer gets messages while it has spent fewer credits than this, or holds none. */
   readonly limit: number;
+  /** Set if the messages go to another process. The end of the session then interrupts their deliveries, instead of failing them. */
+  readonly client?: RemoteClient;
+  /** If true, the consumer gets nothing until `resume`. */
+  readonly hasYielded?: boolean;
 }
 
 /** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */
@@ -81,7 +87,15 @@ export interface ShardCommands {
   locate(name: string, shards: number): boolean;
   /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | ShardErrorCode;
-  delete(queue: number, ifUnused: boolean, ifEmpty: boolean): { ready: number; notice: number } | ShardErrorCode;
+  /** @param owner the queue counts as in use if another owner has adopted it */
+  delete(
+    queue: number,
+    ifUnused: boolean,
+    ifEmpty: boolean,
+    owner?: string,
+  ): { ready: number; notice: number } | ShardErrorCode;
+  /** Ties an exclusive queue to this session and owner, instead of the earlier ones. */
+  adopt(queue: number, owner: string): undefined | ShardErrorCode;
   purge(queue: number): number | ShardErrorCode;
   touch(queue: number): QueueStats | ShardErrorCode;
 
@@ -112,12 +126,15 @@ export interface ShardCommands {
   attach(): FeedPosition;
   quota(quota: HoldQuota): void;
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
+  /** Cancels the consumers of the client's earlier connections to this queue, and interrupts their deliveries. */
+  takeOver(queue: number, client: RemoteClient): undefined | ShardErrorCode;
   flow(consumer: number, prefetch: number, limit: number): void;
   /**
    * Cancels a consumer, and requeues its deliveries after `lastSeen` without counting them as failed.
+   * @param handsOver the next single active consumer does not wait for the remaining deliveries
    * @returns the notice number if that deleted the queue, or 0
    */
-  cancel(consumer: number, lastSeen: number): number;
+  cancel(consumer: number, lastSeen: number, handsOver?: boolean): number;
   /**
    * Pauses a consumer until `resume`, and requeues its deliveries after `lastSeen` without counting them as failed. Both commands return
    * the number of the shard's last delivery.
@@ -127,7 +144,12 @@ export interface ShardCommands {
   /** Reports which messages of one priority a filter has checked, and which match. @returns the command's offset */
   select(consumer: number, priority: number, checked: readonly number[], matches: readonly number[]): number;
   /** Takes one message. @param place selects a particular one @returns delivery 0 if more must expire first */
-  get(queue: number, consumer: number, place?: Place): { delivery: number; ready: number } | null | ShardErrorCode;
+  get(
+    queue: number,
+    consumer: number,
+    place?: Place,
+    client?: RemoteClient,
+  ): { delivery: number; ready: number } | null | ShardErrorCode;
   settle(settlements: readonly Settlement[]): void;
   /** Settles a message by its ticket. */
   redeem(queue: number, ticket: number, outcome: 'ack' | 'reject'): boolean | ShardErrorCode;
@@ -209,12 +231,24 @@ export interface FeedPosition {
 }
 
 /** A message's location in the log, with the metadata that a reader gets. */
-export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number, priority: number, seq: number];
+export type MessageRow = readonly [
+  pieces: number[],
+  storedAt: number,
+  failures: number,
+  priority: number,
+  seq: number,
+  interruptions?: number,
+];
 /** One delivery in a session's feed. `spent` is the credit that the consumer had spent, including this delivery. */
 export type DeliveryRow = readonly [number: number, consumer: number, spent: number, message: MessageRow];
 
 export function placeOf([_pieces, _storedAt, _failures, priority, seq]: MessageRow): Place {
   return [priority, seq];
+}
+
+/** How often a message was delivered before, whether those deliveries failed or were interrupted. */
+export function redeliveriesOf([_pieces, _storedAt, failures, _priority, _seq, interruptions = 0]: MessageRow): number {
+  return failures + interruptions;
 }
 
 export function shardOf(queue: number): number {

@@ -291,7 +291,9 @@ function inspect(queue: QueueState | undefined, { state, after, limit, ...given 
 }
 
 function rowOf(message: MessageRef): MessageRow {
-  return [piecesOf(message), message.storedAt, message.failures, message.priority, message.seq];
+  const { storedAt, failures, priority, seq, interruptions } = message;
+  const row = [piecesOf(message), storedAt, failures, priority, seq] as const;
+  return interruptions === 0 ? row : [...row, interruptions];
 }
 
 /** The first rows that fit the limit: at least one, however large. */

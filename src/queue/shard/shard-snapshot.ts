@@ -16,7 +16,7 @@ import type { Source } from './letter-outbox.js';
 import type { LastRun } from './producers.js';
 import type { HoldQuota, Notice, Round } from './shard-commands.js';
 import type { ShardState, Transaction } from './shard-state.js';
-import type { Queue, QueueAdjustment } from '../contract/types.js';
+import type { Queue, QueueAdjustment, RemoteClient } from '../contract/types.js';
 
 const PART_ITEMS = 256;
 
@@ -55,6 +55,9 @@ interface Items {
     spent: number,
     isPinned: boolean,
     message: Buffer,
+    /** Stored once the consumer, which has the client otherwise, is gone. */
+    client?: RemoteClient | undefined,
+    isHandedOver?: boolean,
   ];
 }
 
@@ -114,7 +117,10 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     yield* parts('sticky', sticky);
   }
   for (const rows of state.archive.snapshot()) yield ['archive', [rows]];
-  yield* parts('hold', mapped(state.holds.values(), holdItem));
+  yield* parts(
+    'hold',
+    mapped(state.holds.values(), (hold) => holdItem(state, hold)),
+  );
 }
 
 /** @returns a function that adds each part to an empty state */
@@ -168,11 +174,13 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     archive: (rows) => state.archive.restore(rows),
     waiting: (block) => current.waiting.restore(block),
     sticky: ([group, consumer]) => current.sticky.set(group, consumer),
-    hold([number, queueId, session, id, deliveredAt, spent, isPinned, packed]) {
+    hold([number, queueId, session, id, deliveredAt, spent, isPinned, packed, storedClient, isHandedOver = false]) {
       const queue = state.queues.get(queueId)!;
       const message = unpackRefs(packed.toString('latin1'))[0]!;
-      const hold = new Hold({ session, id }, number, queue, message, deliveredAt, spent);
+      const client = storedClient ?? state.consumerOf({ session, id })?.client;
+      const hold = new Hold({ session, id, client }, number, queue, message, deliveredAt, spent);
       hold.isPinned = isPinned;
+      hold.isHandedOver = isHandedOver;
       queue.addHold(hold);
       state.recount(queue);
     },
@@ -183,17 +191,12 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
   };
 }
 
-function holdItem({ number, queue, session, id, deliveredAt, spent, isPinned, message }: Hold): Items['hold'] {
-  return [
-    number,
-    queue.queue.id,
-    session,
-    id,
-    deliveredAt,
-    spent,
-    isPinned,
-    Buffer.from(packRefs([message]), 'latin1'),
-  ];
+function holdItem(state: ShardState, hold: Hold): Items['hold'] {
+  const { number, queue, session, id, deliveredAt, spent, isPinned, message, client, isHandedOver } = hold;
+  const packed = Buffer.from(packRefs([message]), 'latin1');
+  const item = [number, queue.queue.id, session, id, deliveredAt, spent, isPinned, packed] as const;
+  const isPlain = !isHandedOver && (client === undefined || state.consumerOf(hold) !== undefined);
+  return isPlain ? item : [...item, client, isHandedOver];
 }
 
 function* parts<Kind extends keyof Items>(kind: Kind, items: Iterable<Items[Kind]>): Iterable<StatePart> {

@@ -37,7 +37,7 @@ import {
 } from './shard-commands.js';
 import { ownBuffers } from '../contract/own-buffers.js';
 import { SequenceMap } from '../contract/sequence-map.js';
-import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '../contract/types.js';
+import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
 
 /**
  * The work limit for timers, length limits, deletions and ending sessions, in messages; a queue counts as several. Remaining work
@@ -158,7 +158,12 @@ export class ShardState implements QueueHost {
       return this.#byName.has(name);
     },
     adjust: ([, queue, adjustment]) => this.#change(queue, (state) => void this.#adjust(state, adjustment)),
-    delete: ([, queue, ifUnused, ifEmpty]) => this.#change(queue, (state) => this.#deleteIf(state, ifUnused, ifEmpty)),
+    delete: ([, queue, ifUnused, ifEmpty, owner]) =>
+      this.#change(queue, (state) => {
+        const isAdopted = owner !== undefined && (state.counters.adopter ?? owner) !== owner;
+        return isAdopted ? 'QUEUE_IN_USE' : this.#deleteIf(state, ifUnused, ifEmpty);
+      }),
+    adopt: ([, queue, owner], session) => this.#change(queue, (state) => void this.#adopt(state, session, owner)),
     purge: ([, queue]) => this.#change(queue, (state) => state.purge()),
     touch: ([, queue]) => this.#change(queue, (state) => this.#touch(state).stats),
 
@@ -201,17 +206,19 @@ export class ShardState implements QueueHost {
     },
     consume: ([, queue, consumer, settings], session) =>
       this.#change(queue, (state) => this.#consume(state, session, consumer, settings)),
+    takeOver: ([, queue, client]) => this.#change(queue, (state) => void this.#takeOver(state, client)),
     flow: ([, consumer, prefetch, limit], session) => this.#flow(session.consumers.get(consumer), prefetch, limit),
-    cancel: ([, consumer, lastSeen], session) => this.#cancel(session, consumer, lastSeen),
+    cancel: ([, consumer, lastSeen, handsOver = false], session) =>
+      this.#cancel(session, consumer, lastSeen, handsOver),
     yield: ([, consumer, lastSeen], session) => this.#yield(session.consumers.get(consumer), lastSeen),
     resume: ([, consumer], session) => this.#resume(session.consumers.get(consumer)),
     select: ([, consumer, priority, checked, matches], session, { offset }) => {
       this.#select(session.consumers.get(consumer), priority, checked, matches);
       return offset;
     },
-    get: ([, queue, consumer, place], session, { time }) =>
+    get: ([, queue, consumer, place, client], session, { time }) =>
       this.#change(queue, (state) => {
-        const delivery = state.get({ session: session.id, id: consumer }, time, place);
+        const delivery = state.get({ session: session.id, id: consumer, client }, time, place);
         return delivery === undefined ? null : { delivery, ready: state.ready };
       }),
     settle: ([, settlements], session) =>
@@ -269,7 +276,10 @@ export class ShardState implements QueueHost {
     }
   }
 
-  /** Ends a session. All its deliveries count as failed, since its node may have passed any of them to a client. */
+  /**
+   * Ends a session. Deliveries to handlers in its own process count as failed, since one of the messages may have crashed that process.
+   * Deliveries to remote clients are only interrupted.
+   */
   endSession(id: number, entry: Entry): void {
     const session = this.sessions.get(id);
     if (session === undefined) return;
@@ -302,7 +312,7 @@ export class ShardState implements QueueHost {
         return false;
       }
       this.work++;
-      hold.queue.endHold(hold, 'release', this.#now);
+      hold.queue.endHold(hold, hold.client === undefined ? 'release' : 'interrupted', this.#now);
       changed.add(hold.queue);
     }
     this.ending.set(session, this.last.delivery + 1);
@@ -434,6 +444,12 @@ export class ShardState implements QueueHost {
     if (source !== undefined && settings.deadLetter !== undefined) source.queue = state.queue;
   }
 
+  #adopt({ counters }: QueueState, session: Session, owner: string): void {
+    if (counters.ownerSession === undefined) return;
+    counters.ownerSession = session.id;
+    counters.adopter = owner;
+  }
+
   #touch(state: QueueState): QueueState {
     state.counters.usedAt = this.#now;
     return state;
@@ -530,7 +546,7 @@ export class ShardState implements QueueHost {
   #consume(state: QueueState, session: Session, id: number, settings: ConsumerSettings): ShardErrorCode | null {
     const [first] = state.consumers;
     if (first !== undefined && (first.isExclusive || settings.isExclusive)) return 'QUEUE_IN_USE';
-    const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit } = settings;
+    const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit, client, hasYielded } = settings;
     const selection = isFiltered ? [] : undefined;
     const queue = state.queue.id;
     const consumer = {
@@ -545,10 +561,24 @@ export class ShardState implements QueueHost {
       limit,
       spent: 0,
       held: 0,
+      ...(client !== undefined && { client }),
+      ...(hasYielded === true && { hasYielded }),
     };
     session.consumers.set(id, consumer);
     state.addConsumer(consumer);
     return null;
+  }
+
+  /** An auto-delete queue outlives the consumers that are removed here, since their client is about to consume again. */
+  #takeOver(state: QueueState, { id, connection }: RemoteClient): void {
+    const isReplaced = ({ client }: Holder): boolean => client?.id === id && client.connection < connection;
+    for (const hold of state.holds.values()) {
+      if (isReplaced(hold) && !hold.isPinned) state.endHold(hold, 'interrupted', this.#now);
+    }
+    for (const consumer of state.consumers.filter(isReplaced)) {
+      this.sessions.get(consumer.session)!.consumers.delete(consumer.id);
+      state.removeConsumer(consumer, this.#now);
+    }
   }
 
   #flow(consumer: Consumer | undefined, prefetch: number, limit: number): void {
@@ -588,11 +618,12 @@ export class ShardState implements QueueHost {
     this.#changed(state);
   }
 
-  #cancel(session: Session, id: number, lastSeen: number): number {
+  #cancel(session: Session, id: number, lastSeen: number, handsOver: boolean): number {
     const consumer = session.consumers.get(id);
     if (consumer === undefined) return 0;
     const state = this.queues.get(consumer.queue)!;
     state.recall(consumer, lastSeen, this.#now);
+    if (handsOver && consumer.held > 0) state.handOver(consumer);
     this.#removeConsumer(state, consumer);
     this.#changed(state);
     return this.queues.has(consumer.queue) ? 0 : this.last.notice;

@@ -75,6 +75,10 @@ export class TopologyCopy implements Topology {
     return this.#catalog.exclusiveCount;
   }
 
+  get version(): number {
+    return this.#version;
+  }
+
   get isCurrent(): boolean {
     return this.#lifetime.environment.monotonic() < this.#leaseEnd;
   }

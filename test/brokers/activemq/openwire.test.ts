@@ -57,7 +57,8 @@ test('queues, durable subscriptions and scheduled messages survive a restart; te
   expect(Date.now()).toBeGreaterThanOrEqual(dueAt);
   expect([textOf(later), later.destination]).toEqual(['later', topic('news.a')]);
   const [held] = await (await client.consume(queue('jobs'))).take(1);
-  expect([textOf(held), held.redeliveryCounter]).toEqual(['held', 1]);
+  // The message is marked as redelivered, but the client's redelivery policy finds no failed attempt.
+  expect([textOf(held), held.message.redeliveryCounter, held.redeliveryCounter]).toEqual(['held', 1, 0]);
   const { topology } = await openQueues(second.node);
   await until('the temporary queue is gone', () => topology.queue('@jms:temp-queue/t') === undefined);
 });
@@ -132,6 +133,44 @@ test('a failover client replaces its old socket, has resent messages deduplicate
   await consumer.ack(held);
   await client.close();
   expect(await contents('roaming')).toEqual(['c']);
+});
+
+test("a failover client keeps the replies in its temporary queue, and its old socket's messages have not failed", async () => {
+  const info = { id: 'ID:requester', faultTolerant: true };
+  const destination = { type: 'temp-queue', name: 'ID:requester:1' };
+  const [old, server] = [await connect(info), await connect()];
+  await old.request({ type: 'DestinationInfo', destination });
+  const consumer = await old.consume(destination, { prefetchSize: 1 });
+  for (const text of 'ab') await server.send(destination, text);
+  await consumer.take(1);
+
+  const client = await connect({ ...info, failoverReconnect: true });
+  await client.request({ type: 'DestinationInfo', destination });
+  const replies = await (await client.consume(destination)).take(2);
+  expect(replies.map((each) => [textOf(each), each.message.redeliveryCounter, each.redeliveryCounter])).toEqual([
+    ['a', 1, 0],
+    ['b', 0, 0],
+  ]);
+  await client.close();
+  await expect(server.send(destination, 'late')).rejects.toThrow('DestinationDoesNotExist');
+});
+
+test("a virtual topic's dead letter names the consumer's queue, whether it was rejected or has expired", async () => {
+  const client = await connect();
+  const [mail, idle] = ['mail', 'idle'].map((name) => queue(`Consumer.${name}.VirtualTopic.orders`));
+  const consumer = await client.consume(mail);
+  await client.send(topic('VirtualTopic.orders'), 'order');
+  await consumer.ack(await consumer.take(1), { ackType: AckType.Poison });
+  await client.request({ type: 'DestinationInfo', destination: idle });
+  await client.send(topic('VirtualTopic.orders'), 'order', { expiration: 1 });
+  const letters = await (await client.consume(queue('ActiveMQ.DLQ'))).take(3);
+  expect(letters.map(({ message }) => message.originalDestination.name).sort()).toEqual([
+    idle.name,
+    mail.name,
+    mail.name,
+  ]);
+  await client.close();
+  await broker.engine.purge(broker.engine.topology.queue('ActiveMQ.DLQ'));
 });
 
 test('a refused asynchronous send makes its transaction fail', async () => {

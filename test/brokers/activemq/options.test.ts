@@ -74,7 +74,8 @@ test('the STOMP listener refuses features that it does not implement', async () 
   const client = await broker.stomp();
   for (const [command, headers, reason] of [
     ['SEND', { destination: '/queue/no?producer.windowSize=1' }, '"producer.windowSize" is not supported'],
-    ['SEND', { transformation: 'jms-map-json' }, 'a transformation is not supported'],
+    ['SEND', { transformation: 'jms-map-json' }, 'a transformation other than jms-byte is not supported'],
+    ['SUBSCRIBE', { transformation: 'jms-object-json' }, 'other than jms-byte or jms-map-json'],
     ['SEND', { 'ActiveMQ.Retain': true }, 'ActiveMQ.Retain is not supported'],
     ['SEND', { destination: '/topic/ActiveMQ.Scheduler.Management' }, 'managing scheduled messages'],
     ['SEND', { 'reply-to': '/queue/' }, 'has 0 characters'],

@@ -2,10 +2,11 @@
  * STOMP on one embedded node, and messages between protocols. Scenarios that also run against ActiveMQ are in
  * test/clients/activemq.
  */
+import { deflateSync } from 'node:zlib';
 import amqp from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
-import { decodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenStomp, startStomp } from '../../../src/exports/activemq.js';
 import { listenAmqp } from '../../../src/exports/amqp.js';
 import { MAX_BODY_BYTES } from '../../../src/queue/main.js';
@@ -35,6 +36,30 @@ test('startStomp starts a broker that accepts a connection', async () => {
   const embedded = await startStomp();
   onTestFinished(() => embedded.close());
   expect((await open(embedded.port)).connected.headers).toMatchObject({ version: '1.2', server: 'Varve' });
+});
+
+test('a map message arrives as JSON, and a body without a form in STOMP arrives unchanged with an error', async () => {
+  const [sender, client] = [await broker.openWire(), await broker.stomp()];
+  const list = Buffer.from('0c00000002090001610500000001', 'hex').toString('base64');
+  const properties = { name: '12', count: 5, id: 2n ** 53n + 1n, isNew: true };
+  const map = encodeProperties({ properties, encodings: { list, none: 'AA==', bytes: 'CgAAAAIBAg==' } });
+  const json =
+    '{"map":{"entry":[{"string":["name","12"]},{"string":"count","int":5},{"string":"id","long":9007199254740993},' +
+    '{"string":"isNew","boolean":true},{"string":"list","list":{"string":"a","int":1}},{"string":"none","null":""},' +
+    '{"string":"bytes","byte-array":"AQI="}]}}';
+  const converted = { transformation: 'jms-map-json' };
+  await client.ask('SUBSCRIBE', { id: 1, destination: '/queue/maps', ...converted });
+  for (const [fields, headers, body] of [
+    [{ type: 'MapMessage', content: map }, converted, json],
+    [{ type: 'MapMessage', content: deflateSync(map), compressed: true }, converted, json],
+    [{ type: 'MapMessage', content: undefined }, converted, '{"map":""}'],
+    [{ type: 'MapMessage' }, { 'transformation-error': expect.any(String) }, 'raw'],
+    [{ type: 'ObjectMessage' }, { 'transformation-error': expect.stringContaining('object messages') }, 'raw'],
+    [{ type: 'StreamMessage' }, { 'transformation-error': expect.stringContaining('stream messages') }, 'raw'],
+  ]) {
+    await sender.send(queueOf('maps'), 'raw', fields);
+    expect(await client.next()).toMatchObject({ headers, body });
+  }
 });
 
 test('users log in, and have only their rights', async () => {

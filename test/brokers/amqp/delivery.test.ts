@@ -25,7 +25,7 @@ const MIB = 2 ** 20;
 const REPLY_TO = 'amq.rabbitmq.reply-to';
 const QUORUM = { 'x-queue-type': 'quorum' };
 const machines = queueMachines({ sessionTimeoutMs: 120_000 });
-const { start, hurry } = hurriedClock();
+const { start, hurry, environment } = hurriedClock();
 
 let cluster: TestCluster;
 let engine: Engine;
@@ -205,4 +205,58 @@ test('a redrive stores the copy before it takes the original, so a message on it
     cluster.node(1).channel('queue-admin').request(1, ['redrive', source.name, 'rescued', 1]),
   ).rejects.toThrow('has failed');
   expect([await stats(source.name), await stats('rescued')]).toMatchObject([{ ready: 1 }, { ready: 1 }]);
+});
+
+test.each([{}, QUORUM])(
+  'a standby consumer starts when the active one is cancelled, whatever that still holds (%o)',
+  async (type) => {
+    const session = newSession();
+    const [active, standby] = [await session.channel(), await session.channel()];
+    const queue = await declare(active, `standby${Object.keys(type).length}`, {
+      ...type,
+      'x-single-active-consumer': true,
+    });
+    await active.prefetch(1);
+    const [first, second] = [await subscribe(active, queue), await subscribe(standby, queue, { noAck: true })];
+    await fill(active, queue, 'a', 'b', 'c');
+    await first.take(1);
+    await active.cancel(first.consumerTag);
+    expect((await second.take(2)).map(text)).toEqual(['b', 'c']);
+    await active.close();
+    expect((await second.take(1)).map(text)).toEqual(['a']);
+  },
+);
+
+test("each consumer has its own prefetch whatever the client's name, and one that no consumer follows raises the running ones", async () => {
+  const session = newSession();
+  const connection = await session.connect({}, { clientProperties: { product: 'py-amqp' } });
+  const channel = await session.channel({ connection });
+  const queues = [await declare(channel, 'requests'), await declare(channel, 'responses')];
+  const held = () => Promise.all(queues.map(async (queue) => (await stats(queue)).unacknowledged));
+  const consumers = [];
+  for (const [i, queue] of queues.entries()) {
+    await fill(channel, queue, ...'abcdef');
+    // Both frames are sent at once, as a busy machine could otherwise part them.
+    consumers.push((await Promise.all([channel.prefetch(i + 1), subscribe(channel, queue)]))[1]);
+  }
+  await Promise.all([consumers[0].take(1), consumers[1].take(2)]);
+  await hurry(1500, new Promise((resolve) => environment.after(1200, resolve)));
+  expect(await held()).toEqual([1, 2]);
+
+  await channel.prefetch(4);
+  await hurry(1500, Promise.all([consumers[0].take(3), consumers[1].take(2)]));
+  await channel.prefetch(1);
+  channel.ackAll();
+  await Promise.all([consumers[0].take(1), consumers[1].take(2)]);
+  expect(await held()).toEqual([1, 2]);
+});
+
+test('a listener that closes does not use up the delivery limit of the messages that its clients hold', async () => {
+  const listener = await listenAmqp(cluster.nodes[0], { guest: true });
+  const [leaving, staying] = [await newSession([`127.0.0.1:${listener.port}`]).channel(), await newSession().channel()];
+  const queue = await declare(staying, 'one-attempt', { ...QUORUM, 'x-delivery-limit': 0 });
+  await fill(staying, queue, 'a');
+  await (await subscribe(leaving, queue)).take(1);
+  await listener.close();
+  expect((await drain(staying, queue)).map(({ fields }) => fields.redelivered)).toEqual([true]);
 });

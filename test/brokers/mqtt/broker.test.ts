@@ -116,6 +116,27 @@ describe('sessions', () => {
     expect([await next.receive(), await next.receive()]).toMatchObject([{ payload: '1', dup: true }, { dup: false }]);
   });
 
+  test.each([4, 5])(
+    'the session of a client that only publishes is present, and one that has lost its queue is not (MQTT %i)',
+    async (protocolVersion) => {
+      const fields = { clientId: `sensor${protocolVersion}`, protocolVersion, ...KEPT };
+      const isPresent = async (use = async (_: RawMqtt): Promise<unknown> => {}) => {
+        const client = await open(fields);
+        await use(client);
+        await client.disconnect();
+        return client.connack.sessionPresent;
+      };
+      expect([await isPresent(), await isPresent(), await isPresent((client) => client.subscribe('s'))]).toEqual([
+        false,
+        true,
+        true,
+      ]);
+      const engine = await openQueues(broker.node);
+      await engine.delete(engine.topology.queue(`mqtt-subscription-${fields.clientId}qos1`));
+      expect([await isPresent(), await isPresent()]).toEqual([false, true]);
+    },
+  );
+
   test('a clean start drops subscriptions and messages', async () => {
     await (await subscriber('c/old', { clientId: 'c', ...KEPT })).disconnect();
     await (await open()).publish('c/old', 'old');

@@ -6,8 +6,9 @@
  * and the connection must be closed, so that a `failover:` client tries another node.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { type Operation, type Resource, VarveError } from '../../../main.js';
-import type { Queue, QueueEngine, QueueOwner, QueueSettings } from '../../../queue/main.js';
+import { type Operation, Pacer, type Resource, VarveError } from '../../../main.js';
+import type { Queue, QueueEngine, QueueOwner, QueueSettings, RemoteClient } from '../../../queue/main.js';
+import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { type Requester, requireRights } from '../../../queue/contract/rights.js';
 import { authorizeReader, deniedSourceOf, rightsOnTopic } from '../../../exchange/routing/queue-rights.js';
 import { isStream } from '../../../exchange/routing/queue-declaration.js';
@@ -91,6 +92,11 @@ export class Client implements Requester {
   /** The ids of the exclusive queues that reserve this connection's client id and temporary destinations. */
   readonly #claims = new Set<number>();
   readonly #unwatch: (() => void)[] = [];
+  /** How the queue engine knows this connection. It is anonymous until it has reserved its client id. */
+  #remote: RemoteClient = ANONYMOUS_CLIENT;
+  /** Whether this socket continues the connection of an earlier one. */
+  #isSuccessor = false;
+  #isInterrupted = false;
   #pauses = 0;
   #closing: Promise<void> | undefined;
 
@@ -111,7 +117,10 @@ export class Client implements Requester {
     } catch (error) {
       throw new JmsError('ResourceAllocation', (error as Error).message);
     }
-    this.#onLost = (error) => this.#closing === undefined && options.onLost(error);
+    this.#onLost = (error) => {
+      this.interrupt();
+      if (this.#closing === undefined) options.onLost(error);
+    };
     this.#owner = router.engine.owner();
     this.#dispatcher = new Dispatcher(transport);
     this.#publisher = new Publisher(router, this);
@@ -183,12 +192,26 @@ export class Client implements Requester {
     }
   }
 
-  /** Reserves the client id in the whole cluster, until the connection closes. */
-  claimId(): Promise<void> {
+  /**
+   * Reserves the client id in the whole cluster, until the connection closes.
+   * @param isReconnection the connection had an earlier socket, whose messages and temporary destinations this one takes over
+   */
+  claimId(isReconnection = false): Promise<void> {
     return this.inOrder(async () => {
-      if (await this.#claim(internalName('client', this.clientId), {})) return;
-      throw new JmsError('InvalidClientID', `Client: ${this.clientId} already connected`);
+      const name = internalName('client', this.clientId);
+      // Adopt first: the earlier socket deletes what it still owns as soon as it loses the client id.
+      if (isReconnection) await this.#adoptTemporary();
+      if (!(await this.#claim(name, {})))
+        throw new JmsError('InvalidClientID', `Client: ${this.clientId} already connected`);
+      // The topology still has this socket's claim, so its version is below any that shows the claim of a later socket.
+      this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version! };
+      this.#isSuccessor = isReconnection;
     });
+  }
+
+  /** Tells that the broker is about to close the connection for reasons of its own. Its deliveries then do not count as failed. */
+  interrupt(): void {
+    this.#isInterrupted = true;
   }
 
   /** Checks that the client may send to the destination, and creates the queues that are missing. */
@@ -315,6 +338,8 @@ export class Client implements Requester {
         router: this.#router,
         transport: this.#transport,
         dispatcher: this.#dispatcher,
+        client: this.#remote,
+        isSuccessor: this.#isSuccessor,
         prefetch,
         filter,
         except: noLocal ? `${this.connectionId}:` : undefined,
@@ -421,6 +446,7 @@ export class Client implements Requester {
         if (queue === undefined) continue;
         if (isStream(queue)) throw new JmsError('InvalidDestination', 'a stream cannot be deleted over this protocol');
         this.#checkOwner(queue, part);
+        await this.#engine.whenReleased?.(queue);
         const wasClaimed = this.#claims.delete(queue.id);
         await this.#delete(queue, true).catch((error: unknown) => {
           if (hasCode(error, 'UNKNOWN_QUEUE')) return;
@@ -511,7 +537,7 @@ export class Client implements Requester {
     if (this.#closing !== undefined) return this.#closing;
     for (const unwatch of this.#unwatch) unwatch();
     for (const transaction of this.#transactions) this.rollback(transaction);
-    const closed = Array.from(this.#consumers, (consumer) => consumer.close(lastSeen));
+    const closed = Array.from(this.#consumers, (consumer) => consumer.close(lastSeen, this.#isInterrupted));
     this.#closing = Promise.all(closed).then(() => this.#owner.close());
     return this.#closing;
   }
@@ -574,8 +600,8 @@ export class Client implements Requester {
     else if (isTemporary(destination)) throw missingTemporary(destination);
   }
 
-  #checkOwner({ owner }: Queue, destination: Destination): void {
-    if (owner === undefined || owner === this.#owner.id) return;
+  #checkOwner({ id, owner }: Queue, destination: Destination): void {
+    if (owner === undefined || owner === this.#owner.id || this.#claims.has(id)) return;
     throw new JmsError('InvalidDestination', `${uriOf(destination)} belongs to another connection`);
   }
 
@@ -626,22 +652,44 @@ export class Client implements Requester {
     if (queue.owner === undefined) this.access.changed?.('deleted', { type: 'queue', name: queue.name });
   }
 
+  /** The metadata of this connection's exclusive queues, which all its sockets share. */
+  get #claimant(): { readonly connection: string; readonly user: string } {
+    const { user, certificate } = this.#transport;
+    return { connection: this.connectionId, user: user ?? certificate?.subject ?? '' };
+  }
+
+  /** Keeps the temporary destinations of an earlier socket, with the replies that have arrived since it broke. */
+  async #adoptTemporary(): Promise<void> {
+    const claimant = this.#claimant;
+    const isOwn = ({ name, owner, settings: { metadata } }: Queue): boolean =>
+      owner !== undefined &&
+      (metadata as typeof claimant | undefined)?.connection === claimant.connection &&
+      isDeepStrictEqual(metadata, claimant) &&
+      name !== internalName('client', this.clientId);
+    const queues = await new Pacer(this.#transport.environment).filter(this.#engine.topology.queues(), isOwn);
+    await Promise.all(queues.map(async (queue) => (await this.#owner.adopt?.(queue)) && this.#claims.add(queue.id)));
+  }
+
   /**
-   * Declares an exclusive queue, replacing one that an earlier socket of this connection has left.
+   * Declares an exclusive queue, replacing one that an earlier socket of this connection has left, or that a lost node still has.
    * @returns false if another connection owns the name
    */
   async #claim(name: string, settings: QueueSettings): Promise<boolean> {
-    const { user, certificate } = this.#transport;
-    const metadata = { connection: this.connectionId, user: user ?? certificate?.subject ?? '' };
-    for (;;) {
+    const metadata = this.#claimant;
+    for (let awaited: number | undefined; ; ) {
       const { queue } = await this.#engine.declare(name, { ...settings, metadata }, this.#owner);
-      if (queue.owner === this.#owner.id) {
+      if (queue.owner === this.#owner.id || this.#claims.has(queue.id)) {
         if (this.#engine.topology.queueById(queue.id) === undefined) throw replaced();
         this.#claims.add(queue.id);
         return true;
       }
-      if (!isDeepStrictEqual(queue.settings.metadata, metadata)) return false;
-      await this.#engine.delete(queue).catch(unlessDeleted);
+      if (isDeepStrictEqual(queue.settings.metadata, metadata)) {
+        await this.#engine.delete(queue).catch(unlessDeleted);
+        continue;
+      }
+      if (queue.id === awaited) return false;
+      awaited = queue.id;
+      await this.#engine.whenReleased?.(queue);
     }
   }
 

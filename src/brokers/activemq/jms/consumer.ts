@@ -6,7 +6,14 @@
  */
 import { invariant, type Timer } from '../../../main.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
-import type { ConsumeOptions, Delivery, Queue, QueueConsumer, QueuedMessage } from '../../../queue/main.js';
+import type {
+  ConsumeOptions,
+  Delivery,
+  Queue,
+  QueueConsumer,
+  QueuedMessage,
+  RemoteClient,
+} from '../../../queue/main.js';
 import { isStream } from '../../../exchange/routing/queue-declaration.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { destinationOf } from './destinations.js';
@@ -41,6 +48,8 @@ export interface Dispatch {
   readonly id: string | undefined;
   readonly bytes: number;
   readonly redeliveries: number;
+  /** The earlier deliveries that have failed. The others were interrupted by the loss of a node. */
+  readonly failures: number;
   /** The queue's delivery; undefined for a browser. */
   readonly delivery: Delivery | undefined;
   /** Whether an open transaction has acknowledged the message. */
@@ -60,6 +69,9 @@ export interface ConsumerSetup extends ConsumerEvents {
   readonly router: Router;
   readonly transport: BrokerConnection;
   readonly dispatcher: Dispatcher;
+  readonly client: RemoteClient;
+  /** Whether an earlier socket of this connection may still hold messages. */
+  readonly isSuccessor: boolean;
   readonly prefetch: number;
   /** The consumer's message selector. */
   readonly filter: MessageFilter | undefined;
@@ -198,8 +210,9 @@ export class Consumer {
   /**
    * Closes the consumer and requeues its messages, except those that an open transaction has acknowledged. Never rejects.
    * @param lastSeen the sequence of the last dispatch that reached the application: later ones do not count as delivered
+   * @param isInterrupted the broker has ended the connection, so the deliveries have not failed
    */
-  close(lastSeen = Infinity): Promise<void> {
+  close(lastSeen = Infinity, isInterrupted = false): Promise<void> {
     if (this.#closing !== undefined) return this.#closing;
     this.#endPull();
     const detach = (): Promise<void>[] => Array.from(this.#sources.values(), (source) => this.#detach(source));
@@ -209,7 +222,8 @@ export class Consumer {
     for (const { sequence, delivery, isEnlisted } of this.pending()) {
       invariant(!isEnlisted || this.#seen.has(sequence), 'a dispatch that a transaction has acknowledged is unseen');
       if (isEnlisted || delivery === undefined) continue;
-      work.push(sequence <= lastSeen || this.#seen.has(sequence) ? delivery.release() : delivery.requeue());
+      if (isInterrupted) work.push(delivery.interrupt?.() ?? delivery.release());
+      else work.push(sequence <= lastSeen || this.#seen.has(sequence) ? delivery.release() : delivery.requeue());
       this.#seen.delete(sequence);
     }
     for (const delivery of this.#parked.splice(0)) work.push(delivery.requeue());
@@ -228,6 +242,9 @@ export class Consumer {
     // A consumer on a stream's queue would take messages that are on their way to the stream's topic.
     if (isStream(queue))
       throw new JmsError('InvalidDestination', 'a stream can be read only by AMQP and Kafka clients');
+    const { router, client, isSuccessor } = this.#setup;
+    if (isSuccessor) await router.engine.takeOver?.(queue, client);
+    if (this.isClosed || this.#sources.has(queue.id)) return;
     const bytes = this.#filterFor(queue) === undefined ? BYTES.source : BYTES.filteredSource;
     charge(this.#setup.transport.retained, bytes, RETAINED);
     const source: Source = { queue, isOptional, bytes, link: undefined };
@@ -297,6 +314,7 @@ export class Consumer {
         prefetch,
         filter: this.#filterFor(queue),
         origin: { client: this.#setup.transport.identity, tag: '' },
+        client: this.#setup.client,
         onDelivery: (delivery) => this.#receive(delivery),
         onCancel: (reason) => this.#end(source, reason),
       });
@@ -324,7 +342,7 @@ export class Consumer {
   }
 
   async #pullOne(timeoutMs: number): Promise<void> {
-    const { router, transport, dispatcher, onEnd } = this.#setup;
+    const { router, transport, dispatcher, client, onEnd } = this.#setup;
     const held = this.#seen.size + this.#unseen.size;
     if (router.memory.isFull && held >= HELD_WHEN_FULL) {
       throw new JmsError(
@@ -339,7 +357,7 @@ export class Consumer {
     for (const source of [...this.#sources.values()]) {
       while (this.#pull === pull) {
         const filter = this.#filterFor(source.queue);
-        const get = async () => (this.#pull === pull ? router.engine.get(source.queue, { filter }) : undefined);
+        const get = async () => (this.#pull === pull ? router.engine.get(source.queue, { filter, client }) : undefined);
         const taken = await (filter === undefined ? get() : within(dispatcher.scanBudget, BYTES.page, get)).catch(
           (error) => {
             if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;
@@ -412,6 +430,7 @@ export class Consumer {
         id: message.id,
         bytes,
         redeliveries,
+        failures: delivery?.failures ?? 0,
         delivery,
         isEnlisted: false,
       };

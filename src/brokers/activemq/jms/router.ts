@@ -24,6 +24,7 @@ import { Budget } from '../../shared/budget.js';
 import {
   DEAD_LETTER_QUEUE,
   type Destination,
+  destinationOf,
   isPattern,
   isTopic,
   matches,
@@ -228,7 +229,10 @@ export class Router {
 
   /** Routes a dead letter. As in ActiveMQ, it is dropped if it is non-persistent or from a non-durable subscription. */
   async deadLetter(from: Queue, stored: Message, reason: DeadLetterReason, why?: string): Promise<Publication> {
-    const dead = fromStored(stored, undefined);
+    // A virtual topic's message names the consumer's queue from here on, so that sending it back reaches no other consumer.
+    const isVirtual = from.owner === undefined && virtualTopicOf(from.name) !== undefined;
+    const sent = fromStored(stored, undefined);
+    const dead = isVirtual ? { ...sent, destination: destinationOf(from.name) ?? sent.destination } : sent;
     const isNonDurable = from.owner !== undefined && subscriptionInfoOf(from) !== undefined;
     if (!dead.isPersistent || isNonDurable || from.name === DEAD_LETTER_QUEUE) return { queues: [], message: stored };
     if (dead.isUnfiltered && !(await this.#isWanted(from, dead))) return { queues: [], message: stored };

@@ -94,6 +94,7 @@ export class OpenWireConnection implements FrameHandler {
   }
 
   onShutdown(): void {
+    this.#session?.client.interrupt();
     this.#flush();
   }
 
@@ -195,7 +196,7 @@ export class OpenWireConnection implements FrameHandler {
         onLost: (error) => this.#close(error),
       });
       // A generated client id is unique and need not be reserved, but a failover client must take it over from its previous socket.
-      if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId();
+      if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId(info.failoverReconnect);
       if (transport.closed) return await client.close();
       this.#session = new Session(
         client,
@@ -238,7 +239,7 @@ export class OpenWireConnection implements FrameHandler {
     const before = this.#writer.length;
     if (command.type === 'Response') encodeResponse(this.#writer, command.correlationId ?? 0);
     else if (command.type === 'MessageDispatch' && command.message !== undefined && !command.message.dataStructure) {
-      encodeDispatch(this.#writer, command.consumerId, command.message, this.#version);
+      encodeDispatch(this.#writer, command.consumerId, command.message, this.#version, command.redeliveryCounter);
     } else encodeFrame(this.#writer, command, this.#version);
     if (command.type === 'MessageDispatch') this.#transport.quota.count('consume', this.#writer.length - before);
     if (this.#writer.length >= FLUSH_BYTES) this.#flush();

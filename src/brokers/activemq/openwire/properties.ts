@@ -9,13 +9,13 @@ import type { JmsMessage } from '../jms/message.js';
 import { DataReader, DataWriter, encodeModified, malformed } from './data.js';
 
 // biome-ignore format: a table
-const Type = {
+export const Type = {
   Null: 0, Boolean: 1, Byte: 2, Char: 3, Short: 4, Int: 5, Long: 6, Double: 7, Float: 8, String: 9, Bytes: 10, Map: 11,
   List: 12, BigString: 13,
 } as const;
 /** From this length, Java writes a `BigString`. */
 const BIG_STRING_LENGTH = 8191;
-const MAX_DEPTH = 100;
+export const MAX_DEPTH = 100;
 const MAX_COUNT = 10_000;
 /** The queue engine's size limit for a message without its body. */
 const MAX_BYTES = 2 ** 20;
@@ -81,7 +81,7 @@ function writeValue(writer: DataWriter, value: PropertyValue): unknown {
 }
 
 /** @returns undefined for a value that is not a scalar */
-function readValue(reader: DataReader, depth: number): PropertyValue | undefined {
+export function readValue(reader: DataReader, depth: number): PropertyValue | undefined {
   const { buffer } = reader;
   const type = reader.uint8();
   switch (type) {

@@ -260,15 +260,18 @@ export class Session {
       pendingLimit: info.maximumPendingMessageLimit,
       ...options,
       prefetch: Math.max(options.prefetch ?? info.prefetchSize, 0),
-      onMessage: ({ sequence, redeliveries }, jms) => {
-        const message = toWire({ sequence, redeliveries, message: jms }, this.client.ids);
+      onMessage: ({ sequence, redeliveries, failures }, jms) => {
+        // The Java client dead-letters a message unseen if the dispatch's counter exceeds its limit, so that one counts only failures.
+        // The message's own counter is JMSRedelivered, which needs at least 1.
+        const counter = Math.max(failures, Math.min(redeliveries, 1));
+        const message = toWire({ sequence, redeliveries: counter, message: jms }, this.client.ids);
         const { destination: from } = message;
         this.#send({
           type: 'MessageDispatch',
           consumerId,
           destination: from,
           message,
-          redeliveryCounter: redeliveries,
+          redeliveryCounter: failures,
         });
       },
       onEnd: () => this.#send({ type: 'MessageDispatch', consumerId, destination }),

@@ -94,6 +94,7 @@ export class StompConnection implements FrameHandler {
   }
 
   onShutdown(): void {
+    this.#session?.client.interrupt();
     if (this.#session !== undefined) this.#writeError(new Error('the broker has closed the connection'));
   }
 

@@ -6,6 +6,7 @@ import { type Destination, type DestinationType, partsOf, uriOf } from '../jms/d
 import { JmsError, unsupported } from '../jms/errors.js';
 import { type JmsMessage, longOf, MAX_PRIORITY } from '../jms/message.js';
 import type { Frame, Headers } from './frames.js';
+import { mapToJson } from './map-json.js';
 
 /** Header names that are never converted to message properties, or from them. */
 const RESERVED: ReadonlySet<string> = new Set([
@@ -99,7 +100,7 @@ export class DestinationNames {
  * @throws JmsError
  */
 export function messageOf({ headers, body }: Frame, id: string, names: DestinationNames, now: number): JmsMessage {
-  checkTransformation(headers);
+  checkTransformation(headers, ['jms-byte']);
   const kind = headers.get('amq-msg-type')?.toLowerCase() ?? (headers.has('content-length') ? 'bytes' : 'text');
   if (kind !== 'text' && kind !== 'bytes') throw new JmsError('MessageFormat', `Unsupported message type '${kind}'`);
   const replyTo = headers.get('reply-to');
@@ -129,14 +130,14 @@ export function messageOf({ headers, body }: Frame, id: string, names: Destinati
   };
 }
 
-/** The content of a MESSAGE frame. As in ActiveMQ, map, stream and object messages have no body. */
+/** The content of a MESSAGE frame. */
 export function contentOf(
   dispatch: Dispatch,
   message: JmsMessage,
   names: DestinationNames,
 ): { readonly headers: Headers; readonly body: Buffer | undefined } {
   const { kind, properties, contentType, replyTo, originalDestination } = message;
-  const body = kind === 'text' || kind === 'bytes' ? message.body : undefined;
+  const { body, transformation, error } = bodyOf(message);
   const headers: Headers = new Map();
   const set = (name: string, value: unknown): void => {
     if (value !== undefined && value !== false && !headers.has(name)) headers.set(name, String(value));
@@ -152,11 +153,26 @@ export function contentOf(
   set('reply-to', replyTo && names.textOf(replyTo));
   set('type', message.type);
   set('original-destination', originalDestination && names.textOf(originalDestination));
-  if (kind === 'bytes' || body?.includes(0)) set('content-length', body?.length ?? 0);
+  set('transformation', transformation);
+  set('transformation-error', error);
+  if (kind === 'bytes' || error !== undefined || body?.includes(0)) set('content-length', body?.length ?? 0);
   for (const [name, value] of Object.entries(properties)) if (!RESERVED.has(name.trim())) set(name, String(value));
   // A text message is `text/plain` by default, so that header is omitted.
   if (kind !== 'text' || contentType !== 'text/plain') set('content-type', contentType);
   return { headers, body };
+}
+
+/** A map is sent as JSON. A body that has no form in STOMP is sent as it is stored, with an error, since its acknowledgement deletes it. */
+function bodyOf(message: JmsMessage): { body: Buffer | undefined; transformation?: string; error?: string } {
+  const { kind, body } = message;
+  if (kind === 'object' || kind === 'stream')
+    return { body, error: `${kind} messages are not converted: the body is in Java's encoding` };
+  if (kind !== 'map') return { body: kind === 'empty' ? undefined : body };
+  try {
+    return { body: mapToJson(message), transformation: 'jms-map-json' };
+  } catch (error) {
+    return { body, error: (error as Error).message };
+  }
 }
 
 export function messageIdOf({ id, sequence }: Dispatch): string {
@@ -164,8 +180,10 @@ export function messageIdOf({ id, sequence }: Dispatch): string {
 }
 
 /** @throws JmsError */
-export function checkTransformation(headers: Headers): void {
-  if ((headers.get('transformation') ?? 'jms-byte') !== 'jms-byte') throw unsupported('a transformation');
+export function checkTransformation(headers: Headers, supported: readonly string[]): void {
+  const name = headers.get('transformation');
+  if (name !== undefined && !supported.includes(name))
+    throw unsupported(`a transformation other than ${supported.join(' or ')}`);
 }
 
 function timeOf(ms: number): number | bigint {

@@ -89,7 +89,7 @@ export class Session {
   async #subscribe(headers: Headers): Promise<AfterReceipt> {
     const id = this.#version === '1.0' ? headers.get('id') : required(headers, 'id');
     if (id !== undefined) checkNew('subscription', id, this.#byId);
-    checkTransformation(headers);
+    checkTransformation(headers, ['jms-byte', 'jms-map-json']);
     const mode = headers.get('ack') ?? 'auto';
     if (mode !== 'auto' && mode !== 'client' && mode !== 'client-individual') {
       const problem = `invalid ack ${JSON.stringify(mode.slice(0, 40))}: expected auto, client or client-individual`;

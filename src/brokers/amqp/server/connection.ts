@@ -16,7 +16,7 @@ import {
 } from '../../../main.js';
 import type { ClientQuota, QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
-import { AmqpError } from '../../../exchange/format/errors.js';
+import { AmqpError, REPLY_CODES } from '../../../exchange/format/errors.js';
 import {
   decodeFrame,
   type Frame,
@@ -72,11 +72,8 @@ export class AmqpConnection implements FrameHandler {
   nowMs = 0;
   /** Whether the broker has closed the connection, in which case queued commands are dropped. */
   hasFailed = false;
-  /**
-   * py-amqp (Celery) expects a broker that is not named RabbitMQ to follow the specification, where a prefetch that is not global
-   * limits the whole channel, running consumers included.
-   */
-  sharesPrefetch = false;
+  /** Whether the broker has closed the connection through no fault of the client, so that its deliveries have not failed. */
+  isInterrupted = false;
   readonly #broker: AmqpBroker;
   readonly #transport: BrokerConnection;
   readonly #channels = new Map<number, Channel>();
@@ -119,6 +116,10 @@ export class AmqpConnection implements FrameHandler {
 
   get identity(): ClientIdentity {
     return this.#transport.identity;
+  }
+
+  get environment(): Environment {
+    return this.#transport.environment;
   }
 
   get quota(): ClientQuota {
@@ -180,6 +181,7 @@ export class AmqpConnection implements FrameHandler {
     if (this.#state === 'end') return;
     const { code, message } = replyFor(error);
     this.hasFailed = true;
+    this.isInterrupted = code === REPLY_CODES.CONNECTION_FORCED;
     if (error instanceof AmqpError) this.#failure = error.cause ?? message;
     else if (error instanceof VarveError) this.#failure = error;
     else {
@@ -291,7 +293,6 @@ export class AmqpConnection implements FrameHandler {
     if (method.name === 'connection.start-ok') {
       const capabilities = [...(method.properties.get('capabilities')?.table ?? [])];
       this.link.capabilities = new Set(capabilities.filter(([, { boolean }]) => boolean).map(([name]) => name));
-      this.sharesPrefetch = method.properties.get('product')?.text === 'py-amqp';
       this.#transport.name = (method.properties.get('connection_name') ?? method.properties.get('product'))?.text ?? '';
       this.#user = await logIn(this.#transport, method);
       if (this.#advance('connection.tune-ok')) this.link.send(0, 'connection.tune', TUNE);

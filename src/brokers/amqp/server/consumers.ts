@@ -5,7 +5,14 @@
  * pausing. A consumer that stays paused by the channel's limit yields its assigned messages to other clients. When the
  * channel has room again, the consumer that yielded first is served first; otherwise consumers that still have messages
  * would starve it.
+ *
+ * As in RabbitMQ, a prefetch that is not global is for the consumers that start after it. But clients that do not take the broker for
+ * RabbitMQ follow the specification, and change it for their running consumers: Celery raises it for each scheduled task that it holds,
+ * and stalls if that has no effect. Such a client shows itself by starting no consumer after `basic.qos`. From then on, its running
+ * consumers get the larger of their own prefetch and the latest one.
  */
+import type { Timer } from '../../../main.js';
+import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { ConsumeOptions, Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
@@ -24,6 +31,8 @@ import { hasCode } from '../../../exchange/virtual-host.js';
 
 /** When the node's memory is full, a channel with this many unacknowledged deliveries may not ask for more. */
 const HELD_WHEN_FULL = 100;
+/** A prefetch that no consumer has followed in this time is meant for the running ones. */
+const UNCLAIMED_PREFETCH_MS = 1000;
 
 export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
 
@@ -59,6 +68,9 @@ export class Consumers {
   /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
   #channelPrefetch = 0;
+  /** The latest prefetch that was meant for running consumers; undefined if the client has set none. */
+  #runningPrefetch: number | undefined;
+  #unclaimedPrefetch: Timer | undefined;
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
   #reply: ReplyConsumer | undefined;
@@ -78,15 +90,11 @@ export class Consumers {
 
   qos({ prefetchSize, prefetchCount, global }: Arguments<'basic.qos'>): void {
     if (prefetchSize !== 0) throw new AmqpError('NOT_IMPLEMENTED', `prefetch_size!=0 (${prefetchSize})`);
-    const isShared = global || this.#channel.connection.sharesPrefetch;
-    if (!isShared) this.#consumerPrefetch = prefetchCount;
-    const shared = isShared ? prefetchCount : 0;
+    if (!global) this.#setConsumerPrefetch(prefetchCount);
+    const shared = global ? prefetchCount : 0;
     if (shared === this.#channelPrefetch) return;
     this.#channelPrefetch = shared;
-    this.#count(4 * this.#consumers.size);
-    for (const { noAck, prefetch, subscription } of this.#consumers.values()) {
-      if (!noAck) subscription.setPrefetch(this.#limit(prefetch));
-    }
+    this.#sendPrefetches();
     this.updateFlow();
   }
 
@@ -97,6 +105,7 @@ export class Consumers {
     if (this.#consumers.has(tag)) throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${tag}'`);
     this.#channel.connection.allowance.checkConsumers();
     this.#checkMemory(this.#tagAtLastCancel);
+    this.#claimPrefetch();
     const queue = name === REPLY_TO ? await this.#declareReplyQueue(tag, noAck) : this.#readable(name);
     const where = host.describe('queue', name);
     const prefetch = this.#consumerPrefetch;
@@ -113,6 +122,7 @@ export class Consumers {
       // RabbitMQ ignores the priority for the single active consumer of a classic queue.
       single: queue.settings.singleActiveConsumer === true && isQuorum(queue),
       origin: { client: this.#channel.connection.identity, tag },
+      client: ANONYMOUS_CLIENT,
     };
     const starting = isStream(queue)
       ? host.streams.consume(queue, request.arguments, options, (error) => this.#channel.fail(error))
@@ -127,9 +137,10 @@ export class Consumers {
     this.updateFlow();
   }
 
-  /** Cancels a consumer. Its deliveries stay unacknowledged. */
+  /** Handles `basic.cancel`. The consumer's deliveries stay unacknowledged, and a standby consumer does not wait for them. */
   async cancel(tag: string): Promise<void> {
-    await this.#remove(tag)?.subscription.cancel();
+    const subscription = this.#remove(tag)?.subscription;
+    await (subscription?.handOver?.() ?? subscription?.cancel());
   }
 
   async get(name: string, noAck: boolean): Promise<void> {
@@ -144,7 +155,7 @@ export class Consumers {
     const { link } = channel.connection;
     if (link.isFull) await link.whenWritable();
     if (!channel.canDeliver) return;
-    const result = await channel.host.on(queue, channel.host.engine.get(queue));
+    const result = await channel.host.on(queue, channel.host.engine.get(queue, { client: ANONYMOUS_CLIENT }));
     if (result === undefined) return channel.send('basic.get-empty');
     const { delivery, ready } = result;
     // Other channels may have filled the socket meanwhile.
@@ -225,12 +236,41 @@ export class Consumers {
   /** Cancels all consumers first, so that they are not given the requeued messages. */
   close(): void {
     this.#closeReply();
-    for (const tag of this.#consumers.keys()) this.#channel.track(this.cancel(tag));
-    this.#apply(this.#take(0, true), 'release');
+    this.#claimPrefetch();
+    for (const tag of this.#consumers.keys()) this.#channel.track(this.#remove(tag)!.subscription.cancel());
+    this.#apply(this.#take(0, true), this.#channel.connection.isInterrupted ? 'interrupt' : 'release');
   }
 
   get #isAtLimit(): boolean {
     return this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch;
+  }
+
+  #setConsumerPrefetch(prefetch: number): void {
+    this.#consumerPrefetch = prefetch;
+    const applyToRunning = (): void => {
+      this.#unclaimedPrefetch = undefined;
+      if (this.#runningPrefetch === this.#consumerPrefetch) return;
+      this.#runningPrefetch = this.#consumerPrefetch;
+      this.#sendPrefetches();
+    };
+    if (this.#runningPrefetch !== undefined) applyToRunning();
+    else if (this.#consumers.size > 0)
+      this.#unclaimedPrefetch ??= this.#channel.connection.environment.after(UNCLAIMED_PREFETCH_MS, applyToRunning);
+  }
+
+  /** Leaves the running consumers as they are, since the latest prefetch was not meant for them. */
+  #claimPrefetch(): void {
+    this.#channel.connection.environment.cancel(this.#unclaimedPrefetch);
+    this.#unclaimedPrefetch = undefined;
+  }
+
+  #sendPrefetches(): void {
+    this.#count(4 * this.#consumers.size);
+    for (const { noAck, prefetch, subscription } of this.#consumers.values()) {
+      const running = this.#runningPrefetch ?? prefetch;
+      const larger = prefetch === 0 || running === 0 ? 0 : Math.max(prefetch, running);
+      if (!noAck) subscription.setPrefetch(this.#limit(larger));
+    }
   }
 
   /** Resumes the consumer that yielded first. If the channel still has room afterwards, all the others resume. */
@@ -389,8 +429,9 @@ export class Consumers {
     return entries;
   }
 
-  #apply(entries: readonly Unacknowledged[], outcome: Outcome): void {
-    for (const { delivery } of entries) this.#track(outcome === 'ack' ? delivery.ack() : delivery[outcome]());
+  #apply(entries: readonly Unacknowledged[], outcome: Outcome | 'interrupt'): void {
+    for (const { delivery } of entries)
+      this.#track(outcome === 'ack' ? delivery.ack() : (delivery[outcome]?.() ?? delivery.release()));
     this.forget(entries);
   }
 

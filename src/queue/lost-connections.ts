@@ -1,0 +1,83 @@
+/**
+ * Keeps a client that reconnects from competing with its own lost connection. The session of a failed node outlives it by
+ * `sessionTimeoutMs`, with its consumers, unsettled messages and exclusive queues, while its clients are back on other nodes at once.
+ *
+ * - If the protocol identifies the client, the broker calls `takeOver`, and the shard returns what the earlier connections hold.
+ * - Otherwise any newcomer may be that client. So its consumer gets nothing, and a call that would be refused waits, while an *absent*
+ *   session uses the queue: one whose process the shard's leader does not hear. The wait is bounded, since the leader ends such a
+ *   session unless it returns.
+ *
+ * Either way the messages return to their places before the client gets later ones. Consumers that are already running are not held up.
+ */
+import { supports } from '../features.js';
+import type { Channel, MachineHandle, Node } from '../main.js';
+import type { ShardMachine } from './shard/shard-machine.js';
+import { leadingMachine, SHARD_TOPIC, askLeader } from './shard-reader.js';
+import type { Lifetime } from './contract/waiting.js';
+
+/** How long the leader keeps a request that may wait, and how often it looks at the queue meanwhile. */
+const POLL = { totalMs: 1000, stepMs: 200 };
+
+type Request = readonly [queue: number, mayWait: boolean];
+
+/** Finds out whether absent sessions use the queues of one shard. */
+export class AbsentSessions {
+  readonly #node: Node;
+  readonly #index: number;
+  readonly #handle: MachineHandle<ShardMachine>;
+  readonly #lifetime: Lifetime;
+  readonly #channel: Channel<Request, boolean>;
+
+  constructor(node: Node, index: number, lifetime: Lifetime) {
+    this.#node = node;
+    this.#index = index;
+    this.#handle = node.machine(SHARD_TOPIC, index);
+    this.#lifetime = lifetime;
+    this.#channel = node.channel(`queue-absent-sessions-${index}`);
+    this.#channel.serve((request) => this.#serve(request));
+  }
+
+  /** False if this node's own replica shows that no session is absent, which saves asking the leader. */
+  get mayExist(): boolean {
+    if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-5')) return false;
+    const running = this.#handle.local;
+    if (running === undefined || running.machine.state.ending.size > 0) return true;
+    // A replica that has applied a session of this process has also applied those of the process before it.
+    const { rows } = running.sessions;
+    const isCaughtUp = rows.some(({ incarnation }) => incarnation === this.#node.incarnation);
+    return !isCaughtUp || rows.some((session) => running.host?.isAbsent(session));
+  }
+
+  /** Whether an absent session uses the queue. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s without a leader */
+  use(queue: number): Promise<boolean> {
+    return this.#ask([queue, false]);
+  }
+
+  /** Resolves once no absent session uses the queue. @throws as `use` */
+  async whenReleased(queue: number): Promise<void> {
+    while (this.mayExist && (await this.#ask([queue, true])));
+  }
+
+  #ask(request: Request): Promise<boolean> {
+    return this.#lifetime.retry(`${SHARD_TOPIC}-${this.#index}`, () =>
+      askLeader(this.#channel, this.#handle, this.#index, request),
+    );
+  }
+
+  async #serve([queue, mayWait]: Request): Promise<boolean> {
+    const { environment } = this.#node;
+    const deadline = environment.monotonic() + (mayWait ? POLL.totalMs : 0);
+    for (;;) {
+      this.#lifetime.check();
+      const { machine, sessions, host } = leadingMachine(this.#node, this.#handle, this.#index);
+      const { queues, ending } = machine.state;
+      const absent = new Set([
+        ...ending.keys(),
+        ...sessions.rows.flatMap((row) => (host?.isAbsent(row) ? row.id : [])),
+      ]);
+      const isUsed = absent.size > 0 && queues.get(queue)?.isUsedBy(absent) === true;
+      if (!isUsed || environment.monotonic() >= deadline) return isUsed;
+      await this.#lifetime.wait(POLL.stepMs);
+    }
+  }
+}
