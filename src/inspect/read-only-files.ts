@@ -66,13 +66,27 @@ export class ReadOnlyFiles implements ReadableFiles {
     const holder = lockHolder(this.#root);
     if (holder !== undefined || process.platform !== 'linux') return holder;
     try {
-      const { ino } = await stat(join(this.#root, 'LOCK'));
+      const { ino } = await stat(join(this.#root, 'LOCK'), { bigint: true });
+      const device = (await lockDeviceOf(this.#root)) ?? '\\w+:\\w+';
       const locks = await readFile('/proc/locks', 'latin1');
       // A line of /proc/locks looks like "1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF".
-      const held = locks.split('\n').find((line) => new RegExp(`FLOCK .* \\w+:\\w+:${ino} `).test(line));
+      const held = locks.split('\n').find((line) => new RegExp(`FLOCK .* ${device}:${ino} `).test(line));
       return held === undefined ? undefined : Math.max(0, Number(/WRITE\s+(-?\d+)/.exec(held)?.[1] ?? 0));
     } catch {
       return undefined;
     }
   }
+}
+
+/**
+ * The device of a directory's file system, as /proc/locks writes it. That is the one in the mount table: on btrfs and overlayfs, `stat`
+ * reports another. Undefined if the mount is not listed, as in a chroot.
+ */
+async function lockDeviceOf(directory: string): Promise<string | undefined> {
+  const handle = await open(directory, 'r');
+  const info = await readFile(`/proc/self/fdinfo/${handle.fd}`, 'latin1').finally(() => handle.close());
+  const mountId = /^mnt_id:\s*(\d+)/m.exec(info)?.[1];
+  const mounts = await readFile('/proc/self/mountinfo', 'latin1');
+  const numbers = new RegExp(`^${mountId} \\d+ (\\d+):(\\d+) `, 'm').exec(mounts)?.slice(1);
+  return numbers?.map((each) => Number(each).toString(16).padStart(2, '0')).join(':');
 }
