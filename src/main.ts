@@ -233,7 +233,7 @@ export { isTransient, type RetryPolicy, retry } from './retry.js';
 export { Pacer, type WorkCounters } from './scheduler.js';
 export { FrameMemory } from './rpc/frame-memory.js';
 export { type InPlaceSocket, readInPlace } from './rpc/in-place-socket.js';
-export type { StreamServer } from './rpc/transport.js';
+export { listenOn, type StreamServer } from './rpc/transport.js';
 export type { TlsOptions } from './rpc/tls-credentials.js';
 export { BatchBuilder, type BatchBuilderOptions } from './record/batch-builder.js';
 export type { BatchProducer } from './record/batch-producer.js';

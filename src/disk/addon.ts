@@ -92,13 +92,16 @@ interface Addon {
   segmentPoisoned(segment: NativeSegmentHandle): boolean;
   copySegment(segment: NativeSegmentHandle, position: number, target: Uint8Array): void;
   segmentCached(segment: NativeSegmentHandle, position: number, length: number): boolean;
-  /** An ArrayBuffer over part of a segment's mapping; undefined while views keep `maxHeld` closed segments mapped. */
+  /**
+   * An ArrayBuffer over part of a segment's mapping; undefined while views keep `maxHeld` closed segments mapped; null if the runtime
+   * forbids external buffers.
+   */
   segmentWindow(
     segment: NativeSegmentHandle,
     position: number,
     bytes: number,
     maxHeld: number,
-  ): ArrayBuffer | undefined;
+  ): ArrayBuffer | undefined | null;
   /** Changes V8's count of external memory: first up, which may start a garbage collection, then down. */
   adjustExternalMemory(added: number, deducted: number): void;
   /** Whether the bytes are writable. A write to read-only memory would crash the process. */

@@ -29,6 +29,8 @@ interface Window {
 
 let slab: ArrayBufferLike = new ArrayBuffer(0);
 let slabUsed = 0;
+/** Set once the runtime has refused an ArrayBuffer over a mapping. All reads are then copied. */
+let areWindowsForbidden = false;
 
 /** Allocates a copied read's memory outside Node's pool, so that it can be marked read-only like a mapped view. */
 function allocate(length: number): Buffer {
@@ -163,9 +165,11 @@ export class NativeSegment implements SegmentFile {
   }
 
   #openWindow(start: number, length: number): Window | undefined {
+    if (areWindowsForbidden) return undefined;
     try {
       const buffer = this.#native.segmentWindow(this.#handle, start, windowLength(length), MAX_HELD_MAPPINGS);
-      if (buffer === undefined) return undefined;
+      if (buffer === null) areWindowsForbidden = true;
+      if (!buffer) return undefined;
       if (this.#windows.unshift({ buffer, start }) > KEPT_WINDOWS) this.#windows.pop();
       noteMapped(buffer);
       countWindow(buffer.byteLength);

@@ -1,16 +1,16 @@
 /** The HTTP listener's server: TLS, connection limits, and shutdown with the node. app.ts answers the requests. */
 import { constants } from 'node:crypto';
-import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
 import { getRequestListener } from '@hono/node-server';
-import { admission, BACKLOG } from '../brokers/shared/admission.js';
+import { admission } from '../brokers/shared/admission.js';
 import { advertisedAddress, type ResolvedListenerOptions, resolveListenerOptions } from '../brokers/shared/options.js';
 import type { RunningListener } from '../brokers/shared/start-listener.js';
 import { Unauthenticated } from '../brokers/shared/unauthenticated.js';
 import type { Node } from '../cluster/node/node.js';
 import { VarveError } from '../errors.js';
+import { listenOn } from '../rpc/transport.js';
 import { ClusterData } from './api/cluster-data.js';
 import { createApp } from './app.js';
 import { Logins } from './logins.js';
@@ -117,7 +117,7 @@ function admitHandshakes(server: Server, helloTimeoutMs: number): void {
 
 async function listen(server: Server, { listen: { host, port } }: ResolvedListenerOptions): Promise<void> {
   try {
-    await once(server.listen({ host, port, backlog: BACKLOG }), 'listening');
+    await listenOn(server, { host, port });
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     const advice =

@@ -39,7 +39,7 @@ export class MetricsServer {
       });
     });
     server.maxConnections = MAX_CONNECTIONS;
-    server.listen({ host, port });
+    server.listen({ host, port, exclusive: port === 0 });
     try {
       await once(server, 'listening');
     } catch (cause) {

@@ -7,13 +7,12 @@
  * Sessions are never resumed, since one could outlive the CA that verified it.
  */
 import { constants } from 'node:crypto';
-import { once } from 'node:events';
 import { isIP, type Socket } from 'node:net';
 import { connect, createServer, type SecureContextOptions, type Server } from 'node:tls';
 import { VarveError } from '../errors.js';
 import { lookup } from '../host-names.js';
 import {
-  BACKLOG,
+  listenOn,
   type ByteStream,
   type ListenOptions,
   Newcomers,
@@ -77,8 +76,7 @@ export class TlsTransport implements Transport {
       if (socket.authorized && certificate !== undefined) onStream(socket, certificate);
       else onRefused(socket, refusal(certificate, String(socket.authorizationError)));
     });
-    server.listen({ host, port, backlog: BACKLOG });
-    await once(server, 'listening');
+    await listenOn(server, { host, port });
     this.#servers.add(server);
     server.once('close', () => this.#servers.delete(server));
     return new SocketServer(server, newcomers);

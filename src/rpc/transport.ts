@@ -5,6 +5,7 @@
  * (a Buffer that the receiver then owns), 'drain', 'end', 'error', 'close' and 'timeout'. When the peer ends its side,
  * the stream's owner must end this side.
  */
+import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import type { VarveError } from '../errors.js';
@@ -68,7 +69,29 @@ export interface Transport {
 }
 
 /** Asks for the kernel's longest queue of connections to accept. Node's default of 511 overflows when all clients reconnect. */
-export const BACKLOG = 65_535;
+const BACKLOG = 65_535;
+
+/**
+ * Opens a server's port. In a worker of node:cluster, `listen` asks the primary process to do so, which is wrong in two cases:
+ *
+ *   - For port 0, all workers would get the same port, and each node some connections of the others.
+ *   - The primary would use its own descriptor of that number. `listen` ignores `exclusive` for a descriptor, so this calls the step
+ *     that follows it, which Node.js keeps under its old name for such callers.
+ * @internal
+ */
+export async function listenOn(
+  server: Server,
+  { host, port, fd }: Pick<ListenOptions, 'host' | 'port' | 'fd'>,
+): Promise<void> {
+  if (fd === undefined) server.listen({ host, port, exclusive: port === 0 }, BACKLOG);
+  else if (cluster.isWorker) (server as ServerInternals)._listen2(null, null, null, BACKLOG, fd);
+  else server.listen({ fd }, BACKLOG);
+  await once(server, 'listening');
+}
+
+interface ServerInternals extends Server {
+  _listen2(address: null, port: null, addressType: null, backlog: number, fd: number): void;
+}
 
 export const tcpTransport: Transport = {
   connect: (host, port, onConnect) => inPlaceSocket().connect({ host, port, lookup }, () => onConnect()),
@@ -76,8 +99,7 @@ export const tcpTransport: Transport = {
   async listen({ host, port, fd, onStream, onError }) {
     const server = createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true });
     server.on('connection', (socket) => onStream(readInPlace(socket)));
-    server.listen(fd === undefined ? { host, port } : { fd }, BACKLOG);
-    await once(server, 'listening');
+    await listenOn(server, { host, port, fd });
     if (onError !== undefined) server.on('error', onError);
     return new SocketServer(server);
   },

@@ -118,7 +118,8 @@ Napi::Value segment_cached(Call& call) {
 }
 
 // segmentWindow(segment, position, bytes, maxHeld) → an ArrayBuffer over that part of the read-only mapping, or undefined while
-// views alone keep `maxHeld` of the store's segments mapped. Windows may overlap.
+// views alone keep `maxHeld` of the store's segments mapped, or null if the runtime forbids external ArrayBuffers, as Electron does.
+// Windows may overlap.
 Napi::Value segment_window(Call& call) {
   auto* handle = open_segment_argument(call);
   const uint64_t position = call.natural("position");
@@ -139,7 +140,7 @@ Napi::Value segment_window(Call& call) {
   if (buffer.IsEmpty()) {
     delete held;
     if (call.env.IsExceptionPending()) call.env.GetAndClearPendingException();
-    return call.fail({FailureCode::invariant_broken, "this Node.js does not support external ArrayBuffers"});
+    return call.env.Null();
   }
   return buffer;
 }

@@ -14,8 +14,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { VarveError } from '../../main.js';
 import { FairLine } from './fair-line.js';
 
-/** The length of the kernel's queue of connections to accept. The kernel lowers it to its own limit, `net.core.somaxconn`. */
-export const BACKLOG = 65_535;
 /** A handshake blocks the event loop for a millisecond or two. */
 const HANDSHAKES_PER_TURN = 4;
 /** How long accepting may postpone the next handshakes. */

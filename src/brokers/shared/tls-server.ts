@@ -1,16 +1,15 @@
 /** The TLS server of a listener. It always uses real sockets, also in simulations. */
 import { constants } from 'node:crypto';
-import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls';
 import {
   type Address,
   type BrokerSecurity,
+  listenOn,
   readInPlace,
   type ServerTlsOptions,
   type StreamServer,
 } from '../../main.js';
-import { BACKLOG } from './admission.js';
 
 export type SecureSocket = TLSSocket;
 
@@ -57,8 +56,7 @@ export async function listenTls(
     events.admit(socket, () => tls.emit('connection', socket)),
   );
   try {
-    const { host, port, fd } = await bind();
-    await once(server.listen(fd === undefined ? { host, port } : { fd }, BACKLOG), 'listening');
+    await listenOn(server, await bind());
   } catch (error) {
     unwatch();
     throw error;
