@@ -36,8 +36,11 @@ class Router {
     const link = new ServerLink({ ...options, topic }, keepMs > 0);
     this.#link = link;
     // Its listener comes first, since it may have to disconnect a socket before a message reaches that.
-    if (keepMs > 0)
-      this.#recovery = new Recovery(link, new SessionStore(client, `${topic}-sessions`, link.bus.report), keepMs);
+    if (keepMs > 0) {
+      const catchUp = (): Promise<number> => link.roundTrip('/', { type: Type.Heartbeat });
+      const store = new SessionStore(client, `${topic}-sessions`, link.bus.report, catchUp);
+      this.#recovery = new Recovery(link, store, keepMs);
+    }
     link.on('message', (message) => this.#route(message));
     link.on('legacy', () => {
       for (const name of this.#adapters.keys()) link.greetLegacyPeers(name);

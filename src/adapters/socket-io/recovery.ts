@@ -20,19 +20,13 @@ import { Collection, MissedPackets, stamped } from './missed-packets.js';
 import type { Position } from './position.js';
 import { noRoomChanges, noteRoomChange, recentRooms } from './room-changes.js';
 import type { ServerLink } from './server-link.js';
-import {
-  type SessionOrigin,
-  type SessionStore,
-  sessionKey,
-  type SocketState,
-  type StoredSession,
-} from './session-store.js';
+import type { SessionOrigin, SessionSlot, SessionStore, SocketState, StoredSession } from './session-store.js';
 import { parseTicket, type Ticket, type Trace, UnstoredBroadcasts } from './unstored.js';
 
 /** The session of a connected socket. */
 interface Owned {
   readonly socket: Socket;
-  readonly key: string;
+  readonly slot: SessionSlot;
   readonly origin: SessionOrigin;
   readonly renewal: NodeJS.Timeout;
   /** For a restored session: the servers that answered its roll call, and the server that had it before. */
@@ -47,6 +41,8 @@ interface Returning {
   readonly present: ReadonlySet<string>;
   /** Set once the stored packets are collected. */
   claim?: number;
+  /** The offset of the session's latest claim by any server. */
+  lastClaim?: number;
 }
 
 /** A server is presumed killed when it has been silent for two of its heartbeats. */
@@ -135,8 +131,9 @@ export class Recovery {
       return;
     }
     const returning = this.#stopCollecting(socket.id);
-    if (returning?.claim === undefined || !this.#missed.isWhole(returning.collection)) {
-      // Packets were dropped while the middleware ran. The client hears nothing, and tries again.
+    const isLatest = returning?.claim !== undefined && returning.claim === returning.lastClaim;
+    if (!isLatest || !this.#missed.isWhole(returning.collection)) {
+      // Packets were dropped, or the session was claimed again, while the middleware ran. The client hears nothing, and tries again.
       socket.conn.close(true);
       process.nextTick(dropConnection, socket);
       return;
@@ -157,7 +154,7 @@ export class Recovery {
   /** Keeps the session of a socket that has lost its connection. */
   suspend(state: SocketState): void {
     const owned = this.#disown(state.sid);
-    if (owned !== undefined) this.#store.save(owned.key, this.#keepMs, () => ({ ...state, ...owned.origin }));
+    if (owned !== undefined) this.#store.finish(owned.slot, this.#keepMs, () => ({ ...state, ...owned.origin }));
   }
 
   /** Without `suspend` before it, the socket was disconnected on purpose or refused by a middleware, and must not recover. */
@@ -174,6 +171,7 @@ export class Recovery {
 
   /** Call this when the server has skipped a part of the topic. */
   reset(): void {
+    this.#store.noteUnknownClaims();
     for (const sid of this.#owned.keys()) this.#end(sid);
     this.#returning.clear();
     this.#missed = new MissedPackets(this.#link.bus);
@@ -254,9 +252,16 @@ export class Recovery {
     const { uid, type } = message;
     this.#missed.history.add(message, span);
     if (message.type === Type.Unstored) this.#onUnstored(message.traces, span.offset);
+    if ('claims' in message) this.#onClaim(message.claims, span.offset);
     if (uid === this.#link.bus.id) return;
     if (type === Type.Loss) this.#onLoss(uid);
     if (type !== Type.Goodbye && this.#presumedKilled.delete(uid)) this.#onReturn(uid);
+  }
+
+  #onClaim(sid: string, offset: number): void {
+    this.#store.noteClaim(sid);
+    const returning = this.#returning.get(sid);
+    if (returning !== undefined) returning.lastClaim = offset;
   }
 
   /** The connected clients may have missed something. They stay connected, unless they may have been told otherwise. */
@@ -293,7 +298,7 @@ export class Recovery {
     const { id: server, topicId } = this.#link.bus;
     this.#owned.set(socket.id, {
       socket,
-      key: sessionKey(socket.nsp.name, socket['pid'], returning?.claim ?? 0),
+      slot: this.#store.begin(socket.nsp.name, socket['pid'], socket.id, returning?.claim ?? 0),
       origin: { since, sinceOwn, roomChanges, server, topicId },
       renewal: setInterval(() => this.#save(socket.id), this.#keepMs),
       present: returning?.present,
@@ -306,8 +311,8 @@ export class Recovery {
   #save(sid: string): void {
     const owned = this.#owned.get(sid);
     if (owned === undefined) return;
-    const { socket, key, origin } = owned;
-    this.#store.save(key, 2 * this.#keepMs, () => ({
+    const { socket, slot, origin } = owned;
+    this.#store.save(slot, 2 * this.#keepMs, () => ({
       sid,
       pid: socket['pid'],
       rooms: [...socket.rooms],
@@ -325,7 +330,7 @@ export class Recovery {
 
   #end(sid: string): void {
     const owned = this.#disown(sid);
-    if (owned !== undefined) this.#store.save(owned.key, 2 * this.#keepMs, () => null);
+    if (owned !== undefined) this.#store.finish(owned.slot, 2 * this.#keepMs, () => null);
   }
 
   #trim(): void {

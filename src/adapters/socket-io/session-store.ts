@@ -3,6 +3,12 @@
  * highest one counts, so a former server that wakes up cannot overwrite the session. The value null marks a session that has ended.
  *
  * A write is repeated until it succeeds, since a client must not recover with rooms that are outdated.
+ *
+ * Each key expires by itself, so a superseded one could outlive its successor and count again. Two rules prevent that:
+ *
+ *   1. A server that takes a session over deletes its lower keys.
+ *   2. A server rewrites a key only on the condition that it is unchanged. If it is gone, it has either expired in an outage or been
+ *      deleted by a successor. The server then reads the topic to its end, and writes the key again only if nobody has claimed the session.
  */
 import type { Session } from 'socket.io-adapter';
 import type { ClientOptions, VarveError } from '../../main.js';
@@ -26,16 +32,30 @@ export interface SessionOrigin {
 }
 export type StoredSession = SocketState & SessionOrigin;
 
+/** The key that this server writes for one connection of a session. */
+export interface SessionSlot {
+  readonly sid: string;
+  readonly key: string;
+  /** The range of the session's superseded keys, until they are deleted. */
+  superseded: { readonly gte: string; readonly lt: string } | undefined;
+  /** The key's revision after this server's last write; 0 before the first; undefined if that write has failed. */
+  revision: number | undefined;
+  /** Whether a later connection may have taken the session over. */
+  isClaimed: boolean;
+}
+
 interface Change {
   /** Called when the change is written, so that it includes what the application has done in the same turn. */
   readonly read: () => StoredSession | null;
   readonly expiresAt: number;
+  /** True if the connection has ended, so that no further change follows. */
+  readonly isLast: boolean;
 }
 
 const RETRY_MS = 1000;
 const MAX_UNSTORED = 100_000;
 
-export function sessionKey(nsp: string, pid: string, claim: number): string {
+function sessionKey(nsp: string, pid: string, claim: number): string {
   return `${nsp}#${pid}#${String(claim).padStart(16, '0')}`;
 }
 
@@ -44,11 +64,16 @@ export class SessionStore {
   readonly flush: () => Promise<boolean> = inRounds(() => this.#writeAll());
   readonly #table: Table<string, Buffer>;
   readonly #report: Report;
-  readonly #unstored = new Map<string, Change>();
+  readonly #catchUp: () => Promise<unknown>;
+  readonly #unstored = new Map<SessionSlot, Change>();
+  /** The newest slot of each socket id, until its last change is stored. */
+  readonly #slots = new Map<string, SessionSlot>();
   #retry: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  constructor(client: ClientOptions, name: string, report: Report) {
+  /** @param catchUp resolves once `noteClaim` has been called for all claims that the topic had before */
+  constructor(client: ClientOptions, name: string, report: Report, catchUp: () => Promise<unknown>) {
+    this.#catchUp = inRounds(catchUp);
     this.#table = new Table({ ...client, name, valueEncoding: 'buffer' });
     this.#report = report;
   }
@@ -66,10 +91,32 @@ export class SessionStore {
     return session?.pid === pid ? session : undefined;
   }
 
-  save(key: string, ttlMs: number, read: Change['read']): void {
-    if (this.#isClosed) return;
-    this.#unstored.set(key, { read, expiresAt: performance.now() + ttlMs });
-    if (this.#retry === undefined) void this.flush();
+  /** @param claim the offset at which this server has claimed the session; 0 for a new one */
+  begin(nsp: string, pid: string, sid: string, claim: number): SessionSlot {
+    const key = sessionKey(nsp, pid, claim);
+    const superseded = claim === 0 ? undefined : { gte: sessionKey(nsp, pid, 0), lt: key };
+    const slot = { sid, key, superseded, revision: 0, isClaimed: false };
+    this.#slots.set(sid, slot);
+    return slot;
+  }
+
+  noteClaim(sid: string): void {
+    const slot = this.#slots.get(sid);
+    if (slot !== undefined) slot.isClaimed = true;
+  }
+
+  /** Call this when the server has skipped a part of the topic, which may hold claims. */
+  noteUnknownClaims(): void {
+    for (const slot of this.#slots.values()) slot.isClaimed = true;
+  }
+
+  save(slot: SessionSlot, ttlMs: number, read: Change['read']): void {
+    this.#change(slot, { read, expiresAt: performance.now() + ttlMs, isLast: false });
+  }
+
+  /** Like `save`, for a connection that has ended. */
+  finish(slot: SessionSlot, ttlMs: number, read: Change['read']): void {
+    this.#change(slot, { read, expiresAt: performance.now() + ttlMs, isLast: true });
   }
 
   async close(): Promise<void> {
@@ -77,6 +124,12 @@ export class SessionStore {
     this.#isClosed = true;
     this.#unstored.clear();
     await this.#table.close();
+  }
+
+  #change(slot: SessionSlot, change: Change): void {
+    if (this.#isClosed) return;
+    this.#unstored.set(slot, change);
+    if (this.#retry === undefined) void this.flush();
   }
 
   /** The table is closed if the cluster was down when this server started. */
@@ -90,7 +143,7 @@ export class SessionStore {
     if (this.#unstored.size === 0) return true;
     try {
       await this.#open();
-      await Promise.all(Array.from(this.#unstored, ([key, change]) => this.#write(key, change)));
+      await Promise.all(Array.from(this.#unstored, ([slot, change]) => this.#write(slot, change)));
       return true;
     } catch (error) {
       this.#report(error as Error);
@@ -99,18 +152,44 @@ export class SessionStore {
     }
   }
 
-  async #write(key: string, change: Change): Promise<void> {
-    const ttlMs = Math.max(1, Math.ceil(change.expiresAt - performance.now()));
+  async #write(slot: SessionSlot, change: Change): Promise<void> {
+    const cleared = slot.superseded && this.#table.clear(slot.superseded);
+    await Promise.all([cleared, this.#putOrEnd(slot, change)]);
+    slot.superseded = undefined;
+    if (this.#unstored.get(slot) !== change) return;
+    this.#unstored.delete(slot);
+    if (change.isLast && this.#slots.get(slot.sid) === slot) this.#slots.delete(slot.sid);
+  }
+
+  async #putOrEnd(slot: SessionSlot, { read, expiresAt }: Change): Promise<void> {
     let value: Buffer | undefined;
     try {
-      value = encode(change.read());
-      await this.#table.put(key, value, { ttlMs });
+      value = encode(read());
+      await this.#put(slot, value, expiresAt);
     } catch (error) {
       if (value !== undefined && (error as VarveError).code !== 'BATCH_TOO_LARGE') throw error;
       // This socket's `data` can never be stored, which must not keep the others from recovering.
       this.#report(error as Error);
-      await this.#table.put(key, encode(null), { ttlMs });
+      await this.#put(slot, encode(null), expiresAt);
     }
-    if (this.#unstored.get(key) === change) this.#unstored.delete(key);
+  }
+
+  /** Follows rule 2. */
+  async #put(slot: SessionSlot, value: Buffer, expiresAt: number): Promise<void> {
+    const { key } = slot;
+    do {
+      const revision = slot.revision ?? (await this.#revisionOf(slot));
+      if (revision === 0 && slot.isClaimed) return;
+      slot.revision = undefined;
+      const put = { type: 'put', key, value, ttlMs: Math.max(1, Math.ceil(expiresAt - performance.now())) } as const;
+      slot.revision = (await this.#table.batchIf([{ key, revision }], [put])) || undefined;
+    } while (slot.revision === undefined);
+  }
+
+  /** Reads the key before the topic. A successor's claim precedes its deletion, so `isClaimed` then tells why the key is missing. */
+  async #revisionOf(slot: SessionSlot): Promise<number> {
+    const entry = await this.#table.getEntry(slot.key);
+    if (entry === undefined && !slot.isClaimed) await this.#catchUp();
+    return entry?.revision ?? 0;
   }
 }
