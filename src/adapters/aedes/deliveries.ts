@@ -30,6 +30,8 @@ interface Sent {
   readonly ids: Set<string>;
   /** The ids of the packets that were sent from the table as the client connected. */
   readonly backlog: Set<string>;
+  /** The ids of the packets that the application has passed to `client.publish`, until Aedes sends or skips them. */
+  readonly direct: Set<string>;
   readonly connected: Promise<void>;
   /** By broker, the highest counter that this connection was sent, and that the session's earlier ones were sent. */
   readonly counters: Map<string, number>;
@@ -78,12 +80,16 @@ export class Deliveries {
     sent.formerCounters = new Map((await sent.hold).formerCounters);
   }
 
+  noteDirect(client: Connection, packet: Packet): void {
+    this.#sentTo(client).direct.add(idOf(packet));
+  }
+
   /** Aedes sends the packet when this resolves. */
   async beforeSend(client: Connection, packet: Packet): Promise<void> {
     const sent = this.#sentTo(client);
     const id = idOf(packet);
     sent.ids.add(id);
-    const isLive = 'nl' in packet;
+    const isLive = !sent.direct.delete(id) && 'nl' in packet;
     const { brokerId, brokerCounter, qos } = packet as Required<Packet>;
     if (!isLive) {
       if (client.connecting) sent.backlog.add(id);
@@ -154,7 +160,8 @@ export class Deliveries {
    * One that Aedes has sent with QoS 0 for an overlapping filter is removed, as by Aedes' own persistence: no acknowledgement will come.
    */
   async skip(client: Connection, packet: Packet): Promise<void> {
-    if (client.duplicates[packet.brokerId!] !== packet.brokerCounter) return;
+    const isDirectEcho = this.#sentTo(client).direct.delete(idOf(packet)) && packet.nl && packet.clientId === client.id;
+    if (!isDirectEcho && client.duplicates[packet.brokerId!] !== packet.brokerCounter) return;
     await setImmediate();
     if (!this.#sentTo(client).ids.has(idOf(packet))) this.#remove(client, idOf(packet));
   }
@@ -258,6 +265,7 @@ export class Deliveries {
         reserved: new Set(),
         counters: new Map(),
         ids: new Set(),
+        direct: new Set(),
         backlog,
         connected,
       };

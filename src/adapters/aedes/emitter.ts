@@ -4,6 +4,7 @@ import { Bus, type BusOptions } from '../bus.js';
 import type { Report } from '../error-reports.js';
 import { decode, encode } from '../host-values.js';
 import { StallWatch } from '../stall-watch.js';
+import { isAedesPacket } from './host.js';
 import { type Route, ROUTES, STALL_MS } from './route.js';
 
 /** Settings of `createEmitter`: where its messages go, and those of `mqemitter`. */
@@ -11,7 +12,7 @@ export type EmitterOptions = BusOptions & NonNullable<Parameters<typeof mqemitte
 
 /**
  * Creates Aedes' `mq`: docs/guides/adapters.md. `emit` calls this process's listeners at once, and calls back when the message is stored.
- * Only for Aedes' own packets, which have a `brokerId`, it calls back earlier during an outage, and a failure then goes to `onError`.
+ * Only for Aedes' own packets it calls back earlier during an outage, and a failure then goes to `onError`.
  * @throws VarveError INVALID_ARGUMENT, INVALID_TOPIC
  */
 export function createEmitter(options: EmitterOptions): mqemitter.MQEmitter {
@@ -27,7 +28,7 @@ export function createEmitter(options: EmitterOptions): mqemitter.MQEmitter {
   emitter.on = (filter, listener, done) => on(filter, listener, done && (() => callBack(route.open(), done)));
   emitter.emit = (message, done) => {
     // Aedes stops reading from a publisher until the callback, which in an outage would stop local delivery too.
-    callBack(message.brokerId === undefined ? route.store(message) : route.forward(message), done);
+    callBack(isAedesPacket(message) ? route.forward(message) : route.store(message), done);
     route.deliver(message);
     return emitter;
   };

@@ -11,7 +11,9 @@ export interface Packet {
   readonly retain?: boolean;
   messageId?: number | undefined;
   readonly length?: number;
-  /** Present, if only as undefined, on a packet that has come through a subscription. */
+  /** The client that has published the packet. */
+  readonly clientId?: string;
+  /** Present, if only as undefined, on a packet that has come through a subscription. An application may set it on any other. */
   readonly nl?: boolean | undefined;
   /** Together these name a message. A client skips one whose counter is not above the last that it got from that broker. */
   brokerId?: string;
@@ -50,6 +52,12 @@ export interface Broker extends EventEmitter {
   published(...args: unknown[]): void;
 }
 
+/**
+ * Whether Aedes has made this message. An application may give its own messages any field, so this asks for the class. If a minifier has
+ * renamed that, the message is treated as the application's, which is safe.
+ */
+export const isAedesPacket = (message: object): boolean =>
+  Object.getPrototypeOf(message)?.constructor?.name === 'Packet' && 'brokerId' in message && 'brokerCounter' in message;
 export const isConnection = (client: Client): client is Connection => 'conn' in client;
 export const idOf = ({ brokerId, brokerCounter }: Packet): string => `${brokerId}/${brokerCounter}`;
 export const storedForm = ({ length: _, nl: __, ...packet }: Packet): Packet =>

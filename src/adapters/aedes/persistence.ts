@@ -147,8 +147,9 @@ class TablePersistence implements Persistence {
 
   /** Aedes calls this for `client.publish`, and then sends the packet unless a later one has overtaken it. So it does not wait. */
   async outgoingEnqueue(subscription: Subscription, packet: Packet): Promise<void> {
-    const isConnected = this.broker?.clients?.[subscription.clientId] !== undefined;
-    if (!isConnected) return this.outgoingEnqueueCombi([subscription], packet);
+    const client = this.broker?.clients?.[subscription.clientId];
+    if (client === undefined) return this.outgoingEnqueueCombi([subscription], packet);
+    this.#deliveries.noteDirect(client, packet);
     this.#publisher!.storeFor(subscription.clientId, packet);
   }
 
@@ -302,16 +303,27 @@ class TablePersistence implements Persistence {
     const backlog = await this.#queues.list(client.id);
     if (isConnection(client)) this.#deliveries.reserve(client, backlog);
     const ids = [...backlog.keys()];
+    if (ids.length > 0) await this.#subscriptions.sync();
     for (let start = 0; start < ids.length; start += PAGE) {
       const page = ids.slice(start, start + PAGE);
       const packets = await Promise.all(page.map((id) => this.#queues.read(client.id, id)));
       for (const [i, packet] of packets.entries()) {
         if (packet === undefined) continue;
+        if (this.#isStoredEcho(client, packet)) {
+          this.#queues.remove(client.id, page[i]!).catch(this.#report);
+          continue;
+        }
         this.#streamed.set(packet, page[i]!);
         if (packet.cmd === 'pubrel' && isConnection(client)) this.#deliveries.resume(client, packet, page[i]!);
         yield packet;
       }
     }
+  }
+
+  /** Version 0.5.0 has stored a bridge's own messages for it. One that has a message id was sent, and its delivery must be completed. */
+  #isStoredEcho(client: Client, packet: Packet): boolean {
+    if (!isConnection(client) || packet.clientId !== client.id || packet.messageId !== undefined) return false;
+    return this.#subscriptions.isEcho(packet);
   }
 
   #incomingInMemory(client: Client): Map<number | undefined, Packet> | undefined {

@@ -139,9 +139,9 @@ export class Publisher {
     if (outage !== undefined) throw outage;
   }
 
-  #sessionsOf({ qos, topic }: Packet, clientId: string | undefined): string[] {
+  #sessionsOf(packet: Packet, clientId: string | undefined): string[] {
     if (clientId !== undefined) return [clientId];
-    return qos ? this.#subscriptions.sessionsOf(topic!) : [];
+    return packet.qos ? this.#subscriptions.sessionsOf(packet) : [];
   }
 
   /** A failure is not the publisher's: the packet is stored, and has reached this broker's subscribers. */

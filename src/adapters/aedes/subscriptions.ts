@@ -3,6 +3,7 @@
 import QlobberSub from 'qlobber/aedes/qlobber-sub.js';
 import type { VarveError } from '../../main.js';
 import type { Table, TableOperation, TableUpdate } from '../../table/main.js';
+import type { Packet } from './host.js';
 import { within } from './keys.js';
 
 export interface Subscription {
@@ -62,11 +63,22 @@ export class Subscriptions {
     return revision;
   }
 
-  /** The ids of the clients that store this topic's messages. As in Aedes, a leading wildcard does not match `$SYS`. */
-  sessionsOf(topic: string): string[] {
-    const isSystem = topic.startsWith('$SYS/');
-    const matches = this.matcher.match(topic).filter((each) => !isSystem || !/^[+#]/.test(each.topic));
+  /** The ids of the clients that store this packet. */
+  sessionsOf(packet: Packet): string[] {
+    const matches = this.#matching(packet).filter((each) => !refusesOwn(each, packet));
     return [...new Set(matches.map(({ clientId }) => clientId))];
+  }
+
+  /** Whether a packet matches only such subscriptions of its publisher as refuse their own messages. */
+  isEcho(packet: Packet): boolean {
+    const own = this.#matching(packet).filter(({ clientId }) => clientId === packet.clientId);
+    return own.length > 0 && own.every((each) => refusesOwn(each, packet));
+  }
+
+  /** As in Aedes, a leading wildcard does not match `$SYS`. */
+  #matching({ topic }: Packet): Subscription[] {
+    const isSystem = topic!.startsWith('$SYS/');
+    return this.matcher.match(topic!).filter((each) => !isSystem || !/^[+#]/.test(each.topic));
   }
 
   /** Takes one step, and goes on in the background. After a failure, the next `sync` that needs it loads the index anew. */
@@ -109,4 +121,9 @@ export class Subscriptions {
     if (subscription === undefined) this.all.delete(key);
     else this.all.set(key, subscription);
   }
+}
+
+/** MQTT's "no local" option, which all subscriptions of a bridge have. */
+function refusesOwn({ nl, clientId }: Subscription, packet: Packet): boolean {
+  return Boolean(nl) && clientId === packet.clientId;
 }
