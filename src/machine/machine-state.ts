@@ -366,7 +366,8 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  #entry(offset: number, body?: Buffer, session?: SessionInfo): Entry {
+  #entry(offset: number, view?: Buffer, session?: SessionInfo): Entry {
+    const body = view === undefined || this.machine.zeroCopy === true ? view : Buffer.from(view);
     return { offset, time: this.#time, version: this.#version, body, session, effect: this.#onEffect };
   }
 

@@ -298,13 +298,14 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Reads the bodies of commands without decoding the commands. They are views of the log: never write to them. A
+   * Reads the bodies of commands without decoding the commands. They are copies, unless the machine has `zeroCopy`. A
    * command without a body gives an empty buffer.
    * @throws VarveError as `read`
    */
   async readBodies(offsets: Iterable<number>): Promise<Buffer[]> {
     this.#checkRunning();
-    return await this.#reader.bodies(offsets);
+    const views = await this.#reader.bodies(offsets);
+    return this.machine.zeroCopy === true ? views : views.map((view) => Buffer.from(view));
   }
 
   /**

@@ -25,7 +25,7 @@ export interface Entry {
   readonly time: number;
   /** The version of the machine's rules that is in effect: see `StateMachine.version`. */
   readonly version: number;
-  /** The bytes that were submitted beside the command. A view of the log: never write to it, and keep the offset instead. */
+  /** The bytes that were submitted beside the command. Keep the offset instead of the bytes: see `RunningMachine.readBodies`. */
   readonly body?: Buffer | undefined;
   /** The session through which the command was submitted. */
   readonly session?: SessionInfo | undefined;
@@ -47,6 +47,11 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
    * `Entry.version` is the one in effect: 1, until `RunningMachine.upgrade` raises it. Default 1.
    */
   readonly version?: number;
+  /**
+   * If true, `Entry.body` and the results of `RunningMachine.readBodies` are views of the log instead of copies. Writing to a view kills
+   * the process. Default false.
+   */
+  readonly zeroCopy?: boolean;
   /** Applies a command. To refuse it, return a refusal as the answer: throwing stops the machine on every replica. */
   apply(command: Command, entry: Entry): Answer;
   /**

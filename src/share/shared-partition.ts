@@ -228,7 +228,7 @@ export class SharedPartition {
    */
   async read(offset: number): Promise<Record | undefined> {
     try {
-      const { records, nextOffset } = decodePage(await this.#read(offset, 'read_committed', 1), 1);
+      const { records, nextOffset } = decodePage(await this.#read(offset, 'read_committed', 1), 1, { zeroCopy: true });
       if (nextOffset <= offset) throw new VarveError('TIMEOUT', `offset ${offset} is not readable yet: try again`);
       return records[0]?.offset === offset ? records[0] : undefined;
     } catch (error) {
@@ -351,7 +351,7 @@ export class SharedPartition {
     while (read.bytes > 0 && decoding.isSpent) await decoding.nextSlice();
     page = find();
     if (page !== undefined) return page;
-    page = decodePage(read, PAGE_BYTES);
+    page = decodePage(read, PAGE_BYTES, { zeroCopy: true });
     decoding.add(page.records.length + page.scannedBytes / SCANNED_BYTES_PER_STEP);
     return pages.keep(this.partition, isolation, offset, page);
   }

@@ -27,9 +27,14 @@ export interface DecodedPage {
 
 /**
  * Like `decodeRead`, but stops once the decoded records, or the scanned batches, reach `maxBytes`.
+ * @param options with `zeroCopy`, keys, values and headers may be views of the log. Writing to one kills the process.
  * @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
-export function decodePage(read: PartitionRead, maxBytes: number): DecodedPage {
+export function decodePage(
+  read: PartitionRead,
+  maxBytes: number,
+  options?: { readonly zeroCopy?: boolean },
+): DecodedPage {
   const batches = read.views.length === 1 ? read.views[0]! : Buffer.concat(read.views, read.bytes);
   const aborted = new AbortedRecords(read.abortedTransactions);
   const page = { records: [] as Record[], nextOffset: read.nextOffset, bytes: 0, scannedBytes: 0 };
@@ -45,9 +50,10 @@ export function decodePage(read: PartitionRead, maxBytes: number): DecodedPage {
       page.nextOffset = offset;
       return false;
     }
-    // Copy the record, since a view would keep the whole inflated batch alive.
-    const shift = isInflated && bytes.length > maxBytes ? keyAt : 0;
-    const own = shift > 0 ? Buffer.from(bytes.subarray(keyAt, to)) : bytes;
+    // A record of a large inflated batch is copied too, since a view would keep the whole batch alive.
+    const isCopied = isInflated ? bytes.length > maxBytes : options?.zeroCopy !== true;
+    const shift = isCopied ? keyAt : 0;
+    const own = isCopied ? Buffer.from(bytes.subarray(keyAt, to)) : bytes;
     const headerCount = Math.min(count, MAX_HEADERS);
     page.bytes += RECORD_OBJECT_BYTES + HEADER_OBJECT_BYTES * headerCount + to - keyAt;
     page.records.push({

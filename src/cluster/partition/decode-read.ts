@@ -8,12 +8,11 @@ import { validateStoredBatch } from '../../record/validate-batch.js';
 import type { PartitionRead } from './types.js';
 
 /**
- * Checks and decodes a read: its records from `read.offset` on, without markers and aborted transactions. Keys and values may be
- * views of the log: never write to them.
+ * Checks and decodes a read: its records from `read.offset` on, without markers and aborted transactions. The records are copies.
  * @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC
  */
 export async function decodeRead({ offset, views, bytes, abortedTransactions }: PartitionRead): Promise<Record[]> {
-  const batches = views.length === 1 ? views[0]! : Buffer.concat(views, bytes);
+  const batches = Buffer.concat(views, bytes);
   const aborted = new AbortedRecords(abortedTransactions);
   const records: Record[] = [];
   for (let at = 0; at < batches.length; at += batchSizeAt(batches, at)) {

@@ -99,7 +99,7 @@ export class Pages {
       if (read.bytes === 0) break;
       const { baseOffset } = readBatchHeader(Buffer.concat(read.views, Math.min(read.bytes, 1024)), 0);
       at = Math.max(first, Math.min(baseOffset, at - 1));
-      if (decodePage({ ...read, offset: at }, READ_BYTES).records.length > 0) return at;
+      if (decodePage({ ...read, offset: at }, READ_BYTES, { zeroCopy: true }).records.length > 0) return at;
     }
     return end;
   }
@@ -131,7 +131,7 @@ export class Pages {
   }
 
   #decode(read: PartitionRead): Page {
-    const { records, nextOffset, bytes, scannedBytes } = decodePage(read, PAGE_BYTES);
+    const { records, nextOffset, bytes, scannedBytes } = decodePage(read, PAGE_BYTES, { zeroCopy: true });
     const index = this.#isPartitioned() ? this.partition.index : undefined;
     const entries = records.map((record): Entry => {
       const { offset, timestamp, filterValue, envelope } = fromRecord(record, this.#stream, index, this.#isUserGenuine);

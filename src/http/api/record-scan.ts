@@ -215,7 +215,7 @@ export class RecordScan {
     const from = lane.next!;
     const read = await this.#ask(lane, partition.read(from, { maxBytes: SLICE.readBytes, isolation: ISOLATION }));
     if (read.bytes > 0) await this.#call.data.slice(this.#call.signal);
-    const { records, nextOffset } = decodePage(read, SLICE.decodedBytes);
+    const { records, nextOffset } = decodePage(read, SLICE.decodedBytes, { zeroCopy: true });
     lane.next = Math.max(from, nextOffset);
     lane.end = read.lastStableOffset;
     for (const record of records) {

@@ -86,6 +86,7 @@ export type FeedPage = { readonly rows: DeliveryRow[]; readonly after: number; r
 
 export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, ShardPart> {
   readonly version = SHARD_VERSION;
+  readonly zeroCopy = true;
   state: ShardState;
   space: LogSpace;
   /** Fires when there are new deliveries, or a session has ended. */

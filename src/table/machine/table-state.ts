@@ -74,6 +74,7 @@ const CONDITION_FAILED: Outcome = [0, false, []];
 
 export class TableState extends SlicedMachine implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
   readonly version = BULK_VERSION;
+  readonly zeroCopy = true;
   /** Rises by one with each write whose conditions hold, each `clear` that deletes a key, and each round of expiry. */
   revision = 0;
   index = new KeyIndex();

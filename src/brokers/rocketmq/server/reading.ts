@@ -40,7 +40,7 @@ export async function pageAt(
     for (let turn = budget.pace(0); turn !== undefined; turn = budget.pace(0)) await turn;
     const shared = queue.kept(offset);
     if (shared !== undefined) return shared;
-    const { records, nextOffset, bytes, scannedBytes } = decodePage(read, PAGE_BYTES);
+    const { records, nextOffset, bytes, scannedBytes } = decodePage(read, PAGE_BYTES, { zeroCopy: true });
     void budget.pace(records.length + scannedBytes / SCANNED_BYTES_PER_STEP);
     budget.charge(Math.max(0, chargeFor(bytes) - reservedBytes), WHAT);
     return queue.share(offset, {

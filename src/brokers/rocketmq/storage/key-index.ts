@@ -61,7 +61,7 @@ export class KeyIndex {
 
   /** Indexes one more page. @throws VarveError OFFSET_OUT_OF_RANGE */
   async extend(): Promise<void> {
-    const { records, nextOffset } = decodePage(await this.queue.read(this.#end, 0), PAGE_BYTES);
+    const { records, nextOffset } = decodePage(await this.queue.read(this.#end, 0), PAGE_BYTES, { zeroCopy: true });
     for (const record of records) this.#add(record);
     this.#end = nextOffset;
   }
@@ -97,7 +97,7 @@ export class KeyIndex {
     offset: number,
     end: number,
   ): Promise<{ found: StoredMessage[]; nextOffset: number }> {
-    const { records, nextOffset } = decodePage(await this.queue.read(offset, 0), PAGE_BYTES);
+    const { records, nextOffset } = decodePage(await this.queue.read(offset, 0), PAGE_BYTES, { zeroCopy: true });
     const found = records
       .filter((record) => record.offset < end && record.timestamp >= since && record.timestamp <= until)
       .map((record) => this.queue.messageOf(record))
