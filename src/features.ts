@@ -103,6 +103,8 @@ export const FEATURES = {
   'mqtt-bare-sessions': 10,
   /** Remote clients, their takeovers and interrupted deliveries. */
   'shard-version-5': 10,
+  /** Shards answer for each settlement and each deleted target, extend deadlines, and store the reason for a rejection. */
+  'queue-workers': 10,
   /** Moves that spread a crowded partition, and placement of new partitions by disks and by who hears whom. */
   'spread-replicas': 10,
 } as const;

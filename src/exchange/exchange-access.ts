@@ -86,7 +86,7 @@ export class ExchangeAccess {
   }
 
   /**
-   * Routes a message, and returns the publications to pass to `engine.publish`: none if the message is unroutable.
+   * Routes a message, and returns the publications to pass to `engine.publish` with `skipDeleted`: none if the message is unroutable.
    * @param principal the sender's `access`, or its `access.principal`. The message reaches nothing that a rule denies the sender, and
    *   the sender's right on the exchange is checked again when a delayed message is due
    * @returns a promise only if `pace` returned one

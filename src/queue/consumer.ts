@@ -2,10 +2,12 @@
  * A consumer on this node. Besides its prefetch, credit limits what the shard assigns to it: more is granted only as deliveries
  * are handed on, so a consumer without a prefetch, or a paused one, cannot draw a whole backlog into memory.
  */
+import { type AbortOptions, unlessAborted } from '../main.js';
 import { check, integer } from '../arguments.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
+import { isRecoverable, Signal } from './contract/waiting.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 
 /** A consumer's flow-control credits: enough for this many small messages, or 8 MiB. */
@@ -13,6 +15,8 @@ const CREDITS = 2048;
 const PREFETCH = integer(0);
 /** A consumer must be paused this long before its waiting messages are requeued, since that costs two commands and a second read. */
 const YIELD_MS = 50;
+/** How often a draining consumer asks the shard what it holds, since timeouts and transactions end deliveries without its knowledge. */
+const DRAIN_POLL_MS = 250;
 
 export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   readonly queue: Queue;
@@ -41,6 +45,9 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   #yieldedUpTo = 0;
   #ended: 'cancelled' | 'deleted' | 'lost' | undefined;
   #cancelling: Promise<void> | undefined;
+  #draining: Promise<void> | undefined;
+  /** While the consumer drains: fires when its last delivery is being settled. */
+  #allSettled: Signal | undefined;
 
   constructor(
     session: ShardSession,
@@ -58,6 +65,10 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
 
   get prefetch(): number {
     return this.#prefetch;
+  }
+
+  get options(): ConsumeOptions {
+    return this.#options;
   }
 
   get origin(): ConsumeOptions['origin'] {
@@ -110,8 +121,8 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
 
   onSettled(): boolean {
     const mayWait = this.#options.lazyAcks === true && this.#ended === undefined && this.#hasRoom;
-    this.#unsettledCount--;
-    return mayWait;
+    if (--this.#unsettledCount <= 0) this.#allSettled?.fire();
+    return mayWait && this.#draining === undefined;
   }
 
   end(reason: 'deleted' | 'lost'): void {
@@ -156,6 +167,29 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
       // Ignore the failure: if the session fails, its consumers are cancelled with it.
       .catch(() => {});
     return this.#cancelling;
+  }
+
+  drain(options?: AbortOptions): Promise<void> {
+    return unlessAborted(options, () => (this.#draining ??= this.#drain()));
+  }
+
+  /** Cancels last, since that would delete an `autoDelete` queue, and the unsettled messages with it. */
+  async #drain(): Promise<void> {
+    const session = this.#session;
+    this.#allSettled = new Signal();
+    if (!session.supports('shard-version-2')) void this.cancel();
+    else if (this.#ended === undefined) this.#yield(() => {});
+    while (!session.isEnded) {
+      const countBefore = this.#unsettledCount;
+      try {
+        if (!(await session.holdsAny(this.#id))) break;
+      } catch (error) {
+        if (!isRecoverable(error) && !session.isEnded) session.onError(error as Error);
+      }
+      const hasMissedSignal = countBefore > 0 && this.#unsettledCount <= 0;
+      if (!hasMissedSignal) await session.lifetime.wait(DRAIN_POLL_MS, this.#allSettled);
+    }
+    await this.cancel();
   }
 
   /** Whether the prefetch has room for the shard to keep delivering, even without the settlements that this node has not sent yet. */
@@ -228,7 +262,9 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     const yielded = session.submit<'yield'>(['yield', this.#id, this.#lastSeen]);
     yielded.catch(() => {});
     const reclaim = async (): Promise<void> => {
-      this.#yieldedUpTo = await yielded;
+      const lastYielded = await yielded;
+      if (this.#draining !== undefined) return;
+      this.#yieldedUpTo = lastYielded;
       await session.whenPassed(await session.submit<'resume'>(['resume', this.#id]));
     };
     let reclaimed: Promise<void> | undefined;

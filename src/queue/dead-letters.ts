@@ -26,7 +26,7 @@ import { checkMessage } from './contract/arguments.js';
 import { decodeMessage, MAX_BODY_BYTES, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
 import { declarersOf, onBehalfOf, rightsToForward } from './declarers.js';
 import type { DiskAlarm } from './disk-alarm.js';
-import { type MessageRef, piecesOf } from './shard/message-ref.js';
+import { hasDetail, type MessageRef, piecesOf } from './shard/message-ref.js';
 import { reasonOf, type Source } from './shard/letter-outbox.js';
 import type { LetterTag, Round } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
@@ -94,6 +94,8 @@ export interface PendingMove {
 interface StoredLetter {
   readonly number: number;
   readonly reason: DeadLetter['reason'];
+  /** Whether the first piece is the text that the message was rejected with. */
+  readonly hasDetail: boolean;
   readonly pieces: number[];
 }
 
@@ -457,13 +459,16 @@ function waitsForRoom(route: DeadLetterRoute): route is QueueRoute {
 }
 
 function storedLetter(message: MessageRef): StoredLetter {
-  return { number: message.seq, reason: reasonOf(message), pieces: piecesOf(message) };
+  return { number: message.seq, reason: reasonOf(message), hasDetail: hasDetail(message), pieces: piecesOf(message) };
 }
 
 /** @param pieces a list that starts with this dead letter's pieces, which are removed from it */
-function takeLetter(queue: Queue, { reason, pieces: offsets }: StoredLetter, pieces: Buffer[]): DeadLetter {
-  const { ttlMs, delayMs, ...stored } = decodeMessage(Buffer.concat(pieces.splice(0, offsets.length)));
-  return { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason } };
+function takeLetter(queue: Queue, letter: StoredLetter, pieces: Buffer[]): DeadLetter {
+  const { reason } = letter;
+  const own = pieces.splice(0, letter.pieces.length);
+  const detail = letter.hasDetail && { deadLetterDetail: own.shift()!.toString() };
+  const { ttlMs, delayMs, deadLetterDetail: _earlier, ...stored } = decodeMessage(Buffer.concat(own));
+  return { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason, ...detail } };
 }
 
 /** Takes the first dead letters of a queue, at least one. @param room the remaining budget, which is reduced by what they take */

@@ -1,13 +1,14 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
 import { supports } from '../features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
-import { check, checkFields, FUNCTION, integer, invalid, oneOf } from '../arguments.js';
-import { checkConsumer, checkDeclaration, checkGet, checkMessage, idOf, NAME } from './contract/arguments.js';
+import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../arguments.js';
+import { checkConsumer, checkDeclaration, checkGet, checkMessage, DELETED, idOf, NAME } from './contract/arguments.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
 import { LocalConsumer } from './consumer.js';
 import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Owner } from './owner.js';
+import { ReconnectingConsumer } from './reconnecting-consumer.js';
 import type { Candidate } from './redrive.js';
 import {
   type AnswerOf,
@@ -30,8 +31,8 @@ import type {
   DeadLetterRouter,
   Declaration,
   Delivery,
-  GetOptions,
   Message,
+  PublishOptions,
   Queue,
   QueueAdjuster,
   QueueConsumer,
@@ -42,6 +43,7 @@ import type {
   QueueStats,
   QueueTransaction,
   RemoteClient,
+  TakeOptions,
   TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
@@ -64,11 +66,12 @@ const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 const ROOM_BYTES = 64 * 1024;
 const CLOSE_MS = 2000;
 const TICKET = integer(0);
+const ZERO_COPY: TakeOptions = { zeroCopy: true };
 
 type Taken = { readonly delivery: Delivery; readonly ready: number };
 
 const REFUSALS: Readonly<Record<ShardErrorCode, string>> = {
-  UNKNOWN_QUEUE: 'has been deleted',
+  UNKNOWN_QUEUE: DELETED,
   QUEUE_IN_USE: 'is in use by a consumer',
   QUEUE_NOT_EMPTY: 'is not empty',
 };
@@ -80,6 +83,7 @@ export class Engine implements QueueEngine {
   topicQueues: TopicQueues | undefined;
   readonly #node: Node;
   readonly #lifetime: Lifetime;
+  readonly #onError: (error: Error) => void;
   readonly #routers = new Map<string, DeadLetterRouter>();
   readonly #adjustments: Adjustments[] = [];
   #adjuster: QueueAdjuster | undefined;
@@ -93,6 +97,7 @@ export class Engine implements QueueEngine {
   constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
     this.#node = node;
     this.#lifetime = lifetime;
+    this.#onError = onError;
     const shards = new Shards(node, lifetime, onError);
     const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError, (queue) =>
       shards.whenKnown(shardOf(queue)),
@@ -174,9 +179,11 @@ export class Engine implements QueueEngine {
   }
 
   /** Not async: each further promise would live as long as the message is in flight. */
-  publish(queues: readonly Queue[], message: Message): Promise<boolean> {
+  publish(queues: readonly Queue[], message: Message, options?: PublishOptions): Promise<boolean> {
     try {
-      return this.#publish(queues, message);
+      if (options?.skipDeleted === true) return this.#publish(queues, message, false) as Promise<boolean>;
+      if (isObject(options)) checkFields('publish options', options, { skipDeleted: BOOLEAN });
+      return this.#publishToAll(queues, message);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -215,6 +222,16 @@ export class Engine implements QueueEngine {
 
   async consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
     checkConsumer(options);
+    // A caller with `onCancel` may start a new consumer from it, as it had to in version 0.5.0.
+    if (!(options.reconnect ?? options.onCancel === undefined)) return this.#consumeOnce(queue, options);
+    const consume = (each: ConsumeOptions): Promise<QueueConsumer> => this.#consumeOnce(queue, each);
+    const consumer = new ReconnectingConsumer(consume, options, this.#lifetime, this.#onError);
+    await consumer.start();
+    return consumer;
+  }
+
+  /** Starts a consumer that ends with this node's session. */
+  async #consumeOnce(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
     const shard = this.shards.of(queue);
     const { absent } = shard;
     if (options.client === undefined || !absent.mayExist || !(await absent.use(queue.id)))
@@ -237,19 +254,19 @@ export class Engine implements QueueEngine {
     return this.shards.of(queue).absent.whenReleased(queue.id);
   }
 
-  async get(queue: Queue, options: GetOptions = {}): Promise<Taken | undefined> {
+  async get(queue: Queue, options: TakeOptions = {}): Promise<Taken | undefined> {
     checkGet(options);
     const { filter, client } = options;
     if (client !== undefined && this.shards.of(queue).absent.mayExist) await this.whenReleased(queue);
-    if (filter === undefined) return this.#get(queue, undefined, client);
+    if (filter === undefined) return this.#get(queue, options);
     await this.touch(queue);
-    for await (const [queued, place] of this.#browse(queue, false)) {
+    for await (const [queued, place] of this.#browse(queue, false, options.zeroCopy === true)) {
       let isWanted = false;
       await this.#lifetime.filters.run(filter, () => {
         isWanted = filter(queued.message);
         return false;
       });
-      const taken = isWanted ? await this.#get(queue, place, client) : undefined;
+      const taken = isWanted ? await this.#get(queue, options, place) : undefined;
       if (taken !== undefined) return taken;
     }
     return undefined;
@@ -257,13 +274,14 @@ export class Engine implements QueueEngine {
 
   async peek(queue: Queue, count: number): Promise<QueuedMessage[]> {
     check('count', count, integer(0, 1000));
-    const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count]);
+    const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count], false);
     return rows.map((_, i) => messageAt(i));
   }
 
-  async *browse(queue: Queue): AsyncIterable<QueuedMessage> {
+  async *browse(queue: Queue, options: Pick<TakeOptions, 'zeroCopy'> = {}): AsyncIterable<QueuedMessage> {
     idOf(queue);
-    for await (const [message] of this.#browse(queue, true)) yield message;
+    checkFields('browse options', options, { zeroCopy: BOOLEAN });
+    for await (const [message] of this.#browse(queue, true, options.zeroCopy === true)) yield message;
   }
 
   /**
@@ -274,19 +292,19 @@ export class Engine implements QueueEngine {
     queue: Queue,
     inspection: Omit<Inspection, 'queue'>,
   ): Promise<InspectedPage & { messageAt(i: number): QueuedMessage }> {
-    const page = await this.#read(queue, ['inspect', { ...inspection, queue: idOf(queue) }]);
+    const page = await this.#read(queue, ['inspect', { ...inspection, queue: idOf(queue) }], true);
     return page as InspectedPage & typeof page;
   }
 
   /** Like `peek`, but with the position of each message, for operators. */
   async head(queue: Queue, count: number): Promise<Candidate[]> {
-    const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count]);
+    const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count], true);
     return rows.map((row, i) => ({ ...messageAt(i), key: placeOf(row) }));
   }
 
   /** For operators: takes this ready message, unless it is gone or a consumer has its group. */
   async take(queue: Queue, place: Place): Promise<Delivery | undefined> {
-    return (await this.#get(queue, place))?.delivery;
+    return (await this.#get(queue, ZERO_COPY, place))?.delivery;
   }
 
   async deposit(queue: Queue, message: Message): Promise<number> {
@@ -303,7 +321,7 @@ export class Engine implements QueueEngine {
   async find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined> {
     check('ticket', ticket, TICKET);
     this.#shardWithTickets(queue);
-    const { rows, messageAt } = await this.#read(queue, ['find', queue.id, ticket]);
+    const { rows, messageAt } = await this.#read(queue, ['find', queue.id, ticket], false);
     return rows.length === 0 ? undefined : messageAt(0);
   }
 
@@ -323,7 +341,9 @@ export class Engine implements QueueEngine {
   async commit(transaction: QueueTransaction): Promise<void> {
     try {
       if (transaction?.publish?.length && this.#isFull) throw this.blockedError();
-      await commitTransaction(transaction, this.shards, this.topology, this.#lifetime, this.#limits);
+      await commitTransaction(transaction, this.shards, this.topology, this.#lifetime, this.#limits, (queues) =>
+        this.#findDeleted(queues),
+      );
     } catch (error) {
       if (['DISK_FULL', 'OVERLOADED', 'TRANSACTION_ABORTED'].includes((error as VarveError).code)) {
         for (const { queues, message } of transaction.publish ?? []) this.#noteRefusal(queues, message);
@@ -380,7 +400,39 @@ export class Engine implements QueueEngine {
     });
   }
 
-  #publish(queues: readonly Queue[], message: Message): Promise<boolean> {
+  /**
+   * Publishes, and fails if a queue has been deleted. The shards of a cluster that is being upgraded do not report that, so there a
+   * queue that the topology cannot vouch for is looked up afterwards.
+   */
+  #publishToAll(queues: readonly Queue[], message: Message): Promise<boolean> {
+    const isReported = supports(this.#node.cluster.commonLevel, 'queue-workers');
+    const published = this.#publish(queues, message, isReported);
+    const targets = [...queues];
+    const { topology } = this;
+    const answer = published.then(async (stored) => {
+      const isDoubtful = !isReported && targets.some(({ id }) => !topology.isCurrent || !topology.queueById(id));
+      const deleted = stored === 'UNKNOWN_QUEUE' || isDoubtful ? await this.#findDeleted(targets) : undefined;
+      if (deleted === undefined) return stored === true;
+      const outcome = targets.length === 1 ? 'was not stored' : 'is stored only in the other queues that had room';
+      throw new VarveError('UNKNOWN_QUEUE', `the message ${outcome}: queue ${JSON.stringify(deleted.name)} ${DELETED}`);
+    });
+    // As in version 0.5.0, a publish that nobody awaits does not end the process with an unhandled rejection.
+    answer.catch(() => {});
+    return answer;
+  }
+
+  /** Asks the shards for the first of these queues that no longer exists. */
+  async #findDeleted(queues: readonly Queue[]): Promise<Queue | undefined> {
+    for (const [{ handle }, ids] of this.shards.group(queues)) {
+      const ask = (): Promise<unknown> => handle.ask(['stats', ids]);
+      const stats = (await this.#lifetime.retry('looking for deleted queues', ask)) as (QueueStats | undefined)[];
+      const deleted = ids.find((_, i) => !stats[i]);
+      if (deleted !== undefined) return queues.find(({ id }) => id === deleted);
+    }
+    return undefined;
+  }
+
+  #publish(queues: readonly Queue[], message: Message, needsQueues: boolean): Promise<AnswerOf<'publish'>> {
     checkMessage(message);
     if (this.#isFull) {
       this.#noteRefusal(queues, message);
@@ -393,16 +445,18 @@ export class Engine implements QueueEngine {
         const shard = this.shards.of(queues[0]);
         const { id, settings }: Queue = queues[0];
         const needsId = settings === undefined || settings.deduplicationMs !== undefined;
-        return this.#store(shard, [id], encode(message, this.#limits, room, needsId));
+        return this.#store(shard, [id], encode(message, this.#limits, room, needsId), needsQueues);
       } finally {
         this.#room = room;
       }
     }
     const targets = this.shards.group(queues);
     const encoded = encode(message, this.#limits);
-    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded));
+    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded, needsQueues));
     if (answers.length === 1) return answers[0]!;
-    const answer = Promise.all(answers).then((all) => all.every(Boolean));
+    const answer = Promise.all(answers).then((all) =>
+      all.includes('UNKNOWN_QUEUE') ? 'UNKNOWN_QUEUE' : all.every(Boolean),
+    );
     answer.catch(() => {});
     return answer;
   }
@@ -435,8 +489,12 @@ export class Engine implements QueueEngine {
       session.send<'refuse'>(['refuse', ids, producer, sequence!]);
   }
 
-  #store({ session }: Shard, ids: number[], encoded: Encoded): Promise<boolean> {
-    const answer = session.submit<'publish'>(['publish', ids, encoded.envelope], session.sendChunks(encoded));
+  #store({ session }: Shard, ids: number[], encoded: Encoded, needsQueues: boolean): Promise<AnswerOf<'publish'>> {
+    const { envelope } = encoded;
+    const answer = session.submit<'publish'>(
+      needsQueues ? ['publish', ids, envelope, true] : ['publish', ids, envelope],
+      session.sendChunks(encoded),
+    );
     return this.#confirm(encoded.bytes.length + PUBLISH_BYTES + ids.length * COPY_BYTES, answer);
   }
 
@@ -465,11 +523,11 @@ export class Engine implements QueueEngine {
     return consumer;
   }
 
-  async #get(queue: Queue, place?: Place, client?: RemoteClient): Promise<Taken | undefined> {
+  async #get(queue: Queue, options: TakeOptions, place?: Place): Promise<Taken | undefined> {
     const { session } = this.shards.of(queue);
-    const holder = session.supports('shard-version-5') ? client : undefined;
+    const holder = session.supports('shard-version-5') ? options.client : undefined;
     let delivery: Delivery | undefined;
-    const id = session.addReceiver({ queue, receive: (received) => (delivery = received), end: () => {} });
+    const id = session.addReceiver({ queue, options, receive: (received) => (delivery = received), end: () => {} });
     try {
       let answer: Exclude<AnswerOf<'get'>, ShardErrorCode>;
       do answer = accepted(queue, await session.submitIfNeeded<'get'>(['get', queue.id, id, place, holder]));
@@ -482,9 +540,9 @@ export class Engine implements QueueEngine {
     }
   }
 
-  async *#browse(queue: Queue, withHeld: boolean): AsyncIterable<readonly [QueuedMessage, Place]> {
+  async *#browse(queue: Queue, withHeld: boolean, zeroCopy: boolean): AsyncIterable<readonly [QueuedMessage, Place]> {
     for (let from: BrowsePosition | undefined; ; ) {
-      const { rows, messageAt, end } = await this.#read(queue, ['browse', queue.id, withHeld, from]);
+      const { rows, messageAt, end } = await this.#read(queue, ['browse', queue.id, withHeld, from], zeroCopy);
       if (rows.length === 0) return;
       for (const [i, row] of rows.entries()) {
         from = { after: placeOf(row), end };
@@ -494,7 +552,11 @@ export class Engine implements QueueEngine {
   }
 
   /** Asks the shard for messages, after this node's earlier commands, and reads them. Each is decoded on demand. */
-  async #read(queue: Queue, question: ShardQuestion): Promise<BrowsePage & { messageAt(i: number): QueuedMessage }> {
+  async #read(
+    queue: Queue,
+    question: ShardQuestion,
+    zeroCopy: boolean,
+  ): Promise<BrowsePage & { messageAt(i: number): QueuedMessage }> {
     const { lastSession, handle, reader } = this.shards.of(queue);
     await lastSession?.idle();
     return this.#lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
@@ -508,7 +570,7 @@ export class Engine implements QueueEngine {
       const messageAt = (i: number): QueuedMessage => {
         const [_pieces, storedAt, _failures, _priority, seq] = page.rows[i]!;
         const redeliveries = redeliveriesOf(page.rows[i]!);
-        return withMessage({ storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined }, encoded[i]!);
+        return withMessage({ storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined }, encoded[i]!, zeroCopy);
       };
       return { ...page, messageAt };
     });

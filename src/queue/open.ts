@@ -9,7 +9,7 @@ import {
 } from '../main.js';
 import { queueActivity } from './activity.js';
 import { serveAdministration } from './administration.js';
-import { checkFields, FUNCTION, integer } from '../arguments.js';
+import { checkFields, FUNCTION, integer, isObject } from '../arguments.js';
 import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Engine } from './engine.js';
 import { shardShareBytes } from './hold-quotas.js';
@@ -61,6 +61,11 @@ export function queueMachines(options: QueueMachineOptions = {}): Record<string,
  * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG if the node lacks `queueMachines`; UNSUPPORTED_VERSION; CLOSED
  */
 export function openQueues(node: Node, options: QueueEngineOptions = {}): Promise<QueueEngine> {
+  if (!isObject(node) || !isObject(node.options) || !('machines' in node.options)) {
+    const remote =
+      'A worker in another process connects to the AMQP listener (listenAmqp in varve/amqp) with any AMQP client';
+    return Promise.reject(new VarveError('INVALID_ARGUMENT', `openQueues needs a Node of this process. ${remote}`));
+  }
   let engine = engines.get(node);
   if (engine === undefined) {
     engine = open(node, options);

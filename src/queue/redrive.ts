@@ -137,8 +137,7 @@ export class Redrive {
   }
 
   /**
-   * Copies the messages, separately from their acknowledgements. A single transaction could lose them, since it skips a deleted target,
-   * and its abort counts as a failed delivery.
+   * Copies the messages, separately from their acknowledgements. The abort of a single transaction would count as a failed delivery.
    * @throws VarveError TRANSACTION_ABORTED, UNKNOWN_QUEUE
    */
   async #copy(target: Queue, candidates: readonly Candidate[]): Promise<void> {
@@ -146,7 +145,7 @@ export class Redrive {
       queues: [target],
       message: redriven(message, this.#source.name),
     }));
-    await this.#engine.commit({ publish });
+    await this.#engine.commit({ publish, skipDeleted: true });
     // Check that the target still exists. Queue ids are never reused, so it then also existed at the commit.
     await this.#engine.touch(target);
   }

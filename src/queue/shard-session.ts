@@ -6,7 +6,7 @@
  */
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
 import { check } from '../arguments.js';
-import type { Feature } from '../features.js';
+import { type Feature, FEATURES } from '../features.js';
 import { DURATION } from './contract/arguments.js';
 import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import { OrderedCommands } from './contract/ordered-commands.js';
@@ -26,10 +26,10 @@ import {
   type Settlement,
   type ShardCommand,
 } from './shard/shard-commands.js';
-import type { ShardMachine } from './shard/shard-machine.js';
+import type { HolderRow, ShardMachine } from './shard/shard-machine.js';
 import type { ShardReader } from './shard-reader.js';
 import { decodeStored, type StoredMessage, withMessage } from './stored-message.js';
-import type { Delivery, Message, MessageFilter, Queue } from './contract/types.js';
+import type { Delivery, Message, MessageFilter, Queue, TakeOptions } from './contract/types.js';
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
 /** The most deliveries per `settle` command, which keeps it well below the batch size limit. */
@@ -45,6 +45,8 @@ const LAZY_MS = { withReplica: 20, withoutReplica: 100 };
 const DELAYED_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
+/** The reason for a rejection is cut to this many characters. */
+const MAX_DETAIL_LENGTH = 1024;
 
 export interface Encoded {
   readonly bytes: Buffer;
@@ -54,6 +56,7 @@ export interface Encoded {
 /** A recipient of deliveries: a consumer, or a single `get` call. */
 export interface Receiver {
   readonly queue: Queue;
+  readonly options: TakeOptions;
   /** @param copy the message's bytes, if they came from another node */
   receive(delivery: HeldDelivery, copy?: Buffer): void;
   end(reason: 'deleted' | 'lost'): void;
@@ -68,7 +71,10 @@ interface Unsent {
   /** True if the settlements will be sent in this turn of the event loop. */
   isDue: boolean;
   timer: Timer | undefined;
+  /** Resolves with whether the settlements are committed. */
   readonly done: Promise<boolean>;
+  /** Then the positions of those that had no effect, if there are any. */
+  missed: ReadonlySet<number> | undefined;
   send(): void;
 }
 
@@ -97,7 +103,7 @@ export class HeldDelivery implements Delivery {
     this.#receiver = receiver;
     this.number = number;
     this.spent = spent;
-    withMessage(this, stored);
+    withMessage(this, stored, receiver.options.zeroCopy === true);
   }
 
   ack(): Promise<boolean> {
@@ -121,12 +127,27 @@ export class HeldDelivery implements Delivery {
     return this.#settle(this.#session.supports('shard-version-5') ? 'interrupted' : 'release');
   }
 
-  reject(): Promise<boolean> {
-    return this.#settle('reject');
+  reject(reason?: string | Error): Promise<boolean> {
+    // Version 0.5.0 ignores the argument, so a value of another type is no error.
+    const detail = typeof reason === 'string' ? reason : reason?.message;
+    if (typeof detail !== 'string' || detail === '' || !this.#session.supports('queue-workers')) return this.#settle('reject');
+    this.#receiver.onSettled?.();
+    const body = Buffer.from(detail.slice(0, MAX_DETAIL_LENGTH).replace(/\p{Surrogate}$/u, ''));
+    return this.#session.submit<'reject'>(['reject', this.number], body).catch(() => false);
+  }
+
+  async extend(ms?: number): Promise<boolean> {
+    if (ms !== undefined) check('ms', ms, DURATION);
+    if (!this.#session.supports('queue-workers')) {
+      const needs = `needs feature level ${FEATURES['queue-workers']}: finish the upgrade of all nodes`;
+      throw new VarveError('UNSUPPORTED_VERSION', `extending a delivery ${needs}`);
+    }
+    return this.#session.submit<'extend'>(['extend', this.number, ms]).catch(() => false);
   }
 
   #settle(outcome: Outcome): Promise<boolean> {
-    return this.#session.settle(outcome, this.number, this.#receiver.onSettled?.() === true && outcome === 'ack');
+    const mayWait = this.#receiver.onSettled?.() === true && outcome === 'ack';
+    return this.#session.settle(outcome, this.number, mayWait, this.#receiver.options.sharesAnswers === true);
   }
 }
 
@@ -223,15 +244,25 @@ export class ShardSession {
     await this.#commands.idle();
   }
 
-  settle(outcome: Outcome, number: number, mayWait: boolean): Promise<boolean> {
+  /** Whether the shard counts any unsettled delivery for this receiver, after the commands so far. */
+  async holdsAny(receiver: number): Promise<boolean> {
+    await this.idle();
+    if (this.id === undefined) return false;
+    const rows = (await this.#handle.ask(['holders', { session: this.id }])) as HolderRow[] | 'UNKNOWN_QUEUE';
+    return Array.isArray(rows) && rows.some(([id]) => id === receiver);
+  }
+
+  /** @param sharesAnswer see `TakeOptions.sharesAnswers` */
+  settle(outcome: Outcome, number: number, mayWait: boolean, sharesAnswer: boolean): Promise<boolean> {
     const unsent = this.#unsent ?? this.#collectSettlements();
+    const position = unsent.count;
     const last = unsent.list.at(-1);
     if (last?.[0] === outcome) last[1].push(number);
     else unsent.list.push([outcome, [number]]);
     if (++unsent.count >= SETTLE_DELIVERIES) unsent.send();
     else if (!mayWait) this.hurry();
     else if (!unsent.isDue) unsent.timer ??= this.lifetime.environment.after(this.#lazyMs, unsent.send);
-    return unsent.done;
+    return sharesAnswer ? unsent.done : unsent.done.then((isCommitted) => isCommitted && !unsent.missed?.has(position));
   }
 
   get #lazyMs(): number {
@@ -292,12 +323,13 @@ export class ShardSession {
 
   async #select(consumer: number, rows: MessageRow[], filter: MessageFilter): Promise<number> {
     const messages = await this.#reader.read(rows);
+    const zeroCopy = this.receivers.get(consumer)?.options.zeroCopy === true;
     const checked: number[] = [];
     const matches: number[] = [];
     await this.lifetime.filters.run(filter, () => {
       if (this.isEnded || !this.receivers.has(consumer)) return false;
       const [, seq] = placeOf(rows[checked.length]!);
-      if (filter(decodeStored(messages[checked.length]!))) matches.push(seq);
+      if (filter(decodeStored(messages[checked.length]!, zeroCopy))) matches.push(seq);
       return checked.push(seq) < rows.length;
     });
     const [priority] = placeOf(rows[0]!);
@@ -312,14 +344,18 @@ export class ShardSession {
         if (this.#unsent?.list !== list) return;
         this.lifetime.environment.cancel(this.#unsent.timer);
         this.#unsent = undefined;
-        this.submit<'settle'>(['settle', list]).then(
-          () => resolve(true),
+        this.submit<'settle'>(this.supports('queue-workers') ? ['settle', list, true] : ['settle', list]).then(
+          (missed) => {
+            if (missed?.length) unsent.missed = new Set(missed);
+            resolve(true);
+          },
           () => resolve(false),
         );
       };
     });
-    this.#unsent = { list, count: 0, isDue: false, timer: undefined, done, send };
-    return this.#unsent;
+    const unsent: Unsent = { list, count: 0, isDue: false, timer: undefined, done, missed: undefined, send };
+    this.#unsent = unsent;
+    return unsent;
   }
 
   async #feed(): Promise<void> {

@@ -2,12 +2,16 @@
  * A message as it was read from a shard's log. Its pieces are views of the log and take no memory, but joining them does, and so do
  * decoded properties. A large message is therefore decoded when it is used, and is not kept: a consumer may hold thousands.
  * While anything uses its joined bytes, all its deliveries share them.
+ *
+ * That holds for a reader with `zeroCopy`. Any other gets a copy, which it may change, and which is therefore kept once it is made.
  */
 import { decodeMessage } from './contract/message-format.js';
 import type { Message } from './contract/types.js';
 
 /** A message counts as small if its head (everything but the body) is within this size. */
 const SMALL_HEAD_BYTES = 1024;
+/** A longer message is copied on first use, so that deliveries which wait for their consumer take no memory. */
+const EAGER_COPY_BYTES = 4096;
 const FINGERPRINT_BYTES = 64;
 const MAX_FINGERPRINTS = 1024;
 
@@ -49,22 +53,48 @@ function consistsOf(bytes: Buffer, pieces: readonly Buffer[]): boolean {
   return true;
 }
 
-export function decodeStored(stored: StoredMessage): Message {
+export function decodeStored(stored: StoredMessage, zeroCopy: boolean): Message {
+  if (!zeroCopy) return decodeMessage(Array.isArray(stored) ? Buffer.concat(stored) : Buffer.from(stored));
   return decodeMessage(Array.isArray(stored) ? joinPieces(stored) : stored);
 }
 
 /** Adds a `message` property to the object. A large message is decoded on demand. */
-export function withMessage<T extends object>(holder: T, stored: StoredMessage): T & { message: Message } {
+export function withMessage<T extends object>(
+  holder: T,
+  stored: StoredMessage,
+  zeroCopy: boolean,
+): T & { message: Message } {
   const result = holder as T & { message: Message };
-  if (!Array.isArray(stored) && stored.readUInt32BE(1) <= SMALL_HEAD_BYTES) {
-    result.message = decodeMessage(stored);
+  const isSmall =
+    !Array.isArray(stored) &&
+    stored.readUInt32BE(1) <= SMALL_HEAD_BYTES &&
+    (zeroCopy || stored.length <= EAGER_COPY_BYTES);
+  if (isSmall) {
+    result.message = decodeStored(stored, zeroCopy);
     return result;
   }
+  return Object.defineProperty(result, 'message', {
+    get: zeroCopy ? viewGetter(stored) : copyGetter(stored),
+    enumerable: true,
+  });
+}
+
+function viewGetter(stored: StoredMessage): () => Message {
   let last: WeakRef<Message> | undefined;
-  const get = (): Message => {
-    const message = last?.deref() ?? decodeStored(stored);
+  return () => {
+    const message = last?.deref() ?? decodeStored(stored, true);
     last = new WeakRef(message);
     return message;
   };
-  return Object.defineProperty(result, 'message', { get, enumerable: true });
+}
+
+/** The views are dropped once they are copied, since they keep their segments on disk. */
+function copyGetter(stored: StoredMessage): () => Message {
+  let views: StoredMessage | undefined = stored;
+  let message: Message;
+  return () => {
+    if (views !== undefined) message = decodeStored(views, false);
+    views = undefined;
+    return message;
+  };
 }

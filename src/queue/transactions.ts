@@ -10,13 +10,13 @@
  * there first. With one shard, `prepare` commits at once.
  */
 import { invariant, VarveError } from '../main.js';
-import { checkFields, invalid, type Rule } from '../arguments.js';
-import { checkMessage } from './contract/arguments.js';
+import { BOOLEAN, checkFields, invalid, type Rule } from '../arguments.js';
+import { checkMessage, DELETED } from './contract/arguments.js';
 import type { MessageLimits } from './contract/message-format.js';
 import type { Settlement } from './shard/shard-commands.js';
 import { type Encoded, encode, HeldDelivery } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
-import type { QueueTransaction, Topology } from './contract/types.js';
+import type { Queue, QueueTransaction, Topology } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
 
 /** The most items in a transaction, which keeps `prepare` within one batch. */
@@ -39,6 +39,7 @@ export async function commitTransaction(
   topology: Topology,
   lifetime: Lifetime,
   limits: MessageLimits,
+  findDeleted: (queues: readonly Queue[]) => Promise<Queue | undefined>,
 ): Promise<void> {
   const encoding = partsOf(transaction, shards, topology, limits);
   let step = encoding.next();
@@ -46,11 +47,30 @@ export async function commitTransaction(
   const parts = step.value;
   const [first, ...others] = parts;
   if (first === undefined) return;
+  const targets = transaction.skipDeleted ? [] : [...new Set(transaction.publish?.flatMap(({ queues }) => queues))];
+  const abort = async (deleted: Queue | undefined): Promise<never> => {
+    await Promise.all(OUTCOMES.flatMap((outcome) => transaction[outcome] ?? []).map((delivery) => delivery.release()));
+    const why =
+      deleted === undefined
+        ? 'a queue is full, a delivery is no longer held, or a shard was unavailable'
+        : `queue ${JSON.stringify(deleted.name)} ${DELETED}`;
+    throw new VarveError('TRANSACTION_ABORTED', `the transaction was rolled back: ${why}`);
+  };
+  const needsQueues = targets.length > 0 && first.shard.supports('queue-workers');
+  // The shards of a cluster that is being upgraded skip a deleted queue, so only this check can refuse it.
+  if (!needsQueues && targets.some(({ id }) => !topology.isCurrent || topology.queueById(id) === undefined)) {
+    const deleted = await findDeleted(targets);
+    if (deleted !== undefined) return abort(deleted);
+  }
   const id = lifetime.environment.randomBytes(12).toString('base64url');
   const indexes = parts.map(({ shard }) => shard.index);
   const prepare = async ({ shard: { session }, messages, settlements }: Part): Promise<boolean> => {
     for (const [queues, encoded] of messages) {
-      session.send<'stage'>(['stage', queues, encoded.envelope], session.sendChunks(encoded));
+      const { envelope } = encoded;
+      session.send<'stage'>(
+        needsQueues ? ['stage', queues, envelope, true] : ['stage', queues, envelope],
+        session.sendChunks(encoded),
+      );
     }
     return session.submit<'prepare'>(['prepare', id, indexes, messages.length, settlements]);
   };
@@ -63,10 +83,7 @@ export async function commitTransaction(
     isCommitted = await completeTransaction(id, indexes, isPrepared, shards);
     invariant(isPrepared || !isCommitted, 'a transaction commits only after all of its shards have prepared it');
   }
-  if (isCommitted) return;
-  await Promise.all(OUTCOMES.flatMap((outcome) => transaction[outcome] ?? []).map((delivery) => delivery.release()));
-  const why = 'a queue is full, a delivery is no longer held, or a shard was unavailable';
-  throw new VarveError('TRANSACTION_ABORTED', `the transaction was rolled back: ${why}`);
+  if (!isCommitted) return abort(targets.find(({ id }) => topology.isCurrent && topology.queueById(id) === undefined));
 }
 
 /**
@@ -95,8 +112,18 @@ function* partsOf(
   topology: Topology,
   limits: MessageLimits,
 ): Generator<void, Part[]> {
-  checkFields('a transaction', transaction, { publish: LIST, ack: LIST, release: LIST, postpone: LIST, reject: LIST });
-  const items = Object.values(transaction).reduce((sum, list) => sum + (list?.length ?? 0), 0);
+  checkFields('a transaction', transaction, {
+    publish: LIST,
+    ack: LIST,
+    release: LIST,
+    postpone: LIST,
+    reject: LIST,
+    skipDeleted: BOOLEAN,
+  });
+  const items = OUTCOMES.reduce(
+    (sum, name) => sum + (transaction[name]?.length ?? 0),
+    transaction.publish?.length ?? 0,
+  );
   if (items > MAX_ITEMS) throw invalid('transaction size', items, `at most ${MAX_ITEMS} messages and deliveries`);
   const parts = new Map<Shard, Part>();
   const partOf = (shard: Shard): Part => {
@@ -114,11 +141,19 @@ function* partsOf(
     bytes += encoded.bytes.length + MESSAGE_BYTES;
     for (const [shard, ids] of shards.group(queues)) partOf(shard).messages.push([ids, encoded]);
   }
+  const outcomes = new Map<HeldDelivery, (typeof OUTCOMES)[number]>();
   for (const outcome of OUTCOMES) {
     for (const delivery of transaction[outcome] ?? []) {
       if (!(delivery instanceof HeldDelivery)) throw invalid('delivery', delivery, 'one from consume() or get()');
-      // The delivery was deleted with its queue.
-      if (topology.queueById(delivery.queue.id) === undefined) continue;
+      const earlier = outcomes.get(delivery) ?? outcome;
+      if (earlier !== outcome) {
+        throw new VarveError(
+          'INVALID_ARGUMENT',
+          `a transaction has one delivery in both "${earlier}" and "${outcome}": choose one`,
+        );
+      }
+      outcomes.set(delivery, outcome);
+      if (transaction.skipDeleted && topology.queueById(delivery.queue.id) === undefined) continue;
       const { shard, settlements } = partOf(shards.of(delivery.queue));
       const known = outcome === 'postpone' && !shard.supports('shard-version-2') ? 'release' : outcome;
       if (settlements.at(-1)?.[0] !== known) settlements.push([known, []]);

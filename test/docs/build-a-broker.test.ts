@@ -9,7 +9,8 @@ import { text } from 'node:stream/consumers';
 import { Redis } from 'ioredis';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { ownBrokerCommand } from '../../src/cli/own-broker.js';
-import { Node } from '../../src/main.js';
+import { Admin, Node } from '../../src/main.js';
+import { varve } from '../cli/varve.js';
 import { freePorts } from '../cluster/harness.js';
 import { createProject } from '../example-project.js';
 import { sized } from '../size.js';
@@ -38,8 +39,11 @@ async function start(block: string, ...more: string[]) {
     return { code: (await exited)[0], log: await log };
   };
   onTestFinished(async () => void (await stop('SIGKILL')));
-  for await (const line of createInterface(child.stdout)) return { ...JSON.parse(line), stop };
-  throw new Error(await log);
+  const printed: string[] = [];
+  const lines = createInterface(child.stdout).on('line', (line) => printed.push(line));
+  await Promise.race([once(lines, 'line'), once(lines, 'close')]);
+  if (printed.length === 0) throw new Error(await log);
+  return { ...JSON.parse(printed.shift()), printed, stop };
 }
 
 /** Runs a node of the Redis Streams example in this process. */
@@ -128,9 +132,11 @@ test('the Redis Streams example serves ioredis on three nodes, and keeps a pipel
   expect(await third.xrange('orders', '3', '9', 'COUNT', 2)).toEqual(entries.slice(1, 3));
 });
 
-test('the jobs broker answers as documented, and gives the jobs of a closed connection to the next', async () => {
+test('the jobs broker answers as documented, follows a recreated queue, and finishes its jobs when it is stopped', async () => {
   writeFileSync(join(project, 'jobs.mjs'), blocksOf(GUIDE, 'js')[1]);
-  const { jobsPort } = await start(blocksOf(GUIDE, 'sh')[3]);
+  const { port, jobsPort, printed, stop } = await start(blocksOf(GUIDE, 'sh')[3]);
+  const admin = new Admin({ brokers: [`127.0.0.1:${port}`] });
+  onTestFinished(() => admin.close());
   async function ask(...requests: string[]) {
     const socket = connect(jobsPort, '127.0.0.1');
     socket.write(`${requests.join('\n')}\n`);
@@ -139,7 +145,15 @@ test('the jobs broker answers as documented, and gives the jobs of a closed conn
     socket.destroy();
     return replies;
   }
-  expect(await ask('resize 42', 'take', 'done', 'take')).toEqual(['queued', 'resize 42', 'removed', 'empty']);
-  expect(await ask('crop é', 'take', 'take')).toEqual(['queued', 'crop é', 'empty']);
-  await expect.poll(() => ask('take', 'done')).toEqual(['crop é', 'removed']);
+  expect(await ask('resize 42', 'crop 7')).toEqual(['queued', 'queued']);
+  await expect.poll(() => printed).toEqual(['done: resize 42']);
+  const failed = async () => (await varve('queue', 'peek', 'failed', '--broker', `127.0.0.1:${port}`)).stdout;
+  await expect.poll(failed).toMatch(/rejected in jobs: only "resize" is known.*crop 7/);
+  await admin.deleteQueue('jobs');
+  await admin.createQueue('jobs', { deadLetterQueue: 'failed' });
+  // Jobs are delivered in order, so the first has begun when the second is rejected.
+  expect(await ask('resize é', 'crop 8')).toEqual(['queued', 'queued']);
+  await expect.poll(failed).toContain('crop 8');
+  expect((await stop('SIGTERM')).code).toBe(0);
+  await expect.poll(() => printed).toEqual(['done: resize 42', 'done: resize é']);
 });

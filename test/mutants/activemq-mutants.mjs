@@ -21,7 +21,7 @@ export const activeMqMutants = [
     name: 'jms-commit-without-acks',
     says: 'a transaction stores its sends, and gives back the messages that it has acknowledged',
     file: 'src/brokers/activemq/jms/client.ts',
-    changes: [['commit({ publish, ack })', 'commit({ publish, release: ack })']],
+    changes: [['commit({ publish, ack, ', 'commit({ publish, release: ack, ']],
     killer: stomp,
   },
   {

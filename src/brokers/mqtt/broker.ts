@@ -201,7 +201,9 @@ export class Broker {
 
   /** Resolves with the reason code for a PUBACK, once every queue has flushed the message on a majority. */
   async store(routed: readonly RoutedMessage[]): Promise<number> {
-    const results = await Promise.all(routed.map(({ queues, message }) => this.engine.publish(queues, message)));
+    const results = await Promise.all(
+      routed.map(({ queues, message }) => this.engine.publish(queues, message, { skipDeleted: true })),
+    );
     return results.includes(false) ? Reason.quotaExceeded : Reason.success;
   }
 

@@ -51,6 +51,8 @@ export class SendWindow {
   ): Promise<void> {
     this.#consumer = await this.#broker.engine.consume(queue, {
       prefetch: PREFETCH,
+      zeroCopy: true,
+      sharesAnswers: true,
       // An imported queue lacks the single-active-consumer setting, so the consumer asks for it.
       single: !queue.settings.singleActiveConsumer,
       origin: { client: this.#transport.identity, tag: this.#transport.name },

@@ -1,10 +1,12 @@
 /** A broker's life cycle on a node: check its state machines, listen, open its state in the background, and close with the node. */
 import { type Address, type Node, retry, sleep, VarveError } from '../../main.js';
+import { checkInteger } from '../../arguments.js';
 import type { Protocol } from './connection.js';
 import { BrokerListener, type ListenerOptions } from './listener.js';
 
-/** How long closing waits for `BrokerService.finish`, which may need a quorum. The rest is cleaned up when the node's sessions end. */
+/** How long closing waits by default for `BrokerService.finish`, which may need a quorum. The rest is cleaned up when the node's sessions end. */
 const FINISH_MS = 2000;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** A broker's open port. */
 export interface RunningListener {
@@ -32,6 +34,8 @@ export interface BrokerService<State> {
   readonly unavailableEvent?: string;
   /** Cleans up after the connections have closed, or after a failed start, in which case `opened` is undefined. */
   finish?(opened: Promise<State> | undefined): Promise<unknown> | undefined;
+  /** How long closing waits for `finish`. Default 2,000. */
+  readonly finishMs?: number;
 }
 
 /**
@@ -43,7 +47,8 @@ export async function startListener<State = void>(
   options: ListenerOptions,
   service: BrokerService<State>,
 ): Promise<{ listener: RunningListener; opened: Promise<State> }> {
-  const { protocol, unavailableEvent = `${protocol.name}-unavailable` } = service;
+  const { protocol, unavailableEvent = `${protocol.name}-unavailable`, finishMs = FINISH_MS } = service;
+  checkInteger('finishMs', finishMs, 0, MAX_TIMER_MS);
   const { environment } = node;
   let server: BrokerListener;
   try {
@@ -74,7 +79,7 @@ export async function startListener<State = void>(
     stop.abort(new VarveError('CLOSED', `the ${protocol.name} listener is closed`));
     await server.close();
     const timer = new AbortController();
-    await Promise.race([service.finish?.(opened), sleep(environment, FINISH_MS, timer.signal)]).finally(() =>
+    await Promise.race([service.finish?.(opened), sleep(environment, finishMs, timer.signal)]).finally(() =>
       timer.abort(),
     );
   };

@@ -72,8 +72,10 @@ export function renderMessages(messages: readonly PeekedMessage[]): string {
     ['left', 'right', 'left', 'right', 'left'],
   );
   for (const { message, storedAt, redeliveries, bodyBytes } of messages) {
-    const { body, deadLetterQueue, deadLetterReason = 'moved' } = message;
-    const origin = deadLetterQueue === undefined ? '-' : `${deadLetterReason} in ${printable(deadLetterQueue)}`;
+    const { body, deadLetterQueue, deadLetterReason = 'moved', deadLetterDetail } = message;
+    const detail = deadLetterDetail === undefined ? '' : `: ${printable(deadLetterDetail.slice(0, SHOWN_BODY_LENGTH))}`;
+    const origin =
+      deadLetterQueue === undefined ? '-' : `${deadLetterReason} in ${printable(deadLetterQueue)}${detail}`;
     const text = `${printable(body.toString('utf8', 0, SHOWN_BODY_LENGTH))}${bodyBytes > SHOWN_BODY_LENGTH ? '…' : ''}`;
     table.push([new Date(storedAt).toISOString(), redeliveries, origin, bodyBytes, text]);
   }

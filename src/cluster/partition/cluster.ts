@@ -210,6 +210,11 @@ export class Cluster {
     return this.#plane.controller.state.begunLevel;
   }
 
+  /** `begunLevel`, or more if all nodes have announced it since. A new cluster has its final one from the start. @internal */
+  get commonLevel(): number {
+    return this.#plane.controller.commonLevel;
+  }
+
   /** Kept for programs written against 0.5.0. Ask `begunLevel` instead. @internal */
   get hasBegunLevel9(): boolean {
     return supports(this.begunLevel, 'growing-coordinators');

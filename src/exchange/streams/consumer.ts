@@ -39,7 +39,7 @@ export interface Readers {
   readonly starved: Set<StreamConsumer>;
 }
 
-export class StreamConsumer implements QueueConsumer {
+export class StreamConsumer implements Omit<QueueConsumer, 'drain'> {
   /** The consumer that is registered with the queue engine on behalf of this stream consumer. */
   registration: QueueConsumer | undefined;
   readonly #stream: Queue;
@@ -205,6 +205,11 @@ class StreamDelivery implements Delivery {
     this.#onSettled?.();
     this.#onSettled = undefined;
     return SETTLED;
+  }
+
+  /** A stream's deliveries have no deadline. */
+  async extend(): Promise<boolean> {
+    return this.#onSettled !== undefined;
   }
 
   readonly release = this.ack;

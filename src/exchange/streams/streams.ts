@@ -23,7 +23,6 @@ import type {
   Declaration,
   Message,
   Queue,
-  QueueConsumer,
   QueueSettings,
 } from '../../queue/main.js';
 import { hasRight, type Requester, type Right, requireRights } from '../../queue/contract/rights.js';
@@ -222,7 +221,7 @@ export class Streams {
    */
   async publish(queues: readonly Queue[], message: Message): Promise<boolean> {
     const others = queues.filter((queue) => !isStream(queue));
-    const stored = others.length === 0 ? true : this.#router.engine.publish(others, message);
+    const stored = others.length === 0 ? true : this.#router.engine.publish(others, message, { skipDeleted: true });
     const appends = queues.filter(isStream).map((stream) => this.#append(stream, message));
     return (await Promise.all([stored, ...appends]))[0];
   }
@@ -246,7 +245,7 @@ export class Streams {
     args: Table,
     options: ConsumeOptions,
     onError: StreamConsumeOptions['onError'],
-  ): Promise<QueueConsumer> {
+  ): Promise<StreamConsumer> {
     const { cluster, environment } = this.#node;
     const { vhost, name } = unqualify(stream.name);
     const topic = await this.#currentTopic(stream);

@@ -91,7 +91,7 @@ export const messageRoutes: Routes = {
     const [held, messages]: [Delivery[], object[]] = [[], []];
     try {
       for (let bytes = 0; held.length < count && bytes < GET_MAX.bytes; ) {
-        const result = await host.on(queue, host.engine.get(queue));
+        const result = await host.on(queue, host.engine.get(queue, { zeroCopy: true }));
         if (result === undefined) break;
         const { delivery, ready } = result;
         held.push(delivery);

@@ -1,7 +1,7 @@
 /** Validates callers' arguments. A bad value in a log would stop the state machine on every replica. */
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
-import type { ConsumeOptions, GetOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
+import type { ConsumeOptions, TakeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
 import {
   BOOLEAN,
   check,
@@ -30,6 +30,10 @@ const text = (min: number, max: number): Rule => ({
   test: (value) =>
     typeof value === 'string' && value.length >= min && value.length <= max && !LONE_SURROGATE.test(value),
 });
+
+/** Follows a queue's name in an error. */
+export const DELETED =
+  'has been deleted. A new queue of that name is another queue: get it from declare() or topology.queue()';
 
 export const NAME = text(1, MAX_NAME_LENGTH);
 export const DURATION = integer(0, MAX_MS);
@@ -84,6 +88,7 @@ const MESSAGE: Rules<Message> = {
   },
   deadLetterQueue: STRING,
   deadLetterReason: oneOf(DEAD_LETTER_REASONS),
+  deadLetterDetail: STRING,
 };
 
 const MESSAGE_FIELDS: ReadonlySet<string> = new Set(Object.keys(MESSAGE));
@@ -100,6 +105,9 @@ const CONSUMER: Rules<ConsumeOptions> = {
   filter: FUNCTION,
   origin: ANY,
   client: ANY,
+  reconnect: BOOLEAN,
+  zeroCopy: BOOLEAN,
+  sharesAnswers: BOOLEAN,
 };
 
 const ENTRY: Rules<TopologyEntry> = {
@@ -142,6 +150,7 @@ function isPlainlyValid(message: Message): boolean {
     isOptionalText(message.correlationId) &&
     isOptionalText(message.replyTo) &&
     isOptionalText(message.deadLetterQueue) &&
+    isOptionalText(message.deadLetterDetail) &&
     (id === undefined || MESSAGE.id.test(id)) &&
     (producer === undefined || MESSAGE.producer.test(producer)) &&
     (sequence === undefined || MESSAGE.sequence.test(sequence)) &&
@@ -162,8 +171,8 @@ export function checkConsumer(options: ConsumeOptions): void {
   checkFields('consumer options', options, CONSUMER, 'onDelivery');
 }
 
-export function checkGet(options: GetOptions): void {
-  checkFields('get options', options, { filter: FUNCTION, client: ANY });
+export function checkGet(options: TakeOptions): void {
+  checkFields('get options', options, { filter: FUNCTION, zeroCopy: BOOLEAN, sharesAnswers: BOOLEAN, client: ANY });
 }
 
 export function checkEntry(entry: TopologyEntry): void {

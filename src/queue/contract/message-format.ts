@@ -12,7 +12,7 @@
  *   7 priority   8 time to live, ms   9 delay, ms                                                 f64
  *   10 the protocol's header                                                                      bytes
  *   11 the name of a property (text), followed by its value: 12 text, 13 f64, 14 i64 or 15 u8 boolean
- *   16 correlation id   17 reply-to                                                               text
+ *   16 correlation id   17 reply-to   18 dead-letter detail                                       text
  *
  * Readers skip unknown tags, so fields can be added without a new version.
  */
@@ -50,6 +50,7 @@ const Tag = {
   boolean: 15,
   CorrelationId: 16,
   ReplyTo: 17,
+  DeadLetterDetail: 18,
 } as const;
 
 /** Shorter ASCII text is handled faster in JavaScript than by a native call. */
@@ -108,6 +109,7 @@ export function decodeMessage(bytes: Buffer): Message {
     else if (tag === Tag.Name) name = readText(bytes, start, at);
     else if (tag === Tag.CorrelationId) message.correlationId = readText(bytes, start, at);
     else if (tag === Tag.ReplyTo) message.replyTo = readText(bytes, start, at);
+    else if (tag === Tag.DeadLetterDetail) message.deadLetterDetail = readText(bytes, start, at);
     else if (tag >= Tag.string && tag <= Tag.boolean) {
       properties ??= [];
       properties.push([name, readProperty(tag, bytes, start, at)]);
@@ -149,6 +151,7 @@ function writeFields(bytes: Buffer, message: Message): number {
   }
   at = writeField(bytes, at, Tag.CorrelationId, message.correlationId);
   at = writeField(bytes, at, Tag.ReplyTo, message.replyTo);
+  at = writeField(bytes, at, Tag.DeadLetterDetail, message.deadLetterDetail);
   return at;
 }
 

@@ -18,7 +18,7 @@ export type Selector = (lookUp: (name: string) => PropertyValue | null | undefin
 /** Why a message left its queue without being acknowledged. */
 export type DeadLetterReason = 'rejected' | 'expired' | 'overflow' | 'delivery-limit';
 
-/** A message as it is published, stored and delivered. Delivered buffers are views of the log: never write to them. */
+/** A message as it is published, stored and delivered. Delivered buffers are the receiver's own, unless it has asked for `zeroCopy`. */
 export interface Message {
   /** The payload, up to 16 MiB unless `allowBodyBytes` has raised that. */
   readonly body: Buffer;
@@ -58,6 +58,8 @@ export interface Message {
   readonly deadLetterQueue?: string | undefined;
   /** Why the message was dead-lettered. */
   readonly deadLetterReason?: DeadLetterReason | undefined;
+  /** The reason that its consumer gave to `reject`. */
+  readonly deadLetterDetail?: string | undefined;
 }
 
 /** The settings given when a queue is created. Without settings a queue is unbounded, and keeps each message until it is settled. */
@@ -72,7 +74,7 @@ export interface QueueSettings {
   readonly maxBytes?: number | undefined;
   /** At a limit: dead-letter the oldest message (default), refuse the new one, or refuse and dead-letter it. */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
-  /** A delivery that is not settled in this time is released. */
+  /** A delivery that is not settled in this time is released, unless its holder calls `extend`. */
   readonly ackTimeoutMs?: number | undefined;
   /** How long a message waits after its first, second, … failed delivery. The last value repeats. */
   readonly backoffMs?: readonly number[] | undefined;
@@ -191,8 +193,9 @@ export interface QueuedMessage {
 
 /**
  * A message that this node holds until it is settled, also after its consumer was cancelled. Only the first settlement counts.
- * Settlements are batched, and take effect before later calls for that queue on this node. Their promises never reject: true
- * means that the batch is committed, false that the messages may be delivered again.
+ * Settlements are batched, and take effect before later calls for that queue on this node. Their promises never reject. True
+ * means that this call has settled the message, and is committed. False means that the delivery had timed out, was settled before, or
+ * went with its queue, or that the node was cut off: the message may be delivered again.
  */
 export interface Delivery extends QueuedMessage {
   /** The queue that the message came from. */
@@ -209,24 +212,60 @@ export interface Delivery extends QueuedMessage {
   postpone(): Promise<boolean>;
   /** Puts the message back in its place at once, without counting the delivery. For messages that the application has never seen. */
   requeue(): Promise<boolean>;
-  /** Dead-letters the message. */
-  reject(): Promise<boolean>;
+  /** Dead-letters the message. The first 1,024 characters of the reason, or of the error's message, become its `deadLetterDetail`. */
+  reject(reason?: string | Error): Promise<boolean>;
+  /**
+   * Moves the deadline to at least `ms` from now; by default, the queue's `ackTimeoutMs`.
+   * @returns false if the message is no longer held, so that another consumer may have it
+   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 10
+   */
+  extend(ms?: number): Promise<boolean>;
 }
 
 /** Says whether a message is wanted. It must always give the same answer for one message. */
 export type MessageFilter = (message: Message) => boolean;
 
+/** How to take messages, with `get` or `consume`. */
+export interface TakeOptions {
+  /**
+   * Takes only the messages that pass this filter; the others stay where they are. This node reads each message first, so consumers
+   * without a filter are served earlier, and a message with `ttlMs: 0` expires.
+   */
+  readonly filter?: MessageFilter | undefined;
+  /** If true, `body` and `header` are views of the log instead of copies. Writing to a view kills the process. Default false. */
+  readonly zeroCopy?: boolean | undefined;
+  /**
+   * If true, the settlements of one batch share a promise, which says only whether the batch is committed. For protocols that have
+   * no answer to a late acknowledgement.
+   * @internal
+   */
+  readonly sharesAnswers?: boolean | undefined;
+  /** @internal */
+  readonly client?: RemoteClient | undefined;
+}
+
+/** Options of `publish`. */
+export interface PublishOptions {
+  /** If true, a deleted queue is no error. For a broker that routes by the topology, whose subscribers may leave at any time. */
+  readonly skipDeleted?: boolean | undefined;
+}
+
 /** How to consume. */
-export interface ConsumeOptions {
+export interface ConsumeOptions extends TakeOptions {
   /** Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. Must not throw. */
   readonly onDelivery: (delivery: Delivery) => void;
   /** Called just before each `onDelivery`. If it pauses the consumer, for example because memory is short, that delivery waits. */
   readonly beforeDelivery?: (() => void) | undefined;
   /**
-   * Called when the engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node was cut off from the
-   * cluster or is stopping, and the consumer's unsettled messages are released.
+   * Called when the engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node is stopping or, without
+   * `reconnect`, was cut off from the cluster. The consumer's unsettled messages are released.
    */
   readonly onCancel?: ((reason: 'deleted' | 'lost') => void) | undefined;
+  /**
+   * If true, the consumer continues after an outage of any length. What it held meanwhile is delivered again. Default: true unless
+   * there is an `onCancel`.
+   */
+  readonly reconnect?: boolean | undefined;
   /** The most unsettled deliveries that the consumer may hold. Default 0: no limit. */
   readonly prefetch?: number | undefined;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
@@ -239,27 +278,12 @@ export interface ConsumeOptions {
    */
   readonly single?: boolean | undefined;
   /**
-   * The consumer gets only the messages that pass this filter; the others stay where they are. Its node reads each message first, so
-   * consumers without a filter are served earlier, and a message with `ttlMs: 0` expires.
-   */
-  readonly filter?: MessageFilter | undefined;
-  /**
    * While the consumer has at least half of its `prefetch` left, an `ack()` may wait 20 ms for this node's next call to the shard, which
    * saves a commit; 100 ms on a node without a replica of the shard. For callers that do not await `ack()`.
    */
   readonly lazyAcks?: boolean | undefined;
   /** The consumer's client and tag, shown to operators. */
   readonly origin?: { readonly client: ClientIdentity; readonly tag: string } | undefined;
-  /** @internal */
-  readonly client?: RemoteClient | undefined;
-}
-
-/** Which message `get` takes. */
-export interface GetOptions {
-  /** Takes the first message that passes this filter. */
-  readonly filter?: MessageFilter | undefined;
-  /** @internal */
-  readonly client?: RemoteClient | undefined;
 }
 
 /** A subscription to one queue. Consumers of a queue take turns. */
@@ -283,10 +307,15 @@ export interface QueueConsumer {
   cancel(): Promise<void>;
   /** Like `cancel`, but the next single active consumer starts without waiting for this one's unsettled messages. @internal */
   handOver?(): Promise<void>;
+  /**
+   * Stops calls of `onDelivery` at once, waits until each delivery so far is settled or no longer held, and then cancels the consumer.
+   * An abort ends only the wait.
+   */
+  drain(options?: AbortOptions): Promise<void>;
 }
 
 /** Messages to publish and deliveries to settle, all or none. */
-export interface QueueTransaction {
+export interface QueueTransaction extends PublishOptions {
   /** Messages to publish, in order. */
   readonly publish?: readonly { readonly queues: readonly Queue[]; readonly message: Message }[] | undefined;
   /** Deliveries to acknowledge. */
@@ -399,12 +428,13 @@ export interface QueueEngine {
   /** Creates an owner for exclusive queues. It costs nothing until it owns a queue. */
   owner(): QueueOwner;
   /**
-   * Stores a message in each of these queues; deleted ones are skipped. The message is copied before this returns.
+   * Stores a message in each of these queues. The message is copied before this returns.
    * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others
    *   keep it
-   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored; UNKNOWN_QUEUE if a queue has
+   *   been deleted, in which case the others keep it too
    */
-  publish(queues: readonly Queue[], message: Message): Promise<boolean>;
+  publish(queues: readonly Queue[], message: Message, options?: PublishOptions): Promise<boolean>;
   /**
    * Raises the limit of the bodies that this node publishes, up to 128 MiB. It is never lowered.
    * @throws VarveError INVALID_ARGUMENT
@@ -430,11 +460,14 @@ export interface QueueEngine {
   /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
   whenReleased?(queue: Queue): Promise<void>;
   /** Takes the next message, and says how many are still ready. Undefined if there is none. */
-  get(queue: Queue, options?: GetOptions): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
+  get(
+    queue: Queue,
+    options?: TakeOptions,
+  ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
   /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */
-  browse(queue: Queue): AsyncIterable<QueuedMessage>;
+  browse(queue: Queue, options?: Pick<TakeOptions, 'zeroCopy'>): AsyncIterable<QueuedMessage>;
   /** Publishes to one queue with `tickets`, without deduplication or refusal. @returns the message's ticket: 1, 2, … in each queue */
   deposit(queue: Queue, message: Message): Promise<number>;
   /** Reads the message with this ticket, whether it is delayed, ready or held. */
@@ -448,7 +481,7 @@ export interface QueueEngine {
   settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;
   /**
    * Applies a transaction atomically, over any queues. Await it before calls that must come after it.
-   * @throws VarveError TRANSACTION_ABORTED if a queue is full or a delivery is no longer held: nothing was published, and its
+   * @throws VarveError TRANSACTION_ABORTED if a queue is full or deleted, or a delivery is no longer held: nothing was published, and its
    *   deliveries are released; DISK_FULL, OVERLOADED if it publishes: nothing has changed
    */
   commit(transaction: QueueTransaction): Promise<void>;

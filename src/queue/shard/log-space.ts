@@ -6,7 +6,7 @@
  * have just moved.
  */
 import { lowestOf, messagesOf } from './block-memory.js';
-import { lowestOffset, type MessageRef } from './message-ref.js';
+import { hasDetail, lowestOffset, type MessageRef } from './message-ref.js';
 import { CHUNK_BYTES } from './shard-commands.js';
 import type { ShardState } from './shard-state.js';
 
@@ -138,9 +138,12 @@ function firstStored(state: ShardState): number {
 export function oldestPieces(state: ShardState, maxBytes: number, mayTakeBlocks = false): CopyRound {
   const sizes = new Map<number, number>();
   let blockBytes = 0;
-  const add = ({ offset, chunks, size }: MessageRef): void => {
-    for (const chunk of chunks) sizes.set(chunk, CHUNK_BYTES);
-    sizes.set(offset, size - chunks.length * CHUNK_BYTES);
+  const add = (message: MessageRef): void => {
+    const { offset, chunks, size } = message;
+    const details = hasDetail(message) ? 1 : 0;
+    // The few bytes of a detail are counted with the last piece.
+    for (const [i, chunk] of chunks.entries()) sizes.set(chunk, i < details ? 0 : CHUNK_BYTES);
+    sizes.set(offset, size - (chunks.length - details) * CHUNK_BYTES);
     blockBytes += size;
   };
   const blocks = [...state.lists()].flatMap((list) => list.blocks.map((block) => ({ block, lowest: lowestOf(block) })));

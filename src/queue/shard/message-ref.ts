@@ -33,11 +33,13 @@ export class MessageRef {
   priority = 0;
   /** The hash of the message's group; 0 without one. */
   group = 0;
-  /** For a message in the outbox, why it left its queue. */
+  /** For a message in the outbox, why it left its queue: an index of `DEAD_LETTER_REASONS`, plus `HAS_DETAIL`. */
   reason = 0;
 }
 
 export const NO_CHUNKS: readonly number[] = [];
+/** Set in `reason` if the first of `chunks` is no piece of the message, but the text that it was rejected with. */
+export const HAS_DETAIL = 8;
 const FIELDS = 13;
 const SEQ = 6;
 const MAX_VARINT_BYTES = 10;
@@ -49,6 +51,23 @@ let output = Buffer.allocUnsafeSlow(16 * 1024);
 /** The offsets of a message's pieces, in order. */
 export function piecesOf({ chunks, offset }: Pick<MessageRef, 'chunks' | 'offset'>): number[] {
   return chunks.length === 0 ? [offset] : [...chunks, offset];
+}
+
+/** The location of a command's body in the log. */
+export interface Piece {
+  readonly offset: number;
+  readonly size: number;
+}
+
+/** Adds the text of a rejection as one more piece, so that it is kept and relocated with the others. */
+export function attachDetail(message: MessageRef, { offset, size }: Piece): void {
+  message.chunks = [offset, ...message.chunks];
+  message.size += size;
+  message.reason |= HAS_DETAIL;
+}
+
+export function hasDetail({ reason }: MessageRef): boolean {
+  return (reason & HAS_DETAIL) !== 0;
 }
 
 export function lowestOffset({ chunks, offset }: Pick<MessageRef, 'chunks' | 'offset'>): number {

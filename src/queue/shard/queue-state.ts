@@ -8,7 +8,7 @@ import { invariant } from '../../main.js';
 import { type BlockMemory, messagesOf } from './block-memory.js';
 import type { HeapItem } from './heap.js';
 import { type BlockSnapshot, MessageList } from './message-list.js';
-import { MessageRef } from './message-ref.js';
+import { attachDetail, MessageRef, type Piece } from './message-ref.js';
 import { Producers, type ProducersHost } from './producers.js';
 import { firstMatch, forget, remember, type Selection } from './selection.js';
 import { CREDIT_BYTES, type Outcome, type Place } from './shard-commands.js';
@@ -87,6 +87,8 @@ export class Hold implements Holder {
   isPinned = false;
   /** If true, a single active consumer does not wait for this delivery to be settled. */
   isHandedOver = false;
+  /** The delivery does not time out before this time; 0 unless its holder has extended it. */
+  extendedTo = 0;
 
   constructor(holder: Holder, number: number, queue: QueueState, message: MessageRef, at: number, spent: number) {
     this.session = holder.session;
@@ -393,7 +395,14 @@ export class QueueState implements HeapItem {
     else owner.count++;
   }
 
-  endHold(hold: Hold, outcome: Outcome, now: number): void {
+  /** A deadline only ever moves later, which `#timeOut` relies on. */
+  extend(hold: Hold, ms: number | undefined, now: number): void {
+    const { ackTimeoutMs } = this.#settings;
+    if (ackTimeoutMs !== undefined) hold.extendedTo = Math.max(hold.extendedTo, now + (ms ?? ackTimeoutMs));
+  }
+
+  /** @param detail the text that comes with a rejection */
+  endHold(hold: Hold, outcome: Outcome, now: number, detail?: Piece): void {
     const { message } = hold;
     const wasHeld = this.holds.delete(hold.number) && this.#host.holds.delete(hold.number);
     invariant(wasHeld, 'a delivery is settled once');
@@ -405,6 +414,7 @@ export class QueueState implements HeapItem {
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
     if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
     if (outcome === 'interrupted') message.interruptions++;
+    if (detail !== undefined) attachDetail(message, detail);
     if (outcome === 'ack') this.acknowledged++;
     else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
     else if (outcome === 'unseen' || outcome === 'interrupted') this.#requeue(message, 0, now);
@@ -645,8 +655,13 @@ export class QueueState implements HeapItem {
     for (const hold of this.holds.values()) {
       if (hold.isPinned) continue;
       const deadline = hold.deliveredAt + this.#settings.ackTimeoutMs!;
+      // Skipping an extended delivery does not count as work, or enough of them would keep the later ones from ever timing out.
+      if (deadline <= now && hold.extendedTo > now) {
+        this.counters.timeoutAt = Math.min(this.counters.timeoutAt, hold.extendedTo);
+        continue;
+      }
       if (deadline > now || this.#host.work++ >= end) {
-        this.counters.timeoutAt = deadline;
+        this.counters.timeoutAt = Math.min(this.counters.timeoutAt, deadline);
         return;
       }
       this.endHold(hold, 'release', now);

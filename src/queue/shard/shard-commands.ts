@@ -101,8 +101,11 @@ export interface ShardCommands {
 
   /** Carries, as its body, a piece of the session's next `publish`, `stage` or `move`. Index 0 begins a new message. */
   chunk(index: number): void;
-  /** @returns false if a queue was full */
-  publish(queues: readonly number[], envelope: Envelope): boolean;
+  /**
+   * @param needsQueues whether to report a deleted queue; the others get the message either way. Needs the feature 'queue-workers'.
+   * @returns false if a queue was full
+   */
+  publish(queues: readonly number[], envelope: Envelope, needsQueues?: boolean): boolean | 'UNKNOWN_QUEUE';
   /** @returns the message's ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
@@ -150,12 +153,20 @@ export interface ShardCommands {
     place?: Place,
     client?: RemoteClient,
   ): { delivery: number; ready: number } | null | ShardErrorCode;
-  settle(settlements: readonly Settlement[]): void;
+  /**
+   * `answersEach` and the next two commands need the feature 'queue-workers'.
+   * @returns with `answersEach`, the positions of the deliveries that the session no longer held, counted through all settlements
+   */
+  settle(settlements: readonly Settlement[], answersEach?: boolean): number[] | undefined;
+  /** Rejects a delivery. The body is the dead letter's `deadLetterDetail`. @returns false if the session no longer held it */
+  reject(delivery: number): boolean;
+  /** Gives a delivery at least this much more time; by default the queue's `ackTimeoutMs`. @returns as `reject` */
+  extend(delivery: number, ms?: number): boolean;
   /** Settles a message by its ticket. */
   redeem(queue: number, ticket: number, outcome: 'ack' | 'reject'): boolean | ShardErrorCode;
 
-  /** Like `publish`, but stages the message for the session's next `prepare`. */
-  stage(queues: readonly number[], envelope: Envelope): void;
+  /** Like `publish`, but stages the message for the session's next `prepare`. With `needsQueues`, a deleted queue aborts that. */
+  stage(queues: readonly number[], envelope: Envelope, needsQueues?: boolean): void;
   /** Prepares a transaction: see transactions.ts. @returns false if it is aborted */
   prepare(id: string, shards: readonly number[], staged: number, settlements: readonly Settlement[]): boolean;
   /** @returns whether the transaction is committed */

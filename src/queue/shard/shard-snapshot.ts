@@ -59,6 +59,7 @@ interface Items {
     client?: RemoteClient | undefined,
     isHandedOver?: boolean,
   ];
+  extended: readonly [delivery: number, extendedTo: number];
 }
 
 export type StatePart = { [Kind in keyof Items]: readonly [Kind, Items[Kind][]] }[keyof Items];
@@ -121,6 +122,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     'hold',
     mapped(state.holds.values(), (hold) => holdItem(state, hold)),
   );
+  yield* parts('extended', extensionsOf(state));
 }
 
 /** @returns a function that adds each part to an empty state */
@@ -184,6 +186,7 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
       queue.addHold(hold);
       state.recount(queue);
     },
+    extended: ([number, extendedTo]) => (state.holds.get(number)!.extendedTo = extendedTo),
   };
   return ([kind, items]) => {
     for (const item of items) restorers[kind](item as never);
@@ -197,6 +200,10 @@ function holdItem(state: ShardState, hold: Hold): Items['hold'] {
   const item = [number, queue.queue.id, session, id, deliveredAt, spent, isPinned, packed] as const;
   const isPlain = !isHandedOver && (client === undefined || state.consumerOf(hold) !== undefined);
   return isPlain ? item : [...item, client, isHandedOver];
+}
+
+function* extensionsOf({ holds }: ShardState): Iterable<Items['extended']> {
+  for (const { number, extendedTo } of holds.values()) if (extendedTo > 0) yield [number, extendedTo];
 }
 
 function* parts<Kind extends keyof Items>(kind: Kind, items: Iterable<Items[Kind]>): Iterable<StatePart> {

@@ -171,9 +171,12 @@ export class ShardState implements QueueHost {
       if (index === 0) session.chunks = [];
       session.chunks.push(offset);
     },
-    publish: ([, queues, envelope], session, entry) => {
+    publish: ([, queues, envelope, needsQueues], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
-      if (publication !== undefined) return this.#publish(publication, false);
+      if (publication !== undefined) {
+        const isAccepted = this.#publish(publication, false);
+        return needsQueues && !this.#hasAll(queues) ? 'UNKNOWN_QUEUE' : isAccepted;
+      }
       const [_chunks, _bodySize, _priority, _ttlMs, _delayMs, _group, _id, producer, sequence] = envelope;
       this.#refuse(queues, producer ?? '', sequence ?? 0);
       return false;
@@ -221,14 +224,22 @@ export class ShardState implements QueueHost {
         const delivery = state.get({ session: session.id, id: consumer, client }, time, place);
         return delivery === undefined ? null : { delivery, ready: state.ready };
       }),
-    settle: ([, settlements], session) =>
-      this.#settle(settlements, (hold) => hold.session === session.id && !hold.isPinned),
+    settle: ([, settlements, answersEach], session) => {
+      const missed = this.#settle(settlements, (hold) => maySettle(session, hold));
+      return answersEach ? missed : undefined;
+    },
+    reject: ([, delivery], session, { offset, body, time }) =>
+      this.#changeHold(session, delivery, (hold) =>
+        hold.queue.endHold(hold, 'reject', time, { offset, size: body!.length }),
+      ),
+    extend: ([, delivery, ms], session, { time }) =>
+      this.#changeHold(session, delivery, (hold) => hold.queue.extend(hold, ms, time)),
     redeem: ([, queue, ticket, outcome], _, { time }) =>
       this.#change(queue, (state) => state.redeem(ticket, outcome, time)),
 
-    stage: ([, queues, envelope], session, entry) => {
+    stage: ([, queues, envelope, needsQueues], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
-      if (publication !== undefined) session.staged.push(publication);
+      if (publication !== undefined && (!needsQueues || this.#hasAll(queues))) session.staged.push(publication);
     },
     prepare: ([, id, shards, staged, settlements], session) => this.#prepare(session, id, shards, staged, settlements),
     decide: ([, id, commit]) => this.#decide(this.transactions.get(id), commit),
@@ -399,6 +410,19 @@ export class ShardState implements QueueHost {
     const answer = change(state);
     this.#changed(state);
     return answer;
+  }
+
+  /** @returns false if the session no longer holds the delivery */
+  #changeHold(session: Session, delivery: number, change: (hold: Hold) => void): boolean {
+    const hold = this.holds.get(delivery);
+    if (hold === undefined || !maySettle(session, hold)) return false;
+    change(hold);
+    this.#changed(hold.queue);
+    return true;
+  }
+
+  #hasAll(queues: readonly number[]): boolean {
+    return queues.every((id) => this.queues.has(id));
   }
 
   #changed(state: QueueState): void {
@@ -635,18 +659,28 @@ export class ShardState implements QueueHost {
     if (state.queue.settings.autoDelete && state.consumers.length === 0) this.#delete(state);
   }
 
-  /** Settles deliveries. Nothing is redelivered until all are settled, so that released messages keep their order. */
-  #settle(settlements: readonly Settlement[], may: (hold: Hold) => boolean, instead?: Outcome): void {
+  /**
+   * Settles deliveries. Nothing is redelivered until all are settled, so that released messages keep their order.
+   * @returns the positions of those that it could not settle
+   */
+  #settle(settlements: readonly Settlement[], may: (hold: Hold) => boolean, instead?: Outcome): number[] {
     const changed = new Set<QueueState>();
+    const missed: number[] = [];
+    let position = -1;
     for (const [outcome, numbers] of settlements) {
       for (const number of numbers) {
+        position++;
         const hold = this.holds.get(number);
-        if (hold === undefined || !may(hold)) continue;
+        if (hold === undefined || !may(hold)) {
+          missed.push(position);
+          continue;
+        }
         hold.queue.endHold(hold, instead ?? outcome, this.#now);
         changed.add(hold.queue);
       }
     }
     for (const state of changed) this.#changed(state);
+    return missed;
   }
 
   #prepare(
@@ -659,7 +693,7 @@ export class ShardState implements QueueHost {
     const publications = session.staged;
     session.staged = [];
     const holds = settlements.flatMap(([, numbers]) => numbers.map((number) => this.holds.get(number)));
-    const isHeld = holds.every((hold) => hold?.session === session.id && !hold.isPinned);
+    const isHeld = holds.every((hold) => hold !== undefined && maySettle(session, hold));
     if (!isHeld || publications.length !== staged || this.#isAnyFull(publications)) return false;
     for (const hold of holds) hold!.isPinned = true;
     const transaction = { id, shards, session: session.id, publications, settlements, isCommitted: false };
@@ -700,6 +734,10 @@ export class ShardState implements QueueHost {
     for (const { message } of this.holds.values()) relocate(message, copies);
     copies.clear();
   }
+}
+
+function maySettle(session: Session, hold: Hold): boolean {
+  return hold.session === session.id && !hold.isPinned;
 }
 
 function declaredOf({ declared, stats, counters }: QueueState, isNew: boolean): Declared {

@@ -227,12 +227,14 @@ export class Client implements Requester {
   send(message: JmsMessage, budget: RequestBudget, transaction?: Transaction, origin?: Origin): Promise<void> {
     const queue = transaction === undefined ? this.#plainTarget(message) : undefined;
     if (queue === undefined) return this.#send(message, budget, transaction, origin);
-    return this.#engine.publish([queue], toStored(message, message.expiration && this.now(), undefined, origin)).then(
-      (isStored) => {
-        if (!isStored) throw full(message);
-      },
-      (error: unknown) => Promise.reject(refusal(error)),
-    );
+    return this.#engine
+      .publish([queue], toStored(message, message.expiration && this.now(), undefined, origin), { skipDeleted: true })
+      .then(
+        (isStored) => {
+          if (!isStored) throw full(message);
+        },
+        (error: unknown) => Promise.reject(refusal(error)),
+      );
   }
 
   /** The target queue, if the message can be stored there at once with no other processing. */
@@ -516,7 +518,7 @@ export class Client implements Requester {
     }
     this.#forget(transaction);
     const ack = transaction.takeDeliveries();
-    await this.#engine.commit({ publish, ack }).catch((error: unknown) => {
+    await this.#engine.commit({ publish, ack, skipDeleted: true }).catch((error: unknown) => {
       for (const delivery of ack) void delivery.release();
       if (!hasCode(error, 'TRANSACTION_ABORTED', 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE', 'DISK_FULL', 'OVERLOADED'))
         throw error;

@@ -269,7 +269,7 @@ export class Consumer {
     await Promise.race([ready, new Promise<void>((wake) => (this.#wakeBrowser = wake))]);
     for (const queue of queues) {
       if (this.isClosed) return;
-      for await (const queued of router.engine.browse(queue)) {
+      for await (const queued of router.engine.browse(queue, { zeroCopy: true })) {
         while (this.#isPaused && !this.isClosed) await new Promise<void>((wake) => (this.#wakeBrowser = wake));
         if (this.isClosed) return;
         if (dispatcher.isOpen) this.#offer(queue, queued, undefined);
@@ -312,6 +312,8 @@ export class Consumer {
         // Pulls are never exclusive: each is a new engine consumer, and would wait for an earlier pull's messages.
         ...(this.#prefetch === 0 && { single: false }),
         prefetch,
+        zeroCopy: true,
+        sharesAnswers: true,
         filter: this.#filterFor(queue),
         origin: { client: this.#setup.transport.identity, tag: '' },
         client: this.#setup.client,
@@ -357,7 +359,8 @@ export class Consumer {
     for (const source of [...this.#sources.values()]) {
       while (this.#pull === pull) {
         const filter = this.#filterFor(source.queue);
-        const get = async () => (this.#pull === pull ? router.engine.get(source.queue, { filter, client }) : undefined);
+        const options = { filter, client, zeroCopy: true, sharesAnswers: true };
+        const get = async () => (this.#pull === pull ? router.engine.get(source.queue, options) : undefined);
         const taken = await (filter === undefined ? get() : within(dispatcher.scanBudget, BYTES.page, get)).catch(
           (error) => {
             if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;

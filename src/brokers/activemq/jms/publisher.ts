@@ -88,7 +88,7 @@ export class Publisher {
         // Copies of a message may reach the same queue, so each gets its own producer id to escape deduplication.
         const own = i === 0 ? origin : origin && { ...origin, producer: `${origin.producer}/${i}` };
         const { queues, message, steps } = this.#router.route(sends[i]!, this.#client.clientId, own);
-        const write = engine.publish(queues, message);
+        const write = engine.publish(queues, message, { skipDeleted: true });
         const settled = write.catch(ignore);
         writes.push(write);
         const slice = budget.pace(steps);

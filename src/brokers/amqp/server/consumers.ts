@@ -52,7 +52,7 @@ interface Consumer {
   readonly queue: Queue;
   readonly noAck: boolean;
   readonly prefetch: number;
-  readonly subscription: QueueConsumer;
+  readonly subscription: Omit<QueueConsumer, 'drain'>;
   /** The delivery state; 'limited' means paused by the channel's prefetch limit. */
   flow: 'running' | 'stopped' | 'limited';
 }
@@ -119,12 +119,14 @@ export class Consumers {
       priority: Math.max(-(2 ** 31), Math.min(priority, 2 ** 31 - 1)),
       exclusive,
       lazyAcks: true,
+      zeroCopy: true,
+      sharesAnswers: true,
       // RabbitMQ ignores the priority for the single active consumer of a classic queue.
       single: queue.settings.singleActiveConsumer === true && isQuorum(queue),
       origin: { client: this.#channel.connection.identity, tag },
       client: ANONYMOUS_CLIENT,
     };
-    const starting = isStream(queue)
+    const starting: Promise<Omit<QueueConsumer, 'drain'>> = isStream(queue)
       ? host.streams.consume(queue, request.arguments, options, (error) => this.#channel.fail(error))
       : host.engine.consume(queue, options);
     const subscription = await host.on(queue, starting).catch((error: unknown) => {
@@ -155,7 +157,8 @@ export class Consumers {
     const { link } = channel.connection;
     if (link.isFull) await link.whenWritable();
     if (!channel.canDeliver) return;
-    const result = await channel.host.on(queue, channel.host.engine.get(queue, { client: ANONYMOUS_CLIENT }));
+    const options = { client: ANONYMOUS_CLIENT, zeroCopy: true, sharesAnswers: true };
+    const result = await channel.host.on(queue, channel.host.engine.get(queue, options));
     if (result === undefined) return channel.send('basic.get-empty');
     const { delivery, ready } = result;
     // Other channels may have filled the socket meanwhile.

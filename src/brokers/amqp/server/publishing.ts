@@ -86,7 +86,7 @@ function store(channel: Channel, publications: readonly Publication[]): void {
   } = channel;
   const tag = confirms?.next() ?? 0;
   const write = ({ queues, message }: Publication): Promise<boolean> =>
-    (queues.some(isStream) ? streams : engine).publish(queues, message);
+    queues.some(isStream) ? streams.publish(queues, message) : engine.publish(queues, message, { skipDeleted: true });
   const stored =
     publications.length === 1
       ? write(publications[0]!)

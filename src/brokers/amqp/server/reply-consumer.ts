@@ -50,6 +50,6 @@ export class ReplyConsumer {
     const message = toMessage({ ...envelope, annotations }, decodeProperties(envelope.properties));
     // The count never drops for a reply that expires or is not stored. That is harmless: later replies just go through the queue.
     this.#divertedCount++;
-    return this.#channel.host.engine.publish([queue], message).catch(() => false);
+    return this.#channel.host.engine.publish([queue], message, { skipDeleted: true }).catch(() => false);
   }
 }

@@ -66,6 +66,7 @@ export class Transaction {
         release: deliveries('release'),
         postpone: deliveries('postpone'),
         reject: deliveries('reject'),
+        skipDeleted: true,
       });
     } catch (error) {
       const isRefused =

@@ -65,7 +65,9 @@ export class CheckBacks {
     const onDelivery = (delivery: Delivery): void =>
       // A message that cannot be read counts as unanswered, and does not hold up the others.
       void this.#check(name, group, delivery).catch(() => delivery.release());
-    group.consumer = this.#held.engine.consume(queue, { prefetch: PREFETCH, onDelivery, onCancel }).catch(onCancel);
+    group.consumer = this.#held.engine
+      .consume(queue, { prefetch: PREFETCH, zeroCopy: true, onDelivery, onCancel })
+      .catch(onCancel);
   }
 
   async #check(name: string, { clients, consumer }: ProducerGroup, delivery: Delivery): Promise<void> {
