@@ -570,7 +570,11 @@ export class Engine implements QueueEngine {
       const messageAt = (i: number): QueuedMessage => {
         const [_pieces, storedAt, _failures, _priority, seq] = page.rows[i]!;
         const redeliveries = redeliveriesOf(page.rows[i]!);
-        return withMessage({ storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined }, encoded[i]!, zeroCopy);
+        return withMessage(
+          { storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined },
+          encoded[i]!,
+          zeroCopy,
+        );
       };
       return { ...page, messageAt };
     });

@@ -130,7 +130,8 @@ export class HeldDelivery implements Delivery {
   reject(reason?: string | Error): Promise<boolean> {
     // Version 0.5.0 ignores the argument, so a value of another type is no error.
     const detail = typeof reason === 'string' ? reason : reason?.message;
-    if (typeof detail !== 'string' || detail === '' || !this.#session.supports('queue-workers')) return this.#settle('reject');
+    if (typeof detail !== 'string' || detail === '' || !this.#session.supports('queue-workers'))
+      return this.#settle('reject');
     this.#receiver.onSettled?.();
     const body = Buffer.from(detail.slice(0, MAX_DETAIL_LENGTH).replace(/\p{Surrogate}$/u, ''));
     return this.#session.submit<'reject'>(['reject', this.number], body).catch(() => false);

@@ -1,6 +1,7 @@
 /** The emitter under mqemitter's own suite, and between processes. */
 import assert from 'node:assert';
 import { promisify } from 'node:util';
+import { Aedes } from 'aedes';
 import abstractTests from 'mqemitter/abstractTest.js';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { createEmitter, type EmitterOptions } from '../../src/exports/aedes.js';
@@ -63,9 +64,16 @@ test("in an outage, an application's emit gets the failure, and a broker's does 
   const single = await TestCluster.start(1, { topics: [] });
   onTestFinished(() => single.close());
   const brokers = [`127.0.0.1:${single.node(1).port}`];
-  const emit = promisify(emitterOf({ brokers, requestTimeoutMs: 5000, onError() {} }).emit);
+  const mq = emitterOf({ brokers, requestTimeoutMs: 5000, onError() {} });
+  const emit = promisify(mq.emit);
+  const aedes = await Aedes.createBroker({ mq });
+  onTestFinished(() => aedes.close());
   await emit({ topic: 'a' });
   await single.stopNode(1);
-  const outcomes = await Promise.allSettled([emit({ topic: 'a' }), emit({ topic: 'a', brokerId: 'one' })]);
-  expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled']);
+  const outcomes = await Promise.allSettled([
+    emit({ topic: 'a' }),
+    emit({ topic: 'a', brokerId: 'of an insurance broker', brokerCounter: 1 }),
+    promisify(aedes.publish).call(aedes, { topic: 'a' }),
+  ]);
+  expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled']);
 });

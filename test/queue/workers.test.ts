@@ -21,7 +21,10 @@ test('consumers outlast an outage of a minute with their prefetch and pause, and
     const reconnecting = { reconnect: true, onCancel: (reason) => ends.push(reason) };
     const plain = await collect(engine, queues[0], { prefetch: 1, exclusive: true });
     const paused = await collect(engine, queues[1], reconnecting);
-    const restart = () => engine.consume(queues[2], { onDelivery() {}, onCancel: restart }).catch(({ code }) => code !== 'CLOSED' && restart());
+    const restart = () =>
+      engine
+        .consume(queues[2], { onDelivery() {}, onCancel: restart })
+        .catch(({ code }) => code !== 'CLOSED' && restart());
     await restart();
     await collect(engine, queues[3], reconnecting);
     const stopped = await collect(engine, queues[4], reconnecting);
