@@ -2,6 +2,7 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits } from 'node:worker_threads';
+import { type MemoryLimits, memoryLimitsOf } from './control-groups.js';
 
 const MIB = 2 ** 20;
 /** The heap of an idle node with all listeners. */
@@ -18,13 +19,21 @@ export function memoryLimitFor(oldSpaceBytes: number, containerBytes: number): n
 
 /**
  * The default memory limit, which all nodes of this process share.
- * @param nodesOnHost the nodes that divide the machine's memory. A container's limit is taken to be this process's own.
+ * @param nodesOnHost the nodes that divide the machine's memory
  */
 export function defaultMemoryLimitBytes(nodesOnHost = 1): number {
-  return memoryLimitFor(
-    oldSpaceLimitBytes(),
-    Math.min(process.constrainedMemory() || Infinity, totalmem() / nodesOnHost),
-  );
+  const shareBytes = memoryShareFor(totalmem(), memoryLimitsOf('self'), nodesOnHost);
+  return memoryLimitFor(oldSpaceLimitBytes(), Math.min(process.constrainedMemory() || Infinity, shareBytes));
+}
+
+/**
+ * One node's part of the memory. A limit above the node's own group, such as a slice's, is divided like the machine's memory, unless
+ * the operator has given the node a limit of its own.
+ */
+export function memoryShareFor(machineBytes: number, limits: MemoryLimits | undefined, nodesOnHost: number): number {
+  const { ownBytes = Infinity, sharedBytes = Infinity } = limits ?? {};
+  const sharers = ownBytes <= sharedBytes ? 1 : nodesOnHost;
+  return Math.min(machineBytes / nodesOnHost, ownBytes, sharedBytes / sharers);
 }
 
 /** V8's `heap_size_limit` includes the young generation, which holds nothing for long, and may be most of a small heap. */

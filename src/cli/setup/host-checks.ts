@@ -13,7 +13,9 @@ import {
 } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import type { MemoryLimits } from '../../control-groups.js';
 import { chooseBackend } from '../../disk/disk-backend.js';
+import { type Mount, mountOf } from '../../disk/disk-location.js';
 import { type Finding, failure, judgeFsync, ok, orOk, SET_CLOCK, warning } from './findings.js';
 
 const MIB = 2 ** 20;
@@ -44,12 +46,38 @@ export function checkDisk(directory: string): Finding[] {
   let existing = resolve(directory);
   while (!existsSync(existing)) existing = dirname(existing);
   try {
-    return [...judgeFileSystem(directory, statfsSync(existing)), judgeFsync(directory, medianFsyncMs(existing))];
+    return [
+      describeMount(directory, mountOf(existing)),
+      ...judgeFileSystem(directory, statfsSync(existing)),
+      judgeFsync(directory, medianFsyncMs(existing)),
+    ];
   } catch (error) {
     const advice =
       'It must be a writable directory with free space. Run this check as root or as the user of the node.';
     return [failure('disk', `cannot write to ${existing} (${(error as NodeJS.ErrnoException).code})`, advice)];
   }
+}
+
+/** Says what the node takes for its disk, since nodes divide a disk's room, and copies on one disk count once. */
+export function describeMount(directory: string, mount: Mount | undefined): Finding {
+  if (mount === undefined) return ok('host', `${directory} is on an unknown file system`);
+  const { type, source, point } = mount;
+  const isOnDevice = source.startsWith('/dev/') || type === 'zfs';
+  return ok('host', `${directory} is on ${type} at ${point}, on ${isOnDevice ? source : 'an unknown disk'}`);
+}
+
+/** Says what a node's default memory limit is derived from. @param limits undefined if they are unknown */
+export function judgeMemory(whose: string, machineBytes: number, limits: MemoryLimits | undefined): Finding {
+  const size = (bytes: number): string => `${Math.round(bytes / MIB)} MiB`;
+  const machine = `the machine has ${size(machineBytes)} of memory`;
+  if (limits === undefined) {
+    const advice = 'If its container or slice has a limit, set memoryLimitBytes to a quarter of it.';
+    return warning('host', `${machine}, and the limit of ${whose} is unknown`, advice);
+  }
+  const { ownBytes, sharedBytes } = limits;
+  if (Math.min(ownBytes, sharedBytes) >= machineBytes) return ok('host', `${machine}, and ${whose} has no lower limit`);
+  const limit = ownBytes <= sharedBytes ? size(ownBytes) : `${size(sharedBytes)}, by a cgroup that it may share`;
+  return ok('host', `${machine}, and ${whose} is limited to ${limit}`);
 }
 
 export function judgeFileSystem(
