@@ -22,7 +22,7 @@ import { Topic, Topics } from './views/topics.js';
 const SESSION_POLL_MS = 30_000;
 
 const VIEWS: Record<string, (props: { session: Session; name: string }) => VNode> = {
-  '/': ({ session }) => (session.isAdmin ? <OverviewView /> : <Topics session={session} />),
+  '/': ({ session }) => (session.isMonitor ? <OverviewView /> : <Topics session={session} />),
   '/topics': Topics,
   '/topic': Topic,
   '/topic-defaults': TopicDefaults,

@@ -2,7 +2,8 @@
 
 /**
  * What a rule allows. 'produce', 'consume' and 'admin' are the operations of the ACL file, and 'all' is every right. The others are
- * finer rights that only Kafka's protocol distinguishes. Allowing one of them has no effect on other listeners.
+ * finer rights that only Kafka's protocol distinguishes. Allowing one of them has no effect on other listeners, except that
+ * 'describe' on the cluster allows monitoring.
  */
 export type AclRight =
   | 'produce'

@@ -217,6 +217,12 @@ export class NodeSecurity {
     return [...new Set(expired), ...(this.tokens?.problems ?? [])];
   }
 
+  /** What is wrong with the files that a start would read. */
+  get refusals(): string[] {
+    const all = [this.#certificates, this.#rules, this.#users, ...this.#listenerCertificates];
+    return [...new Set(all.flatMap((files) => files?.refusal ?? []))];
+  }
+
   /** The rights of a client with this certificate. @param remote the client's IP address and port */
   accessOf(certificate: PeerCertificate | undefined, remote = ''): SessionAccess {
     const { clusterId } = this.#options;
@@ -290,6 +296,7 @@ export class NodeSecurity {
       authorizer: undefined,
       denier: undefined,
       lastKnown: undefined,
+      mayDescribe: (client) => this.#grants.allows(client, 'describe', undefined),
       isInternal: (topic) => this.isInternal(topic),
       onDenied: (denial) => this.#denials.add(denial),
       onEvent: (event) => this.#options.onEvent(event),

@@ -31,6 +31,11 @@ export class RenewedFiles<T> {
     return this.#value;
   }
 
+  /** Why the files as they are now cannot be used; undefined if they can. */
+  get refusal(): string | undefined {
+    return this.#refused || undefined;
+  }
+
   renew(): void {
     const { name, read, isSame, onRenewed, onEvent } = this.#options;
     try {

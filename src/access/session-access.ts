@@ -39,6 +39,8 @@ export interface SessionRules {
    * Evaluates the last known, possibly stale ACLs. Set only until the node has caught up after its start; `authorizer` allows less then.
    */
   readonly lastKnown: Granter | undefined;
+  /** Whether a stored rule gives the client `describe` on the cluster, as far as this node knows. */
+  mayDescribe(client: AclClient): boolean;
   isInternal(topic: string): boolean;
   onDenied(denial: Denial): void;
   onEvent(event: NodeEvent): void;
@@ -137,6 +139,19 @@ export class SessionAccess {
     const name = isOfCluster ? undefined : topic;
     if (lastKnown === undefined || !this.#ask(lastKnown, 'admin', name) || this.isDenied('admin', name))
       this.require('admin', topic);
+  }
+
+  /**
+   * Whether the client may see the state of the cluster, which includes the names of all topics, but no message and no user.
+   * Possibly stale rules count, since that state matters most while there is no quorum.
+   */
+  get isMonitor(): boolean {
+    return this.#rules.mayDescribe(this.#client) && !this.isDenied('describe', undefined);
+  }
+
+  /** Requires `describe` or `admin` on the cluster. @throws VarveError NOT_AUTHORIZED */
+  requireMonitor(): void {
+    if (!this.isMonitor) this.require('admin', undefined);
   }
 
   /** Logs and counts a refused request. */

@@ -30,6 +30,9 @@ export function isToken(text: string): boolean {
   return /^e[wy][\w-]+\.[\w-]+\.[\w-]*$/.test(text);
 }
 
+/** After this many tokens without the configured groups claim, and none with it, the setting is probably wrong. */
+const TOKENS_WITHOUT_GROUPS = 10;
+
 export class Tokens {
   readonly #parts: IssuerParts;
   readonly #issuers: readonly Issuer[];
@@ -58,7 +61,12 @@ export class Tokens {
 
   /** One sentence for each issuer whose keys cannot be fetched. */
   get problems(): string[] {
-    return this.#issuers.flatMap(({ keys }) => keys.problem || []);
+    return this.#issuers.flatMap(({ keys, options: { issuer, groupsClaim }, withoutGroups = 0 }) => {
+      // Without that setting, the operator may have no use for groups.
+      const isClaimMissing = groupsClaim !== undefined && withoutGroups >= TOKENS_WITHOUT_GROUPS;
+      const missing = `no token of ${issuer} has had the claim ${shown(groupsClaim)}, so no rule for a group applies: check groupsClaim`;
+      return [keys.problem, isClaimMissing && missing].flatMap((problem) => problem || []);
+    });
   }
 
   stop(): void {

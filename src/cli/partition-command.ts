@@ -179,7 +179,7 @@ async function list(
 async function nodeProblems(admin: Admin, flags: BrokerFlags): Promise<string[]> {
   const statuses = await statusesOf(await admin.metadata(), flags).catch((error: unknown) => {
     if (!(error instanceof VarveError) || error.code !== 'NOT_AUTHORIZED') throw error;
-    process.stderr.write('the health of the nodes is not checked: that needs "admin" on the cluster\n');
+    process.stderr.write('the health of the nodes is not checked: that needs "describe" or "admin" on the cluster\n');
     return [];
   });
   return statuses.flatMap(({ nodeId, health: { reasons = [], warnings = [] } = {} }) => [

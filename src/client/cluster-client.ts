@@ -445,13 +445,15 @@ export class ClusterClient {
   }
 
   #newLink(address: BrokerAddress, nodeId?: number): NodeLink {
-    const { node } = this.#options;
+    const { node, tls } = this.#options;
+    // A node's client reaches the other nodes as that node does, unless it has certificates of its own.
+    const remote = tls === undefined && node?.options.tls !== undefined ? node.peerTransport : this.#transport;
     return new NodeLink({
       ...address,
-      transport: node !== undefined && node.options.nodeId === nodeId ? transportTo(node) : this.#transport,
+      transport: node !== undefined && node.options.nodeId === nodeId ? transportTo(node) : remote,
       environment: this.environment,
       handshake: this.#handshake,
-      tls: this.#options.tls,
+      tls,
       dialTimeoutMs: Math.min(DIAL_TIMEOUT_MS, this.#options.requestTimeoutMs),
       ...(nodeId === undefined ? {} : this.#watch(nodeId)),
     });

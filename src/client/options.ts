@@ -6,7 +6,7 @@ import type { TlsOptions } from '../rpc/tls-credentials.js';
 export interface ClientOptions {
   /** Bootstrap servers, as "host:port"; an item may hold several, separated by commas. Needed unless there is a `node`. */
   readonly brokers?: readonly string[];
-  /** A node in this process. It is reached without a socket, and serves as the bootstrap server. */
+  /** A node in this process. It is reached without a socket, and serves as the bootstrap server. Without `tls`, the client uses its certificate and rights. */
   readonly node?: Node;
   /** Nodes of other clusters are refused (WRONG_CLUSTER). Default: the cluster of the first node that answers. */
   readonly clusterId?: string;

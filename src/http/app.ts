@@ -116,7 +116,7 @@ function metricsRoute({ node, closing }: ClusterData): Hono<HttpEnv> {
   let metrics: NodeMetrics | undefined;
   closing.addEventListener('abort', () => metrics?.close());
   return new Hono<HttpEnv>().get('/metrics', async (c) => {
-    c.var.caller.require('admin');
+    c.var.caller.requireMonitor();
     closing.throwIfAborted();
     metrics ??= new NodeMetrics(node);
     return c.body(await metrics.text(), 200, { 'content-type': metrics.contentType });

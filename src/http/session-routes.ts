@@ -21,6 +21,7 @@ export function sessionRoutes(data: ClusterData, logins: Logins): Hono<HttpEnv> 
     user: caller?.name ?? null,
     canLogIn: logins.hasUsers,
     isAdmin: caller?.isAdmin ?? false,
+    isMonitor: caller?.isMonitor ?? false,
     cluster: caller === undefined ? null : { id: clusterId, node: nodeId, version: VERSION },
     features: { queues: data.hasQueues, faults: data.processes !== undefined },
   });

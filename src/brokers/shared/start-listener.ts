@@ -68,14 +68,21 @@ export async function startListener<State = void>(
     if (!reported.has(code)) node.options.onEvent({ level: 'error', event, details: { message } });
     reported.add(code);
   };
+  let problems: string[] = [];
+  const removeCheck = node.addReadinessCheck(() => ({ warnings: problems }));
+  const unavailable = (error: VarveError): void => {
+    if (error.code !== 'CLOSED') problems = [`the ${protocol.name} listener cannot open its state: ${error.message}`];
+    report(unavailableEvent, error);
+  };
   const when = (error: VarveError): boolean => {
-    if (!error.retriable) report(unavailableEvent, error);
+    if (!error.retriable) unavailable(error);
     return !['CLOSED', 'INVALID_CONFIG', 'INVALID_ARGUMENT'].includes(error.code);
   };
   const stop = new AbortController();
   const opened = retry(environment, { when, signal: stop.signal }, async () => service.open?.(address) as State);
-  opened.catch((error) => report(unavailableEvent, error));
+  opened.then(removeCheck, unavailable);
   const finish = async (): Promise<void> => {
+    removeCheck();
     stop.abort(new VarveError('CLOSED', `the ${protocol.name} listener is closed`));
     await server.close();
     const timer = new AbortController();

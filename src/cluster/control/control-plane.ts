@@ -87,7 +87,7 @@ export class ControlPlane {
   /** For each local replica whose state machine has failed, the error message. */
   readonly machineFailures = new WeakMap<Replica, string>();
   /** The state machines that run, by local replica. */
-  readonly machines = new WeakMap<Replica, { readonly next?: number }>();
+  readonly machines = new WeakMap<Replica, { readonly next?: number; readonly snapshotError?: Error | undefined }>();
   /** The replicas whose state machines may have commands to apply: see health/progress-watch.ts. */
   readonly applying: Set<Replica> = new Set();
   readonly #parts: ControlPlaneParts;

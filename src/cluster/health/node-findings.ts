@@ -92,7 +92,12 @@ export function machineFindings(
   };
   const stopped = failed.filter((replica) => !isUnserved(replica));
   const severity = stopped.includes(plane.controller.replica) ? 'unready' : 'fault';
+  // Only leaders take snapshots.
+  const refusalOf = (replica: Replica): string | undefined =>
+    replica.isLeader ? plane.machines.get(replica)?.snapshotError?.message : undefined;
+  const unsaved = replicas.filter((replica) => replica.isMachine && refusalOf(replica) !== undefined);
   return [
+    ...found('snapshot-refused', namesOf(unsaved), { detail: unsaved[0] ? refusalOf(unsaved[0])! : '' }),
     ...found('machine-stopped', namesOf(stopped), { severity, detail: plane.machineFailures.get(stopped[0]!) ?? '' }),
     ...found('topic-unserved', [...new Set(failed.filter(isUnserved).map(({ log }) => log.topic))]),
   ];
@@ -156,6 +161,13 @@ export function lostReplicas(plane: ControlPlane, isHealing: boolean): Finding[]
     ),
     ...found('partitions-lost', places.filter((place) => !hasSurvivor(place)).map(nameOf)),
   ];
+}
+
+/** Whether this node should have a replica of the partition with this name, and has none. */
+export function isUnopened({ view }: Cluster, replicas: readonly Replica[], name: string): boolean {
+  const [, topic, index] = /^(.*)-(\d+)$/s.exec(name) ?? [];
+  const isPlaced = view.topic(topic ?? '')?.partitions[Number(index)]?.replicas.includes(view.nodeId) === true;
+  return isPlaced && !replicas.some((replica) => replica.name === name);
 }
 
 /** The remedy is that of the most urgent move. */

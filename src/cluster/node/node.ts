@@ -16,6 +16,7 @@ import { VarveError } from '../../errors.js';
 import { type MachineOptions, RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
 import type { Metric, MetricSource } from '../../metric.js';
+import type { NodeEvent } from '../../node-event.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Handshake } from '../../rpc/handshake.js';
 import type { InPlaceSocket } from '../../rpc/in-place-socket.js';
@@ -31,7 +32,8 @@ import type { ControlPlane } from '../control/control-plane.js';
 import { found } from '../finding.js';
 import { addGroupStore, type GroupStore } from '../group-store.js';
 import { HEALING_CHANNEL, type MoveDescription } from '../healing.js';
-import { lostReplicas, missingListeners, waitingMoves } from '../health/node-findings.js';
+import { LastingFailures } from '../health/lasting-failures.js';
+import { isUnopened, lostReplicas, missingListeners, waitingMoves } from '../health/node-findings.js';
 import { Probe } from '../health/probe.js';
 import { StalledApplications } from '../health/stalled-applications.js';
 import { type Channel, Channels } from '../machine/channels.js';
@@ -187,7 +189,13 @@ export class Node {
    * @throws VarveError INVALID_CONFIG, INVALID_TOPIC, DIRECTORY_*, CORRUPT_*, DISK_*
    */
   static async start(options: NodeOptions, runtime: NodeRuntime = systemRuntime): Promise<Node> {
-    const resolved = resolveNodeOptions(options);
+    const given = resolveNodeOptions(options);
+    const failures = new LastingFailures(runtime.environment);
+    const onEvent = (event: NodeEvent): void => {
+      failures.note(event);
+      given.onEvent(event);
+    };
+    const resolved = Object.freeze({ ...given, onEvent });
     checkUnknownOptions(options, resolved);
     const { clusterId, nodeId, formatIfMissing } = resolved;
     const security = new NodeSecurity(resolved, runtime.transport, runtime.environment);
@@ -198,6 +206,10 @@ export class Node {
     try {
       if (await store.sideFiles.read(UNFINISHED_FILE)) throw unfinished(resolved.dataDirectory);
       await node.#openReplicas();
+      node.#replication.health.add(() => {
+        failures.keepUnopened((name) => isUnopened(node.cluster, node.replicas, name));
+        return failures.findings;
+      });
       await node.#listen();
     } catch (error) {
       // Report the original error, not a failure to close.
@@ -270,6 +282,11 @@ export class Node {
   ): Promise<StreamServer> {
     const onStream = (stream: ByteStream): void => onSocket(stream as InPlaceSocket);
     return this.#network.listen({ ...address, onStream, onRefused: (stream) => stream.destroy(), onError });
+  }
+
+  /** Dials other nodes with this node's current certificate. @internal */
+  get peerTransport(): Pick<Transport, 'connect'> {
+    return this.#security.transport;
   }
 
   /** @see SharedPort.reserve @internal */
@@ -597,6 +614,7 @@ export class Node {
       ...lostReplicas(this.#plane, healer.isActive),
       ...ofReadiness({ warnings: healer.warnings }, 'healing-blocked'),
       ...ofReadiness({ warnings: this.#security.warnings }, 'logins-failing'),
+      ...ofReadiness({ warnings: this.#security.refusals }, 'files-refused'),
       // The memory alarm is only a warning, since consumers must still connect to end it.
       ...found('memory-alarm', this.memory.alarm !== undefined, { detail: this.memory.alarm ?? '' }),
       ...waitingMoves(this.#plane),

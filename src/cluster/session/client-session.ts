@@ -63,7 +63,7 @@ import { REPLICA_REQUESTS, type ReplicaRequestHost } from './replica-requests.js
 import type { RequestLatencies } from './request-latencies.js';
 import { REFUSAL_STEPS, RequestQueue } from './request-queue.js';
 
-export interface SessionHost extends ReplicaRequestHost, Omit<ControllerRequestHost, 'access'> {
+export interface SessionHost extends Omit<ReplicaRequestHost, 'shownReplica'>, Omit<ControllerRequestHost, 'access'> {
   readonly clientMaxInflightBytes: number;
   readonly environment: Environment;
   /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
@@ -148,6 +148,10 @@ export class ClientSession {
         access.requireForRepair(topic);
         return host.replica(topic, partition);
       },
+      shownReplica: (topic, partition) => {
+        if (!access.isMonitor || access.isDenied('any', topic)) access.requireForRepair(topic);
+        return host.replica(topic, partition);
+      },
     };
     this.#fetches = new FetchRequests(
       connection,
@@ -227,7 +231,7 @@ export class ClientSession {
         break;
       case FrameType.Status:
         this.#answer(frame, () => {
-          this.#access.requireForRepair(undefined);
+          if (!this.#access.isMonitor) this.#access.requireForRepair(undefined);
           const [place, isProbed] = statusHeader(frame.header);
           if (isProbed !== true) return this.#reply(frame, FrameType.StatusReply, this.#host.statusFrom(place));
           return this.#host.probedStatus().then((page) => this.#reply(frame, FrameType.StatusReply, page));
@@ -469,9 +473,11 @@ export class ClientSession {
   #metadata(frame: Frame): void {
     const [topics, from] = metadataHeader(frame.header);
     // Omit topics that the client may not see, and refuse if none is left. Consumers always need the leader of the offsets log.
-    const known = topics?.filter((topic) => topic === POSITIONS_TOPIC || this.#access.mayKnow(topic)) ?? null;
+    const { isMonitor } = this.#access;
+    const mayKnow = (topic: string): boolean =>
+      this.#access.mayKnow(topic) || (isMonitor && !this.#access.isDenied('any', topic));
+    const known = topics?.filter((topic) => topic === POSITIONS_TOPIC || mayKnow(topic)) ?? null;
     if (known?.length === 0 && topics!.length > 0) throw this.#access.refusal('any', topics![0]);
-    const mayKnow = (topic: string): boolean => this.#access.mayKnow(topic);
     this.#reply(frame, FrameType.MetadataReply, this.#host.metadata(known, { from, mayKnow }));
   }
 

@@ -88,7 +88,7 @@ async function describeTopics(host: ControllerRequestHost, header: Buffer): Prom
 
 async function describeCluster(host: ControllerRequestHost): Promise<DescribeClusterReplyHeader> {
   const { controller, clusterId, self, directoryOf, access } = host;
-  access.require('admin', undefined);
+  access.requireMonitor();
   return controller.query((state) => [
     clusterId,
     controller.replica.leader,
@@ -122,8 +122,12 @@ function jsonReply(value: unknown): JsonReply {
   return { header: [], body: [Buffer.from(JSON.stringify(value))] };
 }
 
-/** With the header `['quotas']`, it lists the quotas instead. */
+/** With the header `['quotas']`, it lists the quotas instead, and with `['unmatched']` only the entries that match nothing. */
 async function describeAccess({ access, stored }: ControllerRequestHost, header: Buffer): Promise<JsonReply> {
+  if (unpackHeader(header)[0] === 'unmatched') {
+    access.requireMonitor();
+    return jsonReply({ unmatched: (await stored.describe()).unmatched });
+  }
   access.require('admin', undefined);
   return jsonReply(await (unpackHeader(header)[0] === 'quotas' ? stored.quotas.list() : stored.describe()));
 }

@@ -33,6 +33,8 @@ export interface ReplicaRequestHost {
   readonly self: Member;
   /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
   replica(topic: string, partition: number): Replica;
+  /** Like `replica`, for a request that changes nothing. */
+  shownReplica(topic: string, partition: number): Replica;
   /** The data directory of a node that this one is connected to. */
   directoryOf(node: NodeId): string | undefined;
   readonly controller: Controller;
@@ -57,7 +59,7 @@ function describeReplica(host: ReplicaRequestHost, header: Buffer): DescribeRepl
 /** The status of this node's replica; null if it has none. */
 function statusOf(host: ReplicaRequestHost, topic: string, partition: number): PartitionStatus | null {
   try {
-    return statusInRecovery(host.recoverer, host.replica(topic, partition));
+    return statusInRecovery(host.recoverer, host.shownReplica(topic, partition));
   } catch (error) {
     if (error instanceof VarveError && error.code === 'NOT_LEADER') return null;
     throw error;

@@ -25,9 +25,15 @@ export class Caller implements Requester {
     return this.access.allows('admin');
   }
 
-  /** Whether the caller may see the names and counts of all queues, exchanges and connections. That gives no right on their messages. */
+  /** Whether the caller may see the cluster's state, and the names and counts of what it holds. That gives no right on any message. */
   get isMonitor(): boolean {
-    return (this.tags.includes('monitoring') && !this.access.isDenied('any')) || this.isAdmin;
+    const isGranted = this.tags.includes('monitoring') || this.access.holds('describe');
+    return (isGranted && !this.access.isDenied('any')) || this.isAdmin;
+  }
+
+  /** @throws VarveError NOT_AUTHORIZED */
+  requireMonitor(): void {
+    if (!this.isMonitor) this.require('admin');
   }
 
   /** Whether the caller may see a queue or exchange as a monitoring user. A deny rule overrides that. */

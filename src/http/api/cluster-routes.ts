@@ -1,6 +1,7 @@
 /** The overview, replicas and leaders. */
 import { VarveError } from '../../errors.js';
 import { adviceFor } from './advice.js';
+import type { Caller } from './caller.js';
 import type { ClusterData } from './cluster-data.js';
 import type { Overview, PartitionReplicas } from './contract.js';
 import { HttpError } from './failures.js';
@@ -25,8 +26,8 @@ export const clusterRoutes = {
   'GET /v1/overview': {
     fields: {},
     handle(_, { caller, data }) {
-      caller.require('admin');
-      return overview(data);
+      caller.requireMonitor();
+      return overview(data, caller);
     },
   },
 
@@ -38,9 +39,11 @@ export const clusterRoutes = {
       unhealthy: optional(flag),
     },
     async handle(request, { caller, data }) {
-      caller.require('admin');
+      caller.requireMonitor();
       const ends = await data.logEnds.get();
-      const topics = data.node.cluster.view.topics.filter(({ name }) => name === (request.topic ?? name));
+      const topics = data.node.cluster.view.topics.filter(
+        ({ name }) => name === (request.topic ?? name) && caller.monitors({ type: 'topic', name }),
+      );
       const rows: PartitionReplicas[] = [];
       for (const { name: topic, isInternal, partitions } of topics.sort((a, b) => compare(a.name, b.name))) {
         for (const [partition, { leader, epoch, replicas, inSyncReplicas }] of partitions.entries()) {
@@ -80,7 +83,7 @@ export const clusterRoutes = {
   },
 } satisfies Partial<Handlers>;
 
-async function overview(data: ClusterData): Promise<Overview> {
+async function overview(data: ClusterData, caller: Caller): Promise<Overview> {
   // Tolerate failures, since the overview is needed most when part of the cluster does not answer.
   const unlessFailed = (error: unknown): undefined => {
     if (!(error instanceof VarveError)) throw error;
@@ -98,8 +101,12 @@ async function overview(data: ClusterData): Promise<Overview> {
   const queues = queueTable?.rows.filter(({ kind }) => kind !== 'internal') ?? [];
   // A stream retains messages that have been read, so its message count is not a backlog.
   const waiting = queues.filter(({ counts, topic }) => counts?.ready && topic === undefined);
-  const deepest = waiting.sort((a, b) => b.counts!.ready - a.counts!.ready);
-  const lagging = groups.filter(({ lag }) => lag).sort((a, b) => b.lag! - a.lag!);
+  const deepest = waiting
+    .filter(({ name }) => caller.monitors({ type: 'queue', name }))
+    .sort((a, b) => b.counts!.ready - a.counts!.ready);
+  const lagging = groups
+    .filter(({ name, lag }) => lag && caller.monitors({ type: 'group', name }))
+    .sort((a, b) => b.lag! - a.lag!);
   const counts = {
     topics: ownTopics.length,
     partitions: sumOf(ownTopics, (row) => row.partitions)!,

@@ -17,9 +17,9 @@ export interface Routes {
   /** Ends the session of the cookie. */
   'POST /v1/logout': Route<None, None>;
 
-  /** An overview of the cluster. Requires admin on the cluster. */
+  /** An overview of the cluster. Requires `Session.isMonitor`. */
   'GET /v1/overview': Route<None, Overview>;
-  /** Lists partitions. Requires admin on the cluster. `search` matches the topic; `node` keeps the partitions with a replica on that node. */
+  /** Lists partitions. Requires `Session.isMonitor`. `search` matches the topic; `node` keeps the partitions with a replica on that node. */
   'GET /v1/partitions': Route<PartitionListRequest, Page<PartitionReplicas>>;
   /** Transfers a partition's leadership. Requires admin on the topic. */
   'POST /v1/partition/leader': Route<{ topic: string; partition: number; node: number }, None>;
@@ -190,6 +190,8 @@ export interface Session {
   canLogIn: boolean;
   /** Whether the caller has admin on the cluster. */
   isAdmin: boolean;
+  /** Whether the caller has admin or describe on the cluster, or the tag `monitoring`. */
+  isMonitor: boolean;
   /** The cluster's id, and this node's id and version; null unless the caller is authenticated. */
   cluster: { id: string; node: number; version: string } | null;
   /**

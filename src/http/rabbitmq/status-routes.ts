@@ -83,7 +83,7 @@ export const statusRoutes: Routes = {
   /** The reasons name topics, which only an administrator may see. */
   'GET /health/checks/node-is-quorum-critical': check(async ({ data: { node }, caller }) => {
     const { canStop, reasons } = await checkStop(node, node.options.nodeId, { allowOffline: true });
-    return canStop || caller.isAdmin ? reasons : ['partitions may lose their quorum without this node'];
+    return canStop || caller.isMonitor ? reasons : ['partitions may lose their quorum without this node'];
   }),
 };
 
