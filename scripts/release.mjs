@@ -28,6 +28,7 @@ const STEPS = {
   install: [`PACKAGE=1 TARBALL=${CANDIDATE}/${tarball} npx vitest run test/package.test.ts`],
   compatibility: ['npx vitest run test/compatibility/'],
   upgrade: ['UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade test/adapters/deploy'],
+  procedures: [`node test/deploy/systemd/run.mjs ${CANDIDATE}/${tarball}`],
   'full-size': ['FULL_SIZE=1 npx vitest run --testTimeout=1800000'],
   mutants: ['node scripts/mutants.mjs --safety'],
 };

@@ -1,5 +1,4 @@
-# Alerts for nodes that Prometheus scrapes as the job "varve". "varve cluster init" binds the metrics port to 127.0.0.1, because
-# it asks for no login: for a Prometheus on another host, change metricsListen.
+# Alerts for nodes that Prometheus scrapes as the job "varve". The production guide has that job's configuration.
 groups:
   - name: varve
     rules:

@@ -1,9 +1,14 @@
 #!/bin/sh
 # Installs one host's folder of "varve cluster init" in /etc/varve, and starts its nodes with systemd. Run it as root.
-# A later run replaces the nodes' certificates and adds what is missing. It keeps your changes to other files, and restarts no node.
+# A later run updates the files that you have not edited on the host, and the nodes' certificates. It restarts no node.
 # It stops the nodes that the file "retired" lists, but only if the cluster has removed them, and it deletes no data.
+#
+#   install.sh [--restore BACKUP]
+#
+# With --restore, the folder is one of "varve cluster init --from". The files and data of the host's former cluster are moved aside, and
+# the host of node 1 reads the backup, which is a directory or the URL of an object store.
 set -eu
-cd "$(dirname "$0")"
+umask 022
 config=/etc/varve
 units=/etc/systemd/system
 
@@ -14,6 +19,10 @@ fail() {
 
 data_of() {
   sed -n 's/^data: *\(\/[A-Za-z0-9_./-]*\) *$/\1/p' "$1"
+}
+
+cluster_of() {
+  sed -n 's/^clusterId: *"\{0,1\}\([A-Za-z0-9_.-]*\).*/\1/p' "$1"
 }
 
 is_retired() {
@@ -38,26 +47,112 @@ members() {
     node -p 'JSON.parse(fs.readFileSync(0)).nodes.map(({ id }) => id).join(" ")' 2>/dev/null
 }
 
+# Whether an installed file is an earlier version of this folder's. So an outdated copy of the folder never replaces a newer file.
+is_unedited() {
+  grep -qsxF "$(cd "$config" && sha256sum "$1")" versions.sha256
+}
+
+# The mount point of the file system on which a directory is, or would be created.
+volume_of() {
+  if [ -e "$1" ]; then findmnt --noheadings --output TARGET --target "$1" | tail -n 1; else volume_of "$(dirname "$1")"; fi
+}
+
+# Moves the contents of a data directory that is a mount point into a folder there, and renames any other.
+move_aside() {
+  if mountpoint -q "$1"; then
+    mkdir "$1/$2"
+    find "$1" -mindepth 1 -maxdepth 1 ! -name 'before-*' ! -name lost+found -exec mv -t "$1/$2" {} +
+    echo "moved the contents of $1 to $1/$2"
+  else
+    mv -T "$1" "$1.$2"
+    echo "moved $1 to $1.$2"
+  fi
+}
+
+# Whether a data directory is that of a founded node of this folder's cluster.
+is_founded() {
+  grep -qsF "\"clusterId\":\"$cluster\"" "$1/meta.json" && [ -e "$1/founding.json" ] && [ ! -e "$1/unfinished.json" ]
+}
+
+is_of_other_cluster() {
+  for installed in "$config"/node-*.yaml; do
+    if [ -e "$installed" ] && [ "$(cluster_of "$installed")" != "$cluster" ]; then return 0; fi
+  done
+  return 1
+}
+
+# Makes room for the restored cluster, and restores its first node. A repeated run continues, and leaves a restored node alone.
+restore() {
+  [ -f restored-from ] || fail "--restore needs a folder of \"varve cluster init --from\""
+  needs_backup=false
+  if [ -f node-1.yaml ] && ! is_founded "$(data_of node-1.yaml)"; then needs_backup=true; fi
+  if "$needs_backup" || is_of_other_cluster; then
+    [ -z "$(systemctl list-units --plain --no-legend --state=active,activating 'varve@*')" ] ||
+      fail "nodes run on this host. First run: sudo systemctl stop varve.target. Nothing was changed"
+  fi
+  # The former cluster stays in place until the backup is known to be intact.
+  if "$needs_backup"; then varve backup verify "$backup" || fail "cannot restore $backup. Nothing was changed"; fi
+  aside=before-$(date -u +%Y%m%dT%H%M%SZ)
+  if is_of_other_cluster; then
+    for installed in "$config"/node-*.yaml; do
+      unit=varve@$(basename "$installed" .yaml | cut -d- -f2).service
+      systemctl disable --quiet "$unit"
+      systemctl reset-failed "$unit" 2>/dev/null || true
+      rm -f "$units/$unit.d/data.conf" "$units/$unit.d/volume.conf"
+    done
+    move_aside "$config" "$aside"
+  fi
+  for file in node-*.yaml; do
+    data=$(data_of "$file")
+    [ -e "$data/meta.json" ] || continue
+    if ! grep -qF "\"clusterId\":\"$cluster\"" "$data/meta.json" || { [ "$file" = node-1.yaml ] && "$needs_backup"; }; then
+      move_aside "$data" "$aside"
+    fi
+  done
+  "$needs_backup" || return 0
+  data=$(data_of node-1.yaml)
+  install -d -m 700 -o varve -g varve "$data"
+  varve backup restore "$backup" --data "$data" --cluster-id "$cluster" --json >/dev/null
+  echo "restored node 1 in $data"
+}
+
+backup=''
+if [ $# -gt 0 ]; then
+  { [ $# = 2 ] && [ "$1" = --restore ] && [ -n "$2" ]; } || fail "usage: install.sh [--restore BACKUP]"
+  case $2 in
+    /* | *://*) backup=$2 ;;
+    *) backup=$PWD/$2 ;;
+  esac
+fi
+cd "$(dirname "$0")"
 [ "$(id -u)" = 0 ] || fail "run this as root"
 for file in node-*.yaml; do
   [ -f "$file" ] || fail "run the copy that \"varve cluster init\" has put in this host's folder"
   [ -n "$(data_of "$file")" ] || fail "$file: data must be an absolute path, without quotes or spaces"
+  cluster=$(cluster_of "$file")
 done
-# A certificate's first line holds its serial number. The installed file may have gained other CAs.
-[ ! -e "$config/ca.pem" ] || grep -qxF "$(sed -n 2p ca.pem)" "$config/ca.pem" ||
-  fail "$config belongs to another cluster: its ca.pem lacks this folder's CA"
-for key in *.key; do
-  [ ! -e "$config/$key" ] || cmp -s "$key" "$config/$key" || fail "$config/$key is another key: move it away to replace it"
-done
+id varve >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/varve --shell /usr/sbin/nologin varve
 # The service has this search path, and cannot see home directories.
-env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin varve --version >/dev/null ||
-  fail "node and varve must be installed in /usr/bin or /usr/local/bin"
+service_path=PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+env -i "$service_path" varve --version >/dev/null || fail "node and varve must be installed in /usr/bin or /usr/local/bin"
+env -i "$service_path" runuser -u varve -- varve --version >/dev/null 2>&1 ||
+  fail "the user varve cannot run varve, as after an install under umask 027. Run: sudo chmod -R go+rX $(npm root --global)"
 if grep -q '^[a-z]*\.sharePort' node-*.yaml; then
   case $(varve node --help) in
     *share-port*) ;;
     *) fail "this host's varve is too old for this folder: upgrade it first" ;;
   esac
 fi
+[ -z "$backup" ] || restore
+if [ -f restored-from ] && is_of_other_cluster; then
+  fail "$config belongs to another cluster. To replace it with the restored one, add --restore BACKUP"
+fi
+# A certificate's first line holds its serial number. The installed file may have gained other CAs.
+[ ! -e "$config/ca.pem" ] || grep -qxF "$(sed -n 2p ca.pem)" "$config/ca.pem" ||
+  fail "$config belongs to another cluster: its ca.pem lacks this folder's CA"
+for key in *.key; do
+  [ ! -e "$config/$key" ] || cmp -s "$key" "$config/$key" || fail "$config/$key is another key: move it away to replace it"
+done
 
 wanted='' leaving=''
 for id in $(printf '%s\n' node-*.yaml | sed -n 's/^node-\([0-9]*\)\.yaml$/\1/p' | sort -n); do
@@ -80,11 +175,10 @@ for id in $leaving; do
   systemctl disable --now "varve@$id.service"
   echo "stopped node $id. Its data directory, $(data_of "$config/node-$id.yaml"), is kept"
   # If the node returns, its directory may have to be created again.
-  rm -f "$units/varve@$id.service.d/data.conf"
+  rm -f "$units/varve@$id.service.d/data.conf" "$units/varve@$id.service.d/volume.conf"
   mv "$config/node-$id.yaml" "$config/node-$id.yaml.retired"
 done
 
-id varve >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/varve --shell /usr/sbin/nologin varve
 install -d -m 750 -g varve "$config"
 must_restart=false
 for id in $wanted; do
@@ -92,44 +186,91 @@ for id in $wanted; do
   [ -e "$config/$file" ] || [ ! -e "$config/$file.retired" ] || mv "$config/$file.retired" "$config/$file"
   lines=$(missing_lines "$file")
   [ -n "$lines" ] || continue
-  printf '\n%s\n' "$lines" >>"$config/$file"
+  is_unedited "$file" || printf '\n%s\n' "$lines" >>"$config/$file"
   if systemctl is-active --quiet "varve@$id.service"; then must_restart=true; fi
 done
 for file in *.pem *.key *.yaml; do
   id=${file#node-}
   if [ ! -f "$file" ] || is_retired "${id%.*}"; then continue; fi
-  if [ ! -e "$config/$file" ] || [ -z "${file##node-*.pem}" ]; then
+  if [ -e "$config/$file" ] && [ -n "${file##node-*.pem}" ] && ! cmp -s "$file" "$config/$file"; then
+    if ! is_unedited "$file"; then
+      echo "kept $config/$file, which may have been edited here. To use this folder's, delete it and run this again"
+      [ "$file" != "node-$first.yaml" ] || [ "$wanted" = "$first " ] || echo "  give this host's other nodes the same changes: they inherit none"
+      continue
+    fi
+    case $file in
+      node-*) echo "updated $config/$file, which applies from the node's next start" ;;
+      *) echo "updated $config/$file" ;;
+    esac
+  fi
+  if ! cmp -s "$file" "$config/$file" || ! runuser -u varve -- test -r "$config/$file"; then
     install -m 640 -g varve "$file" "$config/$file.new"
     mv "$config/$file.new" "$config/$file"
-  elif ! cmp -s "$file" "$config/$file"; then
-    echo "kept $config/$file, which differs from this folder's"
-    [ "$file" != "node-$first.yaml" ] || [ "$wanted" = "$first " ] || echo "  give this host's other nodes the same changes: they inherit none"
   fi
 done
 
 [ -e "$units/varve@.service" ] || install -m 644 varve@.service "$units"
 [ -e "$units/varve.target" ] || install -m 644 varve.target "$units"
+install -m 644 varve-started.service "$units"
+install -m 644 prepare-data.sh "$config"
 # A drop-in, since the installed unit may be an earlier release's, or edited.
 install -d "$units/varve@.service.d"
-printf '[Unit]\nPartOf=varve.target\n' >"$units/varve@.service.d/host.conf"
+# Releases that lack this flag never tell systemd that they have started.
+case $(varve cluster init --help) in
+  *--from*) type=notify ;;
+  *) type=exec ;;
+esac
+# Before version 246, systemd-notify may exit before systemd has found out which unit it speaks for.
+[ "$(systemctl --version | sed -n '1s/^systemd \([0-9]*\).*/\1/p')" -ge 246 ] || type=simple
+cat >"$units/varve@.service.d/host.conf" <<END
+[Unit]
+PartOf=varve.target
+Before=varve-started.service
+
+[Service]
+Type=$type
+NotifyAccess=all
+TimeoutStartSec=infinity
+RestartForceExitStatus=SIGHUP
+END
 set --
 for id in $wanted; do
   unit=varve@$id.service
   set -- "$@" "$unit"
-  [ ! -e "$units/$unit.d/data.conf" ] || continue
-  data=$(data_of "node-$id.yaml")
-  install -d -m 700 -o varve -g varve "$data"
+  data=$(data_of "$config/node-$id.yaml")
+  [ -n "$data" ] || data=$(data_of "node-$id.yaml")
+  if [ ! -e "$units/$unit.d/data.conf" ] && [ ! -e "$units/$unit.d/volume.conf" ]; then
+    install -d -m 700 -o varve -g varve "$data"
+  fi
+  # Earlier releases wrote data.conf, with five lines. One with more has been edited.
+  if [ -e "$units/$unit.d/data.conf" ] && [ "$(wc -l <"$units/$unit.d/data.conf")" = 5 ] &&
+    ! grep -q '^ReadWritePaths=.* ' "$units/$unit.d/data.conf"; then
+    rm "$units/$unit.d/data.conf"
+  fi
+  # The volume is remembered, since this run may take place while it is not mounted.
+  volume=$(sed -n "s|^$data ||p" "$config/node-$id.volume" 2>/dev/null || true)
+  [ "${volume:-/}" != / ] || volume=$(volume_of "$data")
+  echo "$data $volume" >"$config/node-$id.volume"
   install -d "$units/$unit.d"
-  printf '[Unit]\nRequiresMountsFor=%s\n\n[Service]\nReadWritePaths=%s\n' "$data" "$data" >"$units/$unit.d/data.conf"
+  cat >"$units/$unit.d/volume.conf" <<END
+# Written by install.sh. Put your own settings in another file.
+[Unit]
+RequiresMountsFor=$data
+
+[Service]
+ExecStartPre=+/bin/sh $config/prepare-data.sh $config/node-$id.yaml $data $volume
+ReadWritePaths=$data
+END
 done
 systemctl daemon-reload
-systemctl enable varve.target "$@"
-systemctl add-wants varve.target "$@"
+systemctl enable --quiet varve.target "$@"
+systemctl add-wants --quiet varve.target "$@"
+systemctl add-requires --quiet varve.target varve-started.service
 if "$must_restart"; then
   echo "A running node holds its ports alone, so no node was started. Once \"varve node can-stop --host\" agrees, run:"
   echo "  sudo systemctl restart varve.target"
 else
-  systemctl start varve.target "$@"
+  systemctl start varve.target "$@" || fail "a node has not started. For the cause, run: sudo varve doctor --no-cluster"
   echo "started $*"
 fi
 echo "This folder holds keys: delete it. When the cluster is founded, check this host with: sudo varve doctor"

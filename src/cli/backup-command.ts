@@ -14,6 +14,7 @@ import { printable, shellWord } from '../input/terminal-text.js';
 import { parseInteger } from '../input/values.js';
 import { openObjectStore } from '../objects/store-url.js';
 import { type BrokerFlags, explained, nodeId, print, withBroker } from './broker-command.js';
+import { keepingOwner } from './data-ownership.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
 import { addTopicRestores } from './restore-topics-command.js';
@@ -91,12 +92,13 @@ Examples:
       'after',
       `
 Start the node afterwards, and add others with "varve node add": topics regain their replication factor by themselves.
+For a cluster that "varve cluster init" has set up, begin with "varve cluster init --from" instead, which keeps its TLS and users.
 ${EXIT_CODES}
 
 Example:
   $ varve backup restore /backups/monday --data ./r1 --cluster-id demo-restored`,
     )
-    .action(restore);
+    .action((directory: string, flags: RestoreFlags) => keepingOwner(flags.data, () => restore(directory, flags)));
   addTopicRestores(command);
   command
     .command('list')
@@ -171,6 +173,7 @@ async function restore(directory: string, flags: RestoreFlags): Promise<void> {
   if (gaps !== undefined) process.stderr.write(`varve: warning: the backup is incomplete: ${printable(gaps)}\n`);
   const start = `varve node --id ${id} --cluster-id ${clusterId} --data ${shellWord(dataDirectory)} --listen host:port${hasTieredTopics ? ' --object-store URL' : ''}`;
   const lines = [`restored ${summaryOf(manifest)}`, `Start the new cluster with: ${start}`];
+  lines.push('That has no TLS and no users file. To restore a cluster with them, see "varve cluster init --from".');
   if (manifest.logs.some(({ topic }) => isReservedTopicName(topic)))
     lines.push(
       "Add the original's listeners, such as --amqp-listen: without them, it serves no queues or broker groups.",

@@ -12,6 +12,12 @@ import { readersOf } from './reports/reader-report.js';
 import { renderSurvivor } from './reports/survivor-report.js';
 import { renderCluster } from './reports/topic-report.js';
 
+interface RecoverFlags {
+  readonly data: string;
+  readonly acceptDataLoss?: boolean;
+  readonly json?: boolean;
+}
+
 const SOMETHING_WRONG = 1;
 const NOT_ASKED = 2;
 
@@ -79,7 +85,10 @@ Example:
   $ varve cluster recover --data ./d2
   $ varve cluster recover --data ./d2 --accept-data-loss`,
     )
-    .action(recover);
+    .action(async (flags: RecoverFlags) => {
+      const { keepingOwner } = await import('./data-ownership.js');
+      await keepingOwner(flags.data, () => recover(flags));
+    });
   return command;
 }
 
@@ -109,7 +118,7 @@ async function replicate(flags: BrokerFlags & { readonly replicas: number }): Pr
   print(flags.json === true ? { targetReplicas, topics } : text);
 }
 
-async function recover(flags: { data: string; acceptDataLoss?: boolean; json?: boolean }): Promise<void> {
+async function recover(flags: RecoverFlags): Promise<void> {
   // Imported lazily: the other subcommands do not need the store.
   const { continueFromSurvivor } = await import('../backup/survivor.js');
   const { storedReaders } = await import('./stored-readers.js');

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { type Command, CommanderError, type Option } from 'commander';
 import { parsePath } from '../input/values.js';
 import { exitCodeOf, lineOf, usageLineOf } from './exit.js';
+import { errorPriority } from './systemd.js';
 
 /** Reports a failure on standard error and in `process.exitCode`, and never rejects. */
 export async function runCommandLine(build: () => Command | Promise<Command>, args: readonly string[]): Promise<void> {
@@ -12,7 +13,7 @@ export async function runCommandLine(build: () => Command | Promise<Command>, ar
     await program.parseAsync(args, { from: 'user' });
   } catch (error) {
     // Commander prints its own errors.
-    if (!(error instanceof CommanderError)) process.stderr.write(`${lineOf(error)}\n`);
+    if (!(error instanceof CommanderError)) process.stderr.write(`${errorPriority()}${lineOf(error)}\n`);
     process.exitCode = exitCodeOf(error);
   }
 }

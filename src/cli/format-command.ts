@@ -4,6 +4,7 @@ import { checkClusterId } from '../cluster/node-options.js';
 import { VarveError } from '../errors.js';
 import { openStore, readOwner } from '../store/store.js';
 import { nodeId, print } from './broker-command.js';
+import { keepingOwner } from './data-ownership.js';
 import { ExitError } from './exit.js';
 
 interface FormatFlags {
@@ -19,7 +20,7 @@ export function formatCommand(): Command {
     .requiredOption('--id <number>', 'node id', nodeId)
     .requiredOption('--cluster-id <name>', 'cluster id')
     .addHelpText('after', '\nExample:\n  $ varve format --data ./d1 --id 1 --cluster-id demo')
-    .action(format);
+    .action((flags: FormatFlags) => keepingOwner(flags.data, () => format(flags)));
 }
 
 async function format(flags: FormatFlags): Promise<void> {

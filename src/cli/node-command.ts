@@ -18,6 +18,7 @@ import { shellWord } from '../input/terminal-text.js';
 import type { BrokerRow, RunningListener } from './brokers/table.js';
 import { canStopCommand } from './can-stop-command.js';
 import { readConfigFile } from './config-file.js';
+import { checkDataAccess, keepingOwner } from './data-ownership.js';
 import { type DevLink, devLink } from './dev-link.js';
 import { compileEagerlyUnderLoad } from './eager-compilation.js';
 import { ExitError } from './exit.js';
@@ -26,6 +27,7 @@ import { withLegacyNames } from './legacy-names.js';
 import { addCommand, drainCommand, removeCommand } from './membership-command.js';
 import { replaceCommand } from './replace-command.js';
 import { brokerSettings, type NodeSettings, nodeSettings, SETTINGS, type Setting } from './settings.js';
+import { notifyReady, withPriorities } from './systemd.js';
 
 export function nodeCommand(): Command {
   const command = new Command('node').description('run one node of a cluster').addHelpText(
@@ -66,7 +68,7 @@ export function runningNode(command: Command, own: readonly BrokerRow[]): Comman
       if (values.has(`${name}.listen`)) continue;
       throw new VarveError('INVALID_CONFIG', `--${name}-listen <host:port> is missing (in a file: ${name}.listen)`);
     }
-    return runNode(given);
+    return keepingOwner(given.node.dataDirectory, () => runNode(given));
   });
 }
 
@@ -131,6 +133,7 @@ async function start(
   { brokers, metricsListen }: NodeSettings,
   dev: DevLink | undefined,
 ): Promise<{ node: Node; listeners: Map<string, RunningListener> }> {
+  checkDataAccess(options.dataDirectory);
   const loaded = await Promise.all(brokers.map(({ row }) => row.load()));
   const node = await Node.start({ ...options, machines: Object.assign({}, ...loaded.map(({ machines }) => machines)) });
   const listeners = new Map<string, RunningListener>();
@@ -154,7 +157,8 @@ async function runNode(given: NodeSettings): Promise<void> {
   // Invalid settings exit with 2, before anything is opened.
   await checkBrokers(resolveNodeOptions(configured), settings);
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWING_PERCENT}`);
-  const log = pino({ level: logLevel, base: { node: configured.nodeId } }, pino.destination({ dest: 2, sync: true }));
+  const destination = withPriorities(pino.destination({ dest: 2, sync: true }));
+  const log = pino({ level: logLevel, base: { node: configured.nodeId } }, destination);
   const onEvent = ({ level, event, details }: NodeEvent): void => log[level](details, event);
 
   // Listen for signals before starting, so that one sent during recovery is not missed.
@@ -176,6 +180,7 @@ async function runNode(given: NodeSettings): Promise<void> {
   const ready = { event: 'ready', nodeId, clusterId, host: options.listen.host, port: node.port, pid: process.pid };
   process.stdout.write(`${JSON.stringify({ ...ready, ...ports, directoryId, incarnation: node.incarnation })}\n`);
   log.info({ port: node.port, ...ports, disk: chooseBackend(options.store ?? {}) }, 'ready');
+  notifyReady().catch(({ message }: Error) => log.error({ message }, 'notify-failed'));
   compileEagerlyUnderLoad();
   void dev?.started(node, listeners);
 

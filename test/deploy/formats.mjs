@@ -42,9 +42,9 @@ function write(name, text) {
   return join(folder, name);
 }
 
-check('systemd-analyze verify systemd/varve@.service systemd/varve.target');
+check('systemd-analyze verify systemd/varve@.service systemd/varve.target systemd/varve-started.service');
 check('systemd-analyze security --offline=true --threshold=20 systemd/varve@.service');
-check('shellcheck systemd/install.sh kubernetes/rollout.sh');
+check('shellcheck systemd/*.sh kubernetes/rollout.sh');
 check('docker-compose --file docker/compose.yaml config --quiet');
 check('promtool check rules prometheus/alerts.yaml');
 const rules = queries().panels.map((expr, i) => ({ record: `panel${i}`, expr }));

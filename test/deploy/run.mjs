@@ -1,17 +1,16 @@
-// Runs docs/guides/production.md and the files of deploy/ from a tarball, in clean Debian roots and network namespaces.
-// It needs root, mmdebstrap and micromamba, and exits with 3 without them. No container engine or systemd takes part.
+// Runs the container files of deploy/ from a tarball, in clean Debian roots and network namespaces.
+// It needs root, mmdebstrap and micromamba, and exits with 3 without them. No container engine takes part.
 //
-//   node test/deploy/run.mjs varve-<version>.tgz [guide] [image] [compose] [kubernetes]
+//   node test/deploy/run.mjs varve-<version>.tgz [image] [compose] [kubernetes]
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { checkGuide } from './guide.mjs';
 import { buildImage, checkCompose, checkDefaultCommand, checkStatefulSet } from './image.mjs';
 import { createBridge, printLogs } from './machine.mjs';
 import { cached, conda, need, run, skip } from './tools.mjs';
 
-const CHECKS = { guide: checkGuide, image: checkDefaultCommand, compose: checkCompose, kubernetes: checkStatefulSet };
+const CHECKS = { image: checkDefaultCommand, compose: checkCompose, kubernetes: checkStatefulSet };
 const ISOLATED = ['--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
 const [tarball, ...only] = process.argv.slice(2);
 if (tarball === undefined || only.some((name) => !(name in CHECKS))) {

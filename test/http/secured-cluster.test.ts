@@ -114,7 +114,7 @@ test('describe on the cluster allows monitoring, but no change and no message', 
       const { code, stdout, stderr } = await run(line);
       expect([code, stderr], stdout).toEqual([0, '']);
     });
-  expect((await run('doctor --wait 0')).stdout).toMatch(/ok +nodes +cluster test: 3 nodes/);
+  expect(await run('doctor --wait 0')).toMatchObject({ stderr: '', stdout: expect.stringMatching(/ok +nodes /) });
   for (const path of ['/v1/overview', '/v1/partitions', '/metrics', '/api/nodes'])
     expect((await send('GET', path)).status).toBe(200);
   expect(denials()).toBe(before);

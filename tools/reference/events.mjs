@@ -75,6 +75,7 @@ export const EVENTS = {
   'mqtt-limit-reached': 'An MQTT subscription or message was refused, or a slow client lost messages with QoS 0',
   'mqtt-work-failed': 'Background work of the MQTT broker failed',
   'not-founded': "With `manualFounding`, an empty node waits for its peers' cluster, or for `varve cluster found`",
+  'notify-failed': 'The node runs, but could not tell systemd, whose start of the unit then does not end',
   'other-founding': 'A peer belongs to another cluster with the same cluster id, and is refused',
   'peer-down': 'A peer disconnected, also for a planned stop, or was silent for two election timeouts',
   'peer-refused': 'A peer has the wrong cluster id, node id, certificate or version',

@@ -126,7 +126,7 @@ async function checkOnce(target: Target): Promise<Verdict> {
 
 function adviceFor({ code }: VarveError): string {
   if (code === 'NOT_AUTHORIZED' || code === 'AUTHENTICATION_FAILED')
-    return 'Use a certificate of the cluster\'s CA that has "admin" on the cluster.';
+    return 'Use a certificate of the cluster\'s CA that has "describe" or "admin" on the cluster.';
   return 'Check that the nodes run, and that the addresses and TLS files are theirs. The first start needs every node.';
 }
 
@@ -277,7 +277,13 @@ function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
 function judgeCertificates(endpoints: readonly Endpoint[]): readonly Finding[] {
   const findings = endpoints.flatMap(({ node, listener, address, certificate }) => {
     if (certificate === undefined) return [];
-    const what = `the certificate ${certificate.subject.replaceAll('\n', ', ')} of node ${node}`;
+    // Any of the nodes that share a port or a load balancer may have answered.
+    const text = formatAddress(address);
+    const isShared = endpoints.some(
+      (other) => other.node !== node && other.listener === listener && formatAddress(other.address) === text,
+    );
+    const { subject = 'without a subject' } = certificate;
+    const what = `the certificate ${subject.replaceAll('\n', ', ')} ${isShared ? `at ${text}` : `of node ${node}`}`;
     const names = listener === NATIVE_LISTENER ? [] : judgeHostName(what, certificate, address.host);
     return [...judgeValidity(what, certificate), ...names];
   });

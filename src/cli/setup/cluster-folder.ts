@@ -1,6 +1,6 @@
 /**
  * The folder that `varve cluster init` writes. A file that exists is kept, so a second run completes an interrupted one or adds
- * hosts. Only the layout, the hosts' unedited copies of the users and ACLs and, on request, certificates and the password are replaced.
+ * hosts. Only the layout, the hosts' unedited copies of the users and ACLs and, on request, certificates, settings and the password are replaced.
  * A change of the number of nodes appends to the configurations, and deletes no key.
  *
  *   cluster.json                 the layout
@@ -8,8 +8,11 @@
  *   users.yaml, access.yaml      the administrator and its rights
  *   copied.sha256                the versions of those two that hosts' folders were given
  *   admin/                       its key, certificate and password, and the variables for a shell
+ *   monitor/                     the same without a password, for a client that gets the right to monitor
  *   hosts/<host>/                all that one host needs
+ *   hosts/<host>/versions.sha256 the versions that its YAML files have had, which install.sh may replace
  *   hosts/<host>/retired         the ids of the nodes that install.sh stops, once the cluster has removed them
+ *   hosts/<host>/restored-from   the id of the cluster whose backup this one starts from
  */
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -24,13 +27,16 @@ import { VARVE_PACKAGE } from '../../package-files.js';
 import { nodeName } from '../../rpc/peer-certificate.js';
 import { setFileUser } from '../brokers/users-file.js';
 import { type Authority, issue, issueAuthority, missingHosts, newKey, reissue, type Subject } from './certificates.js';
-import { hostFolder, type Layout, type PlannedNode } from './layout.js';
-import { addressOf, sharingLines } from './node-config.js';
+import { editsOf, withSettings } from './config-edits.js';
+import { hostFolder, type Layout, type PlannedNode, planNodes } from './layout.js';
+import { addressOf, nodeConfig, sharingLines } from './node-config.js';
 
 const ADMIN = 'admin';
+const MONITOR = 'monitor';
 const LAYOUT_FILE = 'cluster.json';
 
 const COPIED_FILE = 'copied.sha256';
+const VERSIONS_FILE = 'versions.sha256';
 /** These files must be identical on all nodes. */
 const SHARED_FILES = ['users.yaml', 'access.yaml'];
 
@@ -46,6 +52,13 @@ export interface FolderOptions {
   /** Whether to reissue the existing certificates, keeping their keys. */
   readonly renew: boolean;
   readonly newPassword: boolean;
+}
+
+export interface FolderChanges {
+  /** The folder of the cluster that is being restored. */
+  readonly former?: ClusterFolder | undefined;
+  /** The settings to change in the configurations that exist. */
+  readonly settings?: Layout['settings'] | undefined;
 }
 
 export class ClusterFolder {
@@ -93,42 +106,90 @@ export class ClusterFolder {
     throw invalid(`${join(this.#root, LAYOUT_FILE)} is damaged: restore it from a copy`);
   }
 
+  /** The operator's changes to the configuration of the node that `successor` replaces: that of its host, or else the first. */
+  editsOf(layout: Layout, successor: PlannedNode): Record<string, string> {
+    const nodes = planNodes(layout);
+    const onHost = nodes.filter(({ host }) => host === successor.host);
+    const node = onHost.find(({ ports }) => ports['varve'] === successor.ports['varve']) ?? onHost[0] ?? nodes[0]!;
+    const name = `${hostFolder(node.host)}/node-${node.id}.yaml`;
+    if (!this.#has(name)) return {};
+    const path = join(this.#root, name);
+    return editsOf(nodeConfig(layout, node, nodes), readTextFile(path), path);
+  }
+
   /** @param configs the configuration of each node */
-  async write(layout: Layout, configs: ReadonlyMap<PlannedNode, string>): Promise<void> {
+  async write(layout: Layout, configs: ReadonlyMap<PlannedNode, string>, changes: FolderChanges = {}): Promise<void> {
+    const { former, settings } = changes;
     // Load the existing CA before changing anything: the nodes would not trust a second one.
-    const known = ['ca.pem', 'admin', 'hosts'].some((name) => this.#has(name)) ? this.#authority() : undefined;
+    const ownAuthority = ['ca.pem', 'admin', 'hosts'].some((name) => this.#has(name)) ? this.#authority() : undefined;
+    const known = ownAuthority ?? (former === undefined ? undefined : former.#authority());
     this.#checkCopies(layout);
     mkdirSync(this.#root, { recursive: true, mode: 0o700 });
     await replaceFile(this.#root, LAYOUT_FILE, `${JSON.stringify(layout, null, 2)}\n`);
     this.#create('.gitignore', '*\n');
+    if (former !== undefined) this.#inherit(former, layout);
     const ca = known ?? (await this.#createAuthority(layout.clusterId));
     await this.#writeAdministrator(ca, layout, [...configs.keys()]);
     await this.#recordSharedFiles();
+    await this.#recordHostFiles(layout);
     for (const [{ id, host }, config] of configs) {
       const folder = hostFolder(host);
       const hosts = [...new Set([nodeName(id, layout.clusterId), host, ...(layout.names ?? [])])];
       await this.#certify(ca, `${folder}/node-${id}`, { commonName: `node-${id}`, hosts }, layout.names);
       this.#create(`${folder}/node-${id}.yaml`, config);
       await this.#appendMissing(`${folder}/node-${id}.yaml`, sharingLines(layout));
+      if (settings !== undefined) {
+        const path = join(this.#root, `${folder}/node-${id}.yaml`);
+        await this.#replace(`${folder}/node-${id}.yaml`, withSettings(readTextFile(path), settings, path));
+      }
     }
     for (const host of layout.hosts.flat()) {
       const folder = hostFolder(host);
       this.#create(`${folder}/ca.pem`, ca.certificate);
       for (const name of SHARED_FILES) this.#copy(name, `${folder}/${name}`);
       this.#writeInstaller(folder);
+      if (layout.restoredFrom !== undefined) this.#create(`${folder}/restored-from`, `${layout.restoredFrom}\n`);
       const retired = [...configs.keys()].filter((node) => node.host === host && node.isRetired);
       // The list is emptied and not deleted, since the folder may be copied over an earlier copy.
       if (retired.length > 0 || this.#has(`${folder}/retired`))
         await this.#replace(`${folder}/retired`, retired.map(({ id }) => `${id}\n`).join(''));
     }
+    await this.#recordHostFiles(layout);
+  }
+
+  async #recordHostFiles({ hosts }: Layout): Promise<void> {
+    for (const folder of hosts.flat().map(hostFolder)) {
+      if (!this.#has(folder)) continue;
+      const list = `${folder}/${VERSIONS_FILE}`;
+      const known = this.#has(list) ? this.#read(list).split('\n').filter(Boolean) : [];
+      const names = readdirSync(join(this.#root, folder)).filter((name) => name.endsWith('.yaml'));
+      const lines = new Set([...known, ...names.map((name) => `${this.#versionOf(`${folder}/${name}`)}  ${name}`)]);
+      if (lines.size > known.length)
+        await replaceFile(join(this.#root, folder), VERSIONS_FILE, `${[...lines].join('\n')}\n`);
+    }
+  }
+
+  /** Takes over what clients depend on: the CA, the users and their rights. A host that stays keeps the files that were added for it. */
+  #inherit(former: ClusterFolder, { hosts }: Layout): void {
+    const isAdded = (name: string): boolean =>
+      /\.(?:pem|key|yaml)$/.test(name) && !/^node-\d+\./.test(name) && !SHARED_FILES.includes(name);
+    const added = hosts
+      .flat()
+      .map(hostFolder)
+      .filter((folder) => former.#has(folder))
+      .flatMap((folder) =>
+        readdirSync(join(former.#root, folder)).flatMap((name) => (isAdded(name) ? `${folder}/${name}` : [])),
+      );
+    for (const name of ['ca.key', 'ca.pem', ...SHARED_FILES, 'admin/password', ...added])
+      if (former.#has(name)) this.#create(name, readFileSync(join(former.#root, name)));
   }
 
   #writeInstaller(folder: string): void {
     const script = `${folder}/install.sh`;
-    // The script of an earlier release would start retired nodes. It is kept beside the new one, in case it was edited.
-    if (this.#has(script) && !this.#read(script).includes('varve.target'))
+    // The script of an earlier release is kept beside the new one, in case it was edited.
+    if (this.#has(script) && !this.#read(script).includes('prepare-data.sh'))
       renameSync(join(this.#root, script), join(this.#root, `${script}.old`));
-    for (const name of ['install.sh', 'varve@.service', 'varve.target']) {
+    for (const name of ['install.sh', 'prepare-data.sh', 'varve@.service', 'varve-started.service', 'varve.target']) {
       this.#create(`${folder}/${name}`, readFileSync(join(VARVE_PACKAGE!.root, 'deploy/systemd', name), 'utf8'));
     }
   }
@@ -209,7 +270,7 @@ export class ClusterFolder {
   }
 
   async #writeAdministrator(ca: Authority, { ports }: Layout, nodes: readonly PlannedNode[]): Promise<void> {
-    await this.#certify(ca, `admin/${ADMIN}`, { commonName: ADMIN, hosts: [] });
+    for (const client of [ADMIN, MONITOR]) await this.#writeClient(ca, client, nodes);
     const { newPassword } = this.#options;
     if (newPassword) {
       // A folder of an earlier release has no record of the shared files' current version, so record it before it is replaced.
@@ -224,13 +285,18 @@ export class ClusterFolder {
       this.written.push('users.yaml');
     }
     this.#create('access.yaml', ACCESS_RULES);
+  }
+
+  /** Writes a certificate for the `varve` command, and the variables that make a shell use it. */
+  async #writeClient(ca: Authority, name: string, nodes: readonly PlannedNode[]): Promise<void> {
+    await this.#certify(ca, `${name}/${name}`, { commonName: name, hosts: [] });
     const variables = Object.entries({
       VARVE_BROKERS: nodes.map((node) => addressOf(node)).join(','),
-      VARVE_TLS_CERT_FILE: join(this.#root, `admin/${ADMIN}.pem`),
-      VARVE_TLS_KEY_FILE: join(this.#root, `admin/${ADMIN}.key`),
+      VARVE_TLS_CERT_FILE: join(this.#root, `${name}/${name}.pem`),
+      VARVE_TLS_KEY_FILE: join(this.#root, `${name}/${name}.key`),
       VARVE_TLS_CA_FILE: join(this.#root, 'ca.pem'),
     });
-    this.#create('admin/env', variables.map(([name, value]) => `export ${name}=${shellWord(value)}\n`).join(''));
+    this.#create(`${name}/env`, variables.map(([key, value]) => `export ${key}=${shellWord(value)}\n`).join(''));
   }
 
   /**

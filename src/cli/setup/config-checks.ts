@@ -9,6 +9,7 @@ import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.j
 import { tcpTransport } from '../../rpc/transport.js';
 import { readOwner } from '../../store/store.js';
 import { readConfigFile } from '../config-file.js';
+import { checkDataAccess } from '../data-ownership.js';
 import { checkBrokers } from '../node-command.js';
 import { type NodeSettings, nodeSettings } from '../settings.js';
 import { type Finding, failure, judgeHostName, judgeValidity, ok, orOk, warning } from './findings.js';
@@ -21,14 +22,20 @@ export interface LocalNode {
   readonly maxConnections: number;
 }
 
-/** Checks a configuration file. The result has no `node` if the node would not start. */
-export async function checkConfig(file: string): Promise<{ node?: LocalNode; findings: Finding[] }> {
+export interface CheckedConfig {
+  /** Missing if the node would not start. */
+  readonly node?: LocalNode;
+  readonly findings: readonly Finding[];
+}
+
+export async function checkConfig(file: string): Promise<CheckedConfig> {
   try {
     const settings = nodeSettings(readConfigFile(file));
     const options = resolveNodeOptions(settings.node);
     await checkBrokers(options, settings);
     // The constructor validates the certificates, users and ACLs.
     new NodeSecurity(options, tcpTransport, systemEnvironment);
+    checkDataAccess(options.dataDirectory);
     const findings = [await checkOwner(file, options), ...checkCertificates(options, settings)];
     if (options.uncleanRecovery !== 'never') {
       const message = `${file} allows unclean recovery, which can lose acknowledged records`;

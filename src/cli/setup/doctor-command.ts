@@ -1,9 +1,11 @@
 /** `varve doctor`: checks this host and a running cluster, and suggests fixes. It changes nothing. */
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
+import { totalmem } from 'node:os';
 import { basename, join } from 'node:path';
 import { Command } from 'commander';
 import type { NodeStatus } from '../../cluster/status.js';
+import { memoryLimitsOf } from '../../control-groups.js';
 import { VarveError } from '../../errors.js';
 import { formatAddress } from '../../input/address.js';
 import { argument } from '../../input/argument.js';
@@ -16,10 +18,11 @@ import { tlsOf } from '../tls-flags.js';
 import { checkCluster, type Target } from './cluster-checks.js';
 import { checkConfig, type LocalNode } from './config-checks.js';
 import type { Finding } from './findings.js';
-import { checkDisk, checkMachine, judgeLimits, readProc } from './host-checks.js';
+import { checkDisk, checkMachine, judgeLimits, judgeMemory, readProc } from './host-checks.js';
 import { CONFIG_DIRECTORY } from './node-config.js';
 import { checkObjectStore } from './object-store-checks.js';
 import { checkRules } from './rule-checks.js';
+import { type CheckedService, checkServices } from './service-checks.js';
 import { checkToken, readToken } from './token-checks.js';
 
 interface DoctorFlags extends BrokerFlags {
@@ -54,10 +57,10 @@ export function doctorCommand(): Command {
     .addHelpText(
       'after',
       `
-On a node's host, it checks the configuration, certificates, disk, fsync latency, limits, /dev/shm and clock, and then the
-cluster, with that node's peers and certificate. With --broker or VARVE_BROKERS, it checks the cluster as a client on this
-machine sees it: nodes, replicas, listeners, advertised addresses, certificates, users, ACLs, clocks, fsync latency,
-and busy nodes with idle cores beside them.
+On a node's host, it checks the units, their files as the service's user, the disk, fsync latency, limits, /dev/shm and
+clock, and then the cluster, with that node's peers and certificate. With --broker or VARVE_BROKERS, it checks the cluster as
+a client on this machine sees it: nodes, replicas, listeners, advertised addresses, certificates, users, ACLs, clocks,
+fsync latency, and busy nodes with idle cores beside them.
 
 Exit code: 0 nothing failed (there may be warnings), 1 a check failed, 2 invalid flags.
 
@@ -78,7 +81,7 @@ async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
   if (!hasHost && !flags.cluster)
     throw new VarveError('INVALID_CONFIG', `${CONFIG_DIRECTORY} has no node-*.yaml: give --config or --data`);
 
-  const configs = await Promise.all(files.map(checkConfig));
+  const configs = await checkServices(files);
   const nodes = configs.flatMap(({ node }) => node ?? []);
   const asksCluster = flags.cluster && (hasBroker || nodes.length > 0 || !hasHost);
   const onWait = (): void =>
@@ -95,7 +98,7 @@ async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
     const stores = nodes.flatMap(({ options }) => options.objectStore ?? []);
     host.push(
       ...[...nodes.map(({ options }) => options.dataDirectory), ...data].flatMap(checkDisk),
-      ...nodes.flatMap((node) => checkLimits(node, cluster?.statuses ?? [])),
+      ...configs.flatMap((service) => checkLimits(service, cluster?.statuses ?? [])),
       ...(data.length > 0 ? judgeLimits('this shell', readProc('self/limits'), TYPICAL_FILES) : []),
       ...(await checkMachine(nodes.flatMap(({ ports }) => ports))),
       ...(await Promise.all(stores.map((store) => checkObjectStore(store, flags.timeout)))),
@@ -137,15 +140,18 @@ function targetOf(flags: DoctorFlags, hasBroker: boolean, node: LocalNode | unde
 }
 
 /** A service has other resource limits than this shell, so the limits of the node's process are checked if it runs here. */
-function checkLimits(
-  { file, options, maxConnections }: LocalNode,
-  statuses: readonly NodeStatus[],
-): readonly Finding[] {
+function checkLimits({ node, pid: mainPid }: CheckedService, statuses: readonly NodeStatus[]): readonly Finding[] {
+  if (node === undefined) return [];
+  const { file, options, maxConnections } = node;
   const { nodeId, peers, store } = options;
-  const pid = statuses.find((status) => status.nodeId === nodeId)?.pid;
+  const pid = mainPid ?? statuses.find((status) => status.nodeId === nodeId)?.pid;
   const isHere = pid !== undefined && readProc(`${pid}/cmdline`).includes(basename(file));
   const needed = resolveStoreOptions(store).maxOpenFiles + maxConnections + 2 * peers.length + SPARE_FILES;
-  return judgeLimits(isHere ? `node ${nodeId}` : 'this shell', readProc(`${isHere ? pid : 'self'}/limits`), needed);
+  if (!isHere) return judgeLimits('this shell', readProc('self/limits'), needed);
+  return [
+    ...judgeLimits(`node ${nodeId}`, readProc(`${pid}/limits`), needed),
+    judgeMemory(`node ${nodeId}`, totalmem(), memoryLimitsOf(pid)),
+  ];
 }
 
 function distinct(findings: readonly Finding[]): Finding[] {

@@ -13,8 +13,9 @@ import { print } from '../broker-command.js';
 import { parseConfig } from '../config-file.js';
 import { LISTENERS, NATIVE, PROTOCOLS, parseHost } from '../dev-settings.js';
 import { nodeSettings } from '../settings.js';
+import { addSetting, RESET, TEMPORARY, withSettings } from './config-edits.js';
 import { initReport } from './init-report.js';
-import { type ClusterSettings, type Layout, planNodes, rosterOf } from './layout.js';
+import { type ClusterSettings, type Layout, type PlannedNode, planNodes, rosterOf } from './layout.js';
 import { METRICS, nodeConfig } from './node-config.js';
 
 interface InitFlags {
@@ -30,6 +31,8 @@ interface InitFlags {
   readonly renew?: boolean;
   readonly names?: readonly string[];
   readonly newPassword?: boolean;
+  readonly from?: string;
+  readonly set?: Readonly<Record<string, string>>;
   readonly json?: boolean;
   /** The port of each listener; `true` selects the protocol's default port. */
   readonly [listener: string]: unknown;
@@ -96,6 +99,12 @@ export function initCommand(): Command {
       argument(addHosts),
     )
     .option('--new-password', "replace the administrator's password")
+    .option(
+      '--set <key=value>',
+      `change a setting in the configuration of every node, or reset it with "${RESET}"; may be repeated`,
+      argument(addSetting),
+    )
+    .option('--from <folder>', "prepare the restore of that folder's cluster, with its CA, users and settings")
     .option('--out <folder>', 'the folder to write', 'varve-cluster')
     .option('--json', 'print JSON instead of text')
     .addHelpText(
@@ -111,7 +120,9 @@ Examples:
   $ varve cluster init --cores 8
   $ varve cluster init host4
   $ varve cluster init --renew
-  $ varve cluster init --new-password`,
+  $ varve cluster init --new-password
+  $ varve cluster init --set memoryLimitBytes=1GiB --set kafka.maxConnections=5000
+  $ varve cluster init host1 host2 host3 --from varve-cluster --out varve-restored`,
     )
     .action(init);
 }
@@ -152,7 +163,7 @@ function settingsOf(flags: InitFlags, known: ClusterSettings | undefined): Clust
   const nodesPerHost = forCores ?? flags.nodesPerHost ?? known?.nodesPerHost ?? data.length;
   if (nodesPerHost < data.length)
     throw invalid(`--data has ${data.length} folders, but a node uses only one: raise --nodes-per-host`);
-  const clusterId = flags.clusterId ?? known?.clusterId ?? `varve-${randomBytes(4).toString('hex')}`;
+  const clusterId = flags.clusterId ?? known?.clusterId ?? randomClusterId();
   return { clusterId, data, nodesPerHost, ports };
 }
 
@@ -180,24 +191,51 @@ function layoutOf(hosts: readonly string[], flags: InitFlags, known: Layout | un
   return { ...layout, roster: rosterOf({ ...layout, roster: rosterOf(known) }) };
 }
 
+/** The layout of the cluster that takes the place of `former`. It has another id, so that the two cannot be confused. */
+function restoredLayout(hosts: readonly string[], flags: InitFlags, former: Layout | undefined): Layout {
+  if (former === undefined) throw invalid(`--from: ${flags.from} is not a folder of "varve cluster init"`);
+  if (flags.clusterId === former.clusterId) throw invalid('a restored cluster needs another --cluster-id');
+  const { roster, ...kept } = former;
+  const layout = {
+    ...kept,
+    ...settingsOf({ ...flags, clusterId: flags.clusterId ?? randomClusterId() }, former),
+    ...(flags.names && { names: flags.names }),
+    hosts: [hosts.length > 0 ? hosts : former.hosts.flat()],
+    restoredFrom: former.clusterId,
+    settings: Object.fromEntries(Object.entries(former.settings ?? {}).filter(([key]) => !TEMPORARY.includes(key))),
+  };
+  if (roster === undefined) return layout;
+  return { ...layout, roster: { ...rosterOf(layout), nodesWithOwnPorts: roster.nodesWithOwnPorts } };
+}
+
+function randomClusterId(): string {
+  return `varve-${randomBytes(4).toString('hex')}`;
+}
+
 async function init(hosts: readonly string[], flags: InitFlags): Promise<void> {
   // Imported lazily: the other subcommands of `varve cluster` need neither the X.509 library nor a node.
   const { ClusterFolder, differenceOf } = await import('./cluster-folder.js');
   const { checkBrokers } = await import('../node-command.js');
-  const folder = new ClusterFolder(flags.out, {
-    days: flags.days,
-    renew: flags.renew === true,
-    newPassword: flags.newPassword === true,
-  });
+  const options = { days: flags.days, renew: flags.renew === true, newPassword: flags.newPassword === true };
+  const folder = new ClusterFolder(flags.out, options);
+  const former = flags.from === undefined ? undefined : new ClusterFolder(flags.from, options);
   const known = await onFiles(flags.out, async () => folder.readLayout(), 'INVALID_CONFIG');
-  const layout = layoutOf(hosts, flags, known);
+  const formerLayout = await onFiles(flags.from ?? '', async () => former?.readLayout(), 'INVALID_CONFIG');
+  if (former && known && (known.restoredFrom === undefined || known.restoredFrom !== formerLayout?.clusterId))
+    throw invalid(`${flags.out} holds another cluster: name a new folder with --out`);
+  const planned = former && !known ? restoredLayout(hosts, flags, formerLayout) : layoutOf(hosts, flags, known);
+  const layout = { ...planned, ...(flags.set && { settings: { ...planned.settings, ...flags.set } }) };
   const nodes = planNodes(layout);
-  const configs = new Map(nodes.map((node) => [node, nodeConfig(layout, node, nodes)]));
+  const configs = new Map<PlannedNode, string>();
+  for (const node of nodes) {
+    const edits = { ...layout.settings, ...former?.editsOf(formerLayout!, node), ...flags.set };
+    configs.set(node, withSettings(nodeConfig(layout, node, nodes), edits));
+  }
   for (const [{ id }, config] of configs) {
     const settings = nodeSettings(parseConfig(config, `node-${id}.yaml`));
     await checkBrokers(resolveNodeOptions(settings.node), settings);
   }
-  await onFiles(flags.out, () => folder.write(layout, configs), 'INVALID_CONFIG');
+  await onFiles(flags.out, () => folder.write(layout, configs, { former, settings: flags.set }), 'INVALID_CONFIG');
   const { written } = folder;
   for (const copy of folder.differing) process.stderr.write(`warning: ${differenceOf(flags.out, copy)}\n`);
   print(

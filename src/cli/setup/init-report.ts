@@ -38,6 +38,7 @@ export function initReport(
     ({ id, host, isInitial }) =>
       before[id - 1]?.isRetired || (!isInitial && written.includes(`${hostFolder(host)}/node-${id}.key`)),
   );
+  const isRestore = layout.restoredFrom !== undefined && written.includes('ca.key');
   const hasNewPassword = written.includes('admin/password');
   const hostCount = layout.hosts.flat().length;
   return [
@@ -57,18 +58,20 @@ export function initReport(
           ...removeStep(leaving),
         ]
       : []),
-    'Copy each of these folders to its host, and run its install.sh there as root:',
+    isRestore
+      ? `Put the backup on ${nodes[0]!.host}. Copy each of these folders to its host, and run "install.sh --restore BACKUP" there as root:`
+      : 'Copy each of these folders to its host, and run its install.sh there as root:',
     ...changed.map((host) => `  ${path(hostFolder(host))}`),
     ...(updated.size > 0
       ? [
-          'The script keeps the users and ACLs that a host has. Replace them too, from that folder:',
+          'If the script says that it has kept the users or ACLs of a host, replace them from that folder:',
           `  sudo install -m 640 -g varve ${[...updated].join(' ')} ${CONFIG_DIRECTORY}`,
         ]
       : []),
     'Then, on this machine:',
     `  . ${path('admin/env')}`,
-    ...(written.includes('ca.key') ? ['  varve cluster found'] : []),
-    ...addStep(joining),
+    ...(written.includes('ca.key') && !isRestore ? ['  varve cluster found'] : []),
+    ...(isRestore ? restoreStep(nodes) : addStep(joining)),
     '  varve doctor',
     ...(updated.has('users.yaml') && hasNewPassword ? ['  varve user disconnect admin'] : []),
     ...(hasNewPassword ? [`The password of the user admin is in ${path('admin/password')}.`] : []),
@@ -82,6 +85,12 @@ function addStep(nodes: readonly PlannedNode[]): string[] {
     const peers = nodes.filter((node) => node.host === host).map((node) => `${node.id}@${addressOf(node)}`);
     return `  varve node add ${peers.join(',')}`;
   });
+}
+
+/** One command adds all nodes, with the hosts in turn, so that the first copies go to other hosts. */
+function restoreStep([, ...others]: readonly PlannedNode[]): string[] {
+  const peers = others.map((node) => `${node.id}@${addressOf(node)}`);
+  return peers.length === 0 ? [] : [`  varve node add ${peers.join(',')}`];
 }
 
 function removeStep(nodes: readonly PlannedNode[]): string[] {

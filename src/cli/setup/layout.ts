@@ -29,6 +29,10 @@ export interface Layout extends ClusterSettings {
    * first ones.
    */
   readonly virtualTopicAcls?: boolean;
+  /** The id of the cluster whose backup this one starts from. Its first node then founds it alone, and the others are added. */
+  readonly restoredFrom?: string;
+  /** The values of `--set` by key, as YAML, for the nodes that are added later. */
+  readonly settings?: Readonly<Record<string, string>>;
 }
 
 /** Every node that was ever planned. A host's nodes beyond `nodesPerHost` are retired, and return if that is raised again. */

@@ -262,3 +262,11 @@ test('doctor compares token settings by meaning, not by spelling', () => {
     'failure: the token settings differ between node 1, 2 and node 3 and node 4',
   ]);
 });
+
+test('doctor blames no node for the certificate at a port that several share', () => {
+  const certificate = new X509Certificate(readFileSync(new Authority().issue({ commonName: 'k', days: -1 }).certFile));
+  const endpoints = [1, 2].map((id) => ({ node: id, listener: 'amqp', address: at('a', 5671), certificate }));
+  const findings = judgeCluster({ cluster: { controller: 1, nodes: [] }, endpoints, statuses: [] });
+  expect(problems(findings, 'certificates').join()).toMatch(/^failure: the certificate CN=k at a:5671 expired/);
+  expect(problems(findings).join()).not.toContain('of node');
+});

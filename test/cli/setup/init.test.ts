@@ -20,7 +20,9 @@ function folder(out = temporaryDirectory()) {
     read,
     names,
     init: (...args: string[]) => varve('cluster', 'init', '--out', out, ...args),
-    contents: () => Object.fromEntries(names().map((name) => [name, read(name)])),
+    // Every run adds the edits that it finds to the hosts' lists of versions.
+    contents: () =>
+      Object.fromEntries(names().flatMap((name) => (name.endsWith('versions.sha256') ? [] : [[name, read(name)]]))),
     node: (host: string, id: number) => nodeSettings(readConfigFile(join(out, `hosts/${host}/node-${id}.yaml`))),
   };
 }
@@ -112,6 +114,7 @@ test('later runs add hosts, complete the folder and renew certificates, but chan
   const changed = Object.keys(second).filter((name) => second[name] !== read(name));
   expect(changed.map((name) => name.split('/').at(-1)).sort()).toEqual([
     'admin.pem',
+    'monitor.pem',
     ...[1, 2, 3, 4].map((id) => `node-${id}.pem`),
   ]);
   const [before, after] = [first['hosts/b/node-2.pem']!, read('hosts/b/node-2.pem')].map(
@@ -260,4 +263,58 @@ test('nodes keep their ids, ports and keys while their number changes and hosts 
   expect((await init('--cores', '2')).stdout.match(/\d+@\S+/g)).toEqual(['2@a:9102', '4@b:9102', '8@c:9102']);
   expect((await plan('--cores', '3')).slice(0, 6)).toEqual(raised);
   expect([read('hosts/b/node-4.key'), read('hosts/b/retired')]).toEqual([key, '']);
+});
+
+test('--set changes every configuration, keeps its comments, and reaches nodes that are added later', async () => {
+  const { init, read, node } = await folderOfHostA();
+  const before = read('hosts/a/node-1.yaml');
+  expect((await init('--set', 'healAfterMs=1h', '--set', 'store.maxOpenFiles=99')).code).toBe(0);
+  expect(read('hosts/a/node-1.yaml')).toBe(
+    `${before.replace('healAfterMs: 15m', 'healAfterMs: 1h')}store.maxOpenFiles: 99\n`,
+  );
+  await init('b');
+  expect(node('b', 2).node).toMatchObject({ healAfterMs: 3_600_000, store: { maxOpenFiles: 99 } });
+  await init('--set', 'healAfterMs=15m', '--set', 'store.maxOpenFiles=default');
+  expect(read('hosts/a/node-1.yaml')).toBe(before);
+  for (const wrong of [
+    'id=7',
+    'kafka.listen=a:1',
+    'healAfterMs=soon',
+    'heal=1h',
+    'heal=default',
+    'rack',
+    'enforceAcls=off',
+  ])
+    expect((await init('--set', wrong)).code, wrong).toBe(2);
+  expect(read('hosts/a/node-1.yaml')).toBe(before);
+});
+
+test("a restored cluster's folder has a new id, and the CA, users and settings of the old one", async () => {
+  const [old, restored] = [folder(), folder()];
+  await old.init('a', 'b', '--cores', '2', '--amqp', '--cluster-id', 'old', '--set', 'featureLevel=8');
+  const edits = 'topics:\n  - name: events # kept\n    partitions: 2\n  - other\nscrubIntervalMs: 1d\n';
+  writeFileSync(join(old.out, 'hosts/a/node-1.yaml'), old.read('hosts/a/node-1.yaml') + edits);
+  writeFileSync(join(old.out, 'hosts/a/issuer.pem'), 'added');
+  const before = old.contents();
+  expect((await old.init('--from', old.out)).stderr).toContain('holds another cluster');
+  expect((await restored.init('--from', temporaryDirectory())).stderr).toContain('is not a folder of');
+  expect((await restored.init('--from', old.out, '--cluster-id', 'old')).code).toBe(2);
+
+  const { stdout } = await restored.init('c', 'a', '--from', old.out, '--cluster-id', 'new');
+  expect(stdout).toContain('varve node add 2@a:9101,3@c:9102,4@a:9102');
+  expect(stdout).not.toContain('cluster found');
+  for (const name of ['ca.pem', 'users.yaml', 'access.yaml', 'admin/password', 'hosts/a/issuer.pem'])
+    expect(restored.read(name)).toBe(old.read(name));
+  expect(new X509Certificate(restored.read('hosts/a/node-2.pem')).subjectAltName).toBe('DNS:node-2.new, DNS:a');
+  const { topics } = old.node('a', 1).node;
+  expect(restored.node('c', 1).node).toMatchObject({
+    clusterId: 'new',
+    rack: 'c',
+    topics,
+    scrubIntervalMs: 86_400_000,
+  });
+  expect(restored.node('a', 4).node).not.toHaveProperty('featureLevel');
+  expect(restored.node('a', 4).brokers[0]!.options).toMatchObject({ listen: { port: 5671 }, sharePort: true });
+  expect((await restored.init('c', 'a', '--from', old.out)).stdout).toContain('nothing was written');
+  expect(old.contents()).toEqual(before);
 });

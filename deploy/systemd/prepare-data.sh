@@ -1,0 +1,24 @@
+#!/bin/sh
+# Runs as root before each start of a node, and creates its data directory on a new disk.
+#   prepare-data.sh CONFIGURATION DATA-DIRECTORY MOUNT-POINT
+set -eu
+config=$1 data=$2 volume=$3
+
+# The prefix makes the line an error in the journal.
+fail() {
+  echo "<3>varve: $1" >&2
+  exit 1
+}
+
+# Otherwise the cluster would refill the node on the disk below, and give up the replicas on the volume.
+[ "$volume" = / ] || mountpoint -q "$volume" ||
+  fail "nothing is mounted at $volume, where $data was installed. Mount it. If it is gone for good, delete $(dirname "$0")/$(basename "$config" .yaml).volume and run install.sh"
+if [ ! -d "$data" ]; then
+  grep -q '^manualFounding: *true' "$config" ||
+    fail "$data is missing, and empty nodes could found a second cluster. Mount its volume, or for a new disk add \"manualFounding: true\" to $config"
+  umask 022
+  mkdir -p "$data"
+  chmod 700 "$data"
+fi
+# As with StateDirectory=. No symbolic link is followed, since the service may have made it.
+[ "$(stat -c %U "$data")" = varve ] || chown -hR varve:varve "$data"
