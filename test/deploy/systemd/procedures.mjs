@@ -135,10 +135,10 @@ async function starts() {
   await untilHealthy();
   on(
     'host1',
-    `systemctl stop varve@1
+    `systemctl stop varve.target
     varve node --config /etc/varve/node-1.yaml >by-hand.log 2>&1 &
-    until grep -q '"event":"ready"' by-hand.log; do sleep 1; done; sleep 6; kill $!; wait $!
-    systemctl start varve@1`,
+    until grep -q '"event":"ready"' by-hand.log; do kill -0 $!; sleep 1; done; sleep 6; kill $!; wait $!
+    systemctl start varve.target`,
   );
   assert.doesNotMatch(hostProblems('host1'), /failure/);
   await untilHealthy();
