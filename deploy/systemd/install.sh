@@ -246,6 +246,8 @@ for id in $wanted; do
   if [ -e "$units/$unit.d/data.conf" ] && [ "$(wc -l <"$units/$unit.d/data.conf")" = 5 ] &&
     ! grep -q '^ReadWritePaths=.* ' "$units/$unit.d/data.conf"; then
     rm "$units/$unit.d/data.conf"
+  elif [ -e "$units/$unit.d/data.conf" ]; then
+    sed -i "s|^ReadWritePaths=$data|ReadWritePaths=-$data|" "$units/$unit.d/data.conf"
   fi
   # The volume is remembered, since this run may take place while it is not mounted.
   volume=$(sed -n "s|^$data ||p" "$config/node-$id.volume" 2>/dev/null || true)
@@ -259,7 +261,8 @@ RequiresMountsFor=$data
 
 [Service]
 ExecStartPre=+/bin/sh $config/prepare-data.sh $config/node-$id.yaml $data $volume
-ReadWritePaths=$data
+# The minus lets that command run while the directory is missing.
+ReadWritePaths=-$data
 END
 done
 systemctl daemon-reload

@@ -11,7 +11,8 @@ fail() {
 }
 
 # Otherwise the cluster would refill the node on the disk below, and give up the replicas on the volume.
-[ "$volume" = / ] || mountpoint -q "$volume" ||
+# The host's mounts count: in the service's own namespace, every writable directory is a mount point.
+[ "$volume" = / ] || findmnt --task 1 --mountpoint "$volume" >/dev/null ||
   fail "nothing is mounted at $volume, where $data was installed. Mount it. If it is gone for good, delete $(dirname "$0")/$(basename "$config" .yaml).volume and run install.sh"
 if [ ! -d "$data" ]; then
   grep -q '^manualFounding: *true' "$config" ||

@@ -53,7 +53,7 @@ test.runIf(process.env.UPGRADE)(
     const stop = (ids: number[], signal = 'SIGTERM') =>
       Promise.all(ids.map((id) => running.get(id)?.kill(signal) && once(running.get(id), 'close')));
     const restart = async (host) => {
-      await asAdmin(restarting.replaceAll('host1', host.name));
+      await asAdmin(restarting.replace('host1 host2 host3', host.name));
       await stop(host.enabled);
       await Promise.all(host.enabled.map((id) => start(host, id)));
       expect(errors).toEqual([]);

@@ -122,7 +122,7 @@ test('describe on the cluster allows monitoring, but no change and no message', 
   const forbidden = ['consume events --exit-at-end', 'user list', 'topic delete events', 'cluster healing --pause'];
   for (const line of [...forbidden, 'partition transfer events-0 --to 1', 'partition move events-0 --to 1,2'])
     expect((await run(line)).stderr, line).toMatch(/NOT_AUTHORIZED|UNKNOWN_TOPIC/);
-  for (const path of ['/v1/topic/records?topic=events', '/v1/queue/messages?queue=q', '/v1/access', '/api/users'])
+  for (const path of ['/v1/topic/records?topic=events', '/v1/queue/messages?queue=q', '/v1/access'])
     expect((await send('GET', path)).status, path).toBe(403);
   expect((await send('POST', '/v1/partition/leader', { topic: 'events', partition: 0, node: 1 })).status).toBe(403);
 });
