@@ -1,6 +1,6 @@
 /** OpenWire on one node. Scenarios that also run against ActiveMQ are in test/clients/activemq. */
 import fc from 'fast-check';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Client } from '../../../src/brokers/activemq/jms/client.js';
 import { routerOf } from '../../../src/brokers/activemq/jms/router.js';
 import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
@@ -171,6 +171,23 @@ test("a virtual topic's dead letter names the consumer's queue, whether it was r
   ]);
   await client.close();
   await broker.engine.purge(broker.engine.topology.queue('ActiveMQ.DLQ'));
+});
+
+test('a pull that replaces an unanswered one gets the oldest message', async () => {
+  const client = await connect();
+  await fill(client, 'pulled', 'abcdefgh');
+  const { consumerId, take } = await client.consume(queue('pulled'), { prefetchSize: 0 });
+  const pull = { type: 'MessagePull', consumerId, destination: queue('pulled'), timeout: 0 };
+  const get = broker.engine.get.bind(broker.engine);
+  // The first pull has taken its message, but hears of it only after the second pull has arrived.
+  const slow = vi.spyOn(broker.engine, 'get').mockImplementationOnce(async (...args) => {
+    const taken = await get(...args);
+    await client.request(pull);
+    return taken;
+  });
+  onTestFinished(() => slow.mockRestore());
+  client.write(pull);
+  expect((await take(1)).map(textOf)).toEqual(['a']);
 });
 
 test('a refused asynchronous send makes its transaction fail', async () => {

@@ -99,6 +99,8 @@ interface Source {
   readonly bytes: number;
   /** The current attachment to the queue. Each attachment is a new object, so that a late answer from the engine is recognized as stale. */
   link: { consumer?: QueueConsumer } | undefined;
+  /** Resolves when the latest attachment has started, or has been cancelled again. */
+  attached?: Promise<void>;
 }
 
 export class Consumer {
@@ -115,6 +117,8 @@ export class Consumer {
   /** Deliveries that wait for the dispatcher. The engine delivers no more meanwhile. */
   readonly #parked: Delivery[] = [];
   #pull: { isWaiting: boolean; timer?: Timer } | undefined;
+  /** Resolves when the pulls so far have dispatched or requeued what they took. */
+  #pulled: Promise<void> | undefined;
   #isBrowser = false;
   #wakeBrowser: (() => void) | undefined;
   #closing: Promise<void> | undefined;
@@ -204,7 +208,7 @@ export class Consumer {
     if (this.#prefetch > 0 || this.isClosed) return;
     this.#endPull();
     this.#relink();
-    this.#pullOne(timeoutMs).catch(this.#setup.onLost);
+    this.#pulled = this.#pullOne(timeoutMs, this.#pulled).catch(this.#setup.onLost);
   }
 
   /**
@@ -294,7 +298,7 @@ export class Consumer {
   #relink(): void {
     for (const source of this.#sources.values()) {
       if (!this.#wantsLinks) void this.#detach(source);
-      else if (source.link === undefined) this.#attach(source).catch(this.#setup.onLost);
+      else if (source.link === undefined) source.attached = this.#attach(source).catch(this.#setup.onLost);
     }
     this.#update();
   }
@@ -343,7 +347,7 @@ export class Consumer {
     this.#setup.onLost(new JmsError('IllegalState', `a consumer of queue "${queue.name}" has ended: ${why}`));
   }
 
-  async #pullOne(timeoutMs: number): Promise<void> {
+  async #pullOne(timeoutMs: number, earlier: Promise<void> | undefined): Promise<void> {
     const { router, transport, dispatcher, client, onEnd } = this.#setup;
     const held = this.#seen.size + this.#unseen.size;
     if (router.memory.isFull && held >= HELD_WHEN_FULL) {
@@ -355,6 +359,8 @@ export class Consumer {
     const pull: { isWaiting: boolean; timer?: Timer } = { isWaiting: false };
     invariant(this.#pull === undefined, 'a consumer has two pulls');
     this.#pull = pull;
+    // A pull that this one has replaced may still be taking a message. It must put that back first, or the next one would overtake it.
+    await Promise.all([earlier, ...Array.from(this.#sources.values(), ({ attached }) => attached)]);
     await transport.whenMayDeliver();
     for (const source of [...this.#sources.values()]) {
       while (this.#pull === pull) {
