@@ -27,6 +27,7 @@ export interface Envelope {
    * - `CC`, `BCC`: further routing keys.
    * - `died`: the `x-death` header was written by the broker, not the publisher.
    * - `copies`: how many copies dead-lettering has made of the message since a client last rejected it.
+   * - `rejections`: how often consumers of quorum queues have rejected the message.
    * - `delayed-by`: the exchanges that route the message when its delay ends.
    * - `sender`: the principal whose permission on the exchange is checked again then.
    */

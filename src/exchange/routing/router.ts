@@ -27,7 +27,7 @@ import { type Exchange, Exchanges, type Route } from './exchanges.js';
 import { delayQueueName, qualify, unqualify } from './names.js';
 import type { Pace } from './pacing.js';
 import { adjustmentOf } from './policies.js';
-import { DEAD_LETTER_ROUTER, declarationOf, hasMark, isAdopted } from './queue-declaration.js';
+import { DEAD_LETTER_ROUTER, declarationOf, hasMark, isAdopted, queueTypeOf } from './queue-declaration.js';
 
 const DELAY_ROUTER = 'amqp-delayed';
 /**
@@ -191,7 +191,10 @@ export class Router {
     if (before > 1 && queues.length > 1 && copies > COPIES_MAX) {
       throw new AmqpError('RESOURCE_ERROR', `dead-lettering has multiplied a message more than ${COPIES_MAX} times`);
     }
+    const isCounted = reason === 'rejected' && queueTypeOf(args) === 'quorum';
+    const rejections = (dead.annotations.get('rejections')?.integer ?? 0) + Number(isCounted);
     const annotations = changed(envelope.annotations, {
+      rejections: rejections > 0 ? Field.long(rejections) : undefined,
       died: Field.boolean(true),
       copies: copies > 1 ? Field.long(copies) : undefined,
     });

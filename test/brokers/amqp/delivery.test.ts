@@ -260,3 +260,16 @@ test('a listener that closes does not use up the delivery limit of the messages 
   await listener.close();
   expect((await drain(staying, queue)).map(({ fields }) => fields.redelivered)).toEqual([true]);
 });
+
+test('the delivery count rises in a retry loop through a dead-letter exchange', async () => {
+  const channel = await newSession().channel();
+  const to = (queue: string) => ({ 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': queue });
+  await declare(channel, 'retry-wait', { ...to('retried'), 'x-message-ttl': 0 });
+  const { take } = await subscribe(channel, await declare(channel, 'retried', { ...QUORUM, ...to('retry-wait') }));
+  await fill(channel, 'retried', 'a');
+  for (const count of [undefined, 1, 2]) {
+    const [message] = await take(1);
+    expect([message.properties.headers['x-delivery-count'], message.fields.redelivered]).toEqual([count, count > 0]);
+    channel.reject(message, false);
+  }
+});

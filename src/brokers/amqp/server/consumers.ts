@@ -165,12 +165,8 @@ export class Consumers {
     while (!link.checkRoom() && channel.canDeliver) await link.whenWritable();
     // A message that cannot be sent any more is requeued when the channel ends.
     const deliveryTag = this.#record(delivery, noAck && channel.canDeliver, false);
-    const envelope = envelopeOf(delivery);
-    channel.send(
-      'basic.get-ok',
-      { ...envelope, deliveryTag, redelivered: delivery.redeliveries > 0, messageCount: ready },
-      envelope,
-    );
+    const { envelope, redelivered } = contentOf(delivery);
+    channel.send('basic.get-ok', { ...envelope, deliveryTag, redelivered, messageCount: ready }, envelope);
   }
 
   /** Handles `basic.ack`, `basic.nack` and `basic.reject`. With `multiple`, tag 0 means all deliveries. */
@@ -391,9 +387,9 @@ export class Consumers {
   #push(consumerTag: string, noAck: boolean, delivery: Delivery): void {
     const deliveryTag = this.#record(delivery, noAck, true);
     try {
-      const envelope = envelopeOf(delivery);
+      const { envelope, redelivered } = contentOf(delivery);
       if (this.#reply?.tag === consumerTag) this.#reply.onStored(envelope);
-      this.#send(consumerTag, deliveryTag, delivery.redeliveries > 0, envelope);
+      this.#send(consumerTag, deliveryTag, redelivered, envelope);
     } catch (error) {
       this.#channel.fail(error);
     }
@@ -459,11 +455,15 @@ function isQuorum(queue: Queue): boolean {
   return queueTypeOf(declarationOf(queue).arguments) === 'quorum';
 }
 
-/** The envelope of a delivery. For a quorum queue, it includes the redelivery count as a header. */
-function envelopeOf({ message, queue, redeliveries }: Delivery): Envelope {
+/**
+ * The envelope of a delivery, and its `redelivered` flag. A quorum queue adds the count as a header. As in RabbitMQ, the first delivery of
+ * a dead letter counts its earlier rejections, so the count rises in a retry loop through a dead-letter exchange.
+ */
+function contentOf({ message, queue, redeliveries }: Delivery): { envelope: Envelope; redelivered: boolean } {
   const envelope = toEnvelope(message, queue.name);
-  if (redeliveries === 0 || !isQuorum(queue)) return envelope;
+  const count = redeliveries || (envelope.annotations.get('rejections')?.integer ?? 0);
+  if (count === 0 || !isQuorum(queue)) return { envelope, redelivered: redeliveries > 0 };
   const properties = decodeProperties(envelope.properties);
-  const headers = changed(properties.headers, { 'x-delivery-count': Field.long(redeliveries) });
-  return { ...envelope, properties: encodeProperties({ ...properties, headers }) };
+  const headers = changed(properties.headers, { 'x-delivery-count': Field.long(count) });
+  return { envelope: { ...envelope, properties: encodeProperties({ ...properties, headers }) }, redelivered: true };
 }
