@@ -274,7 +274,7 @@ export class MqttConnection implements FrameHandler, Member {
     session.isBare = queue === undefined && (sessionPresent || (expiryMs > 0 && client.mayPublish));
     if (session.isBare !== (connected.isBare === true))
       session.isBare = (await broker.setBare(client, connected, session.isBare)) && session.isBare;
-    if (queue !== undefined && !transport.closed) await subscriptions.attach(queue);
+    const resume = queue === undefined || transport.closed ? undefined : await subscriptions.attach(queue);
     if (transport.closed) return;
     this.#state = 'open';
     session.sendsWill = will !== undefined;
@@ -289,6 +289,7 @@ export class MqttConnection implements FrameHandler, Member {
       ...(packet.clientId === '' && { assignedClientIdentifier: client.id }),
     };
     this.#write({ cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent, properties: told });
+    resume?.();
   }
 
   /** The socket closes last, so a client that waits for the close finds its disconnect fully processed when it connects again. */

@@ -23,6 +23,7 @@ export class SendWindow {
   readonly #onOpen: () => void;
   /** The queue deliveries of in-flight messages, by packet identifier; undefined for a retained message. */
   readonly #inFlight = new Map<number, Delivery | undefined>();
+  readonly #onAcknowledged = new Map<number, () => void>();
   #consumer: QueueConsumer | undefined;
   #lastId = 0;
   #holds = 0;
@@ -89,7 +90,8 @@ export class SendWindow {
     }
   }
 
-  send(message: MqttMessage, sending: Sending, delivery?: Delivery): void {
+  /** @param onAcknowledged called when a retained message needs no further sending */
+  send(message: MqttMessage, sending: Sending, delivery?: Delivery, onAcknowledged?: () => void): void {
     const { version, maxPacketBytes } = this.#receiver;
     do this.#lastId = (this.#lastId % MAX_PACKET_ID) + 1;
     while (this.#inFlight.has(this.#lastId));
@@ -103,6 +105,9 @@ export class SendWindow {
     if (!fits && delivery !== undefined) this.deadLetter(delivery);
     else if (fits && sending.qos === 1) this.#inFlight.set(this.#lastId, delivery);
     else void delivery?.ack();
+    if (onAcknowledged !== undefined && this.#inFlight.has(this.#lastId))
+      this.#onAcknowledged.set(this.#lastId, onAcknowledged);
+    else onAcknowledged?.();
     if (!this.#hasRoom) this.adjust();
   }
 
@@ -117,6 +122,8 @@ export class SendWindow {
     const wasFull = !this.#hasRoom;
     void this.#inFlight.get(packetId)?.ack();
     this.#inFlight.delete(packetId);
+    this.#onAcknowledged.get(packetId)?.();
+    this.#onAcknowledged.delete(packetId);
     if (wasFull) this.adjust();
   }
 

@@ -13,6 +13,7 @@ import type { Connected } from './machine.js';
 import { FilterIndex } from './filter-index.js';
 import { type DirectMessage, MAX_BACKLOG_BYTES, Mailbox } from './mailbox.js';
 import { fromAmqp, type MqttMessage, type Sending, publisherOf, unpack } from './messages.js';
+import { storeOwed, takeOwed } from './owed-retained.js';
 import { SendWindow } from './send-window.js';
 import { Reason, MqttError } from './packets.js';
 import { directNodeOf } from './session-queues.js';
@@ -59,9 +60,11 @@ export class Subscriptions {
   #isDraining = false;
   #isSubscribing = false;
   #shedAt = -Infinity;
-  /** The number of subscriptions with retained messages still to send, and a promise for the end of the sending. */
-  #backlog = 0;
+  /** The subscriptions with retained messages still to send, and a promise for the end of the sending. */
+  readonly #backlog = new Set<Subscription>();
   #retainedSent: Promise<void> | undefined;
+  /** A subscription to the topic of each retained message that is in flight. */
+  readonly #unacknowledged = new Set<Subscription>();
 
   constructor(broker: Broker, client: Client, { connection, evicted }: Connected) {
     // A session's queue has one client, so the connection's number is all that tells its consumers apart.
@@ -72,10 +75,16 @@ export class Subscriptions {
     this.outbox = new SendWindow(broker, client.transport, client, () => this.#drain());
   }
 
-  async attach(queue: Queue): Promise<void> {
+  /** @returns a function to call after the CONNACK, which sends the retained messages that the session is owed */
+  async attach(queue: Queue): Promise<() => void> {
     this.#load(queue);
+    const owed = await takeOwed<Subscription>(this.#broker.engine.topology, queue);
+    for (const subscription of owed) this.#backlog.add(subscription);
+    const release = this.outbox.hold();
+    const stamp = owed.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
     if (this.#isSuccessor) await this.#broker.engine.takeOver?.(queue, this.#remote);
     await this.#consume();
+    return () => this.#startRetained(owed, stamp, release, true);
   }
 
   #load(queue: Queue): void {
@@ -92,11 +101,12 @@ export class Subscriptions {
   }
 
   /** Gives the unacknowledged messages back to the queue. Never rejects. */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     if (this.#isDirect) this.#broker.direct.receivers.delete(this.#queue!.id);
     this.#broker.counts.subscriptions -= this.#all.size;
     this.#mailbox?.clear();
-    return this.outbox.close();
+    const owed = [...this.#unacknowledged, ...this.#backlog].filter(({ options }) => options.qos !== 0);
+    await Promise.all([this.outbox.close(), this.#queue && storeOwed(this.#broker.engine.topology, this.#queue, owed)]);
   }
 
   /**
@@ -148,7 +158,7 @@ export class Subscriptions {
       if (isNew) count++;
       return options.qos!;
     });
-    if (this.#backlog + wantRetained.length > 2 * MAX_SUBSCRIPTIONS)
+    if (this.#backlog.size + wantRetained.length > 2 * MAX_SUBSCRIPTIONS)
       throw new MqttError(
         Reason.quotaExceeded,
         'too many subscriptions wait for their retained messages',
@@ -165,12 +175,23 @@ export class Subscriptions {
     answer(codes);
     // The queue keeps messages from now on, so the SUBACK need not wait for the consumer's fsync.
     if (isFirst) await this.#consume();
-    if (stamp === 0) return release();
-    this.#backlog += wantRetained.length;
+    this.#startRetained(wantRetained, stamp, release, false);
+  }
+
+  /** Sends the retained messages of these subscriptions in the background, and then calls `release`. */
+  #startRetained(subscriptions: readonly Subscription[], stamp: number, release: () => void, dup: boolean): void {
+    if (stamp === 0) {
+      for (const subscription of subscriptions) this.#backlog.delete(subscription);
+      release();
+      return;
+    }
+    for (const subscription of subscriptions) this.#backlog.add(subscription);
     this.#retainedSent = Promise.resolve(this.#retainedSent)
       .then(async () => {
-        for (const subscription of wantRetained) await this.#sendRetained(subscription, stamp);
-        this.#backlog -= wantRetained.length;
+        for (const subscription of subscriptions) {
+          await this.#sendRetained(subscription, stamp, dup);
+          if (!this.#client.transport.closed) this.#backlog.delete(subscription);
+        }
         release();
       })
       .catch(this.#client.fail);
@@ -298,8 +319,10 @@ export class Subscriptions {
       return true;
     }
     const sending = this.#sendingOf(message, () => publisherOf(stored), delivery.storedAt, delivery.redeliveries > 0);
-    if (sending === undefined || (sending.dup && sending.qos === 0)) return false;
-    this.outbox.send(message, sending, delivery);
+    // Only a message that was in flight with QoS 1 is released. It keeps that QoS, even if the subscription has been lowered since.
+    const wasInFlight = (delivery.failures ?? 0) > 0 && message.qos === 1;
+    if (sending === undefined || (sending.dup && sending.qos === 0 && !wasInFlight)) return false;
+    this.outbox.send(message, wasInFlight ? { ...sending, qos: 1 } : sending, delivery);
     return true;
   }
 
@@ -321,7 +344,7 @@ export class Subscriptions {
     return { qos, retain, dup, ageMs: this.#broker.node.environment.now() - storedAt, subscriptionIds: idsOf(wanting) };
   }
 
-  async #sendRetained({ filter, options }: Subscription, stamp: number): Promise<void> {
+  async #sendRetained({ filter, options }: Subscription, stamp: number, dup: boolean): Promise<void> {
     const { transport, vhost } = this.#client;
     for (let from: string | undefined; !transport.closed; ) {
       await this.outbox.whenRoom();
@@ -334,7 +357,16 @@ export class Subscriptions {
         if (transport.closed || expiresAt <= now) continue;
         this.#client.requireDelivery();
         const qos = options.qos === 0 ? 0 : message.qos;
-        this.outbox.send(message, { qos, retain: true, ageMs: now - storedAt, subscriptionIds: idsOf([options]) });
+        const sending = {
+          qos,
+          retain: true,
+          dup: dup && qos === 1,
+          ageMs: now - storedAt,
+          subscriptionIds: idsOf([options]),
+        };
+        const owed = { filter: message.topic, options };
+        this.#unacknowledged.add(owed);
+        this.outbox.send(message, sending, undefined, () => this.#unacknowledged.delete(owed));
       }
       transport.retained.release(bytes);
       if (next === undefined) return;

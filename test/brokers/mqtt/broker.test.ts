@@ -137,6 +137,35 @@ describe('sessions', () => {
     },
   );
 
+  test('a resumed session gets the retained message that it had not acknowledged, before later messages and only once', async () => {
+    const publisher = await open();
+    for (const topic of ['owed/a', 'owed/b']) await publisher.publish(topic, topic, { retain: true });
+    const first = await subscriber('owed/+', { clientId: 'owed', ...KEPT });
+    await first.receive();
+    await first.next('publish');
+    await first.disconnect();
+    await publisher.publish('owed/b', 'later');
+    const second = await open({ clientId: 'owed', ...KEPT });
+    expect(await second.receiveUntil('later')).toMatchObject([{ payload: 'owed/b', retain: true, dup: true }]);
+    await second.disconnect();
+    await publisher.publish('owed/b', 'last');
+    expect(await (await open({ clientId: 'owed', ...KEPT })).receiveUntil('last')).toEqual([]);
+    for (const topic of ['owed/a', 'owed/b']) await publisher.publish(topic, '', { retain: true });
+  });
+
+  test('an unacknowledged message comes again with QoS 1 after its subscription was lowered to 0', async () => {
+    const first = await subscriber('lowered', { clientId: 'lowered', ...KEPT });
+    await first.publish('lowered', 'held');
+    await first.next('publish');
+    await first.subscribe('lowered', { qos: 0 });
+    await first.disconnect();
+    expect(await (await open({ clientId: 'lowered', ...KEPT })).receive()).toMatchObject({
+      payload: 'held',
+      qos: 1,
+      dup: true,
+    });
+  });
+
   test('a clean start drops subscriptions and messages', async () => {
     await (await subscriber('c/old', { clientId: 'c', ...KEPT })).disconnect();
     await (await open()).publish('c/old', 'old');
