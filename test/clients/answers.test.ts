@@ -2,6 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { compare, parseAnswers, parseDifferences } from './answers.mjs';
+import { currentPage, PROTOCOLS, pageOf } from './programs/manual.mjs';
 
 const check = (actual, recorded, listed = '', isComplete = true) =>
   compare(parseAnswers(actual), parseAnswers(recorded), parseAnswers(listed), isComplete);
@@ -37,3 +38,10 @@ test('each listed difference has a reason', () => {
     expect(parseDifferences(readFileSync(file, 'utf8')).filter(({ reason }) => !reason)).toEqual([]);
   }
 });
+
+test.each(PROTOCOLS)(
+  "the manual's table has the listed differences of %s: see programs/manual.mjs",
+  async (protocol) => {
+    expect(readFileSync(pageOf(protocol), 'utf8')).toBe(await currentPage(protocol));
+  },
+);

@@ -8,13 +8,13 @@ import { GO, install, mavenPackage, runTool } from '../../../dist/bench/peers/in
 import { rabbitmq } from '../../../dist/bench/peers/rabbitmq.js';
 import { startDevCluster } from '../dev-cluster.mjs';
 
-export const python = (name, version, script, extras = '') => ({
+export const python = (name, version, script, extras = '', more = []) => ({
   name,
   package: {
     folder: `${name}-${version}`,
     toolchain: { programs: ['python3'], install: 'install Python 3 with pip' },
     build: (folder) =>
-      runTool('python3', ['-m', 'pip', 'install', '--target', '.', `${name}${extras}==${version}`], folder),
+      runTool('python3', ['-m', 'pip', 'install', '--target', '.', `${name}${extras}==${version}`, ...more], folder),
   },
   command: (folder) => ['env', `PYTHONPATH=${folder}`, 'python3', '-B', script],
 });
@@ -42,6 +42,7 @@ export default {
     // Go downloads the module of go/go.mod into its own cache.
     { name: 'go', isOptional: true, needs: GO, command: () => ['go', 'run', '-C', 'go', '-buildvcs=false', '.'] },
     { ...python('celery', '5.7.0', 'celery_app.py'), isOptional: true },
+    { ...python('nameko', '2.14.1', 'nameko_app.py', '', ['setuptools<80']), isOptional: true },
     {
       name: 'nestjs',
       isOptional: true,

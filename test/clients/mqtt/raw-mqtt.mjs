@@ -5,7 +5,7 @@ import { generate, parser } from 'mqtt-packet';
 
 export class RawMqtt {
   #packets = [];
-  #wake = () => {};
+  #waiters = [];
   #lastId = 0;
 
   /** Sends a CONNECT with these fields, by default of MQTT 5, and waits for `connack`. */
@@ -22,7 +22,7 @@ export class RawMqtt {
     this.options = { protocolVersion };
     const add = (packet) => {
       this.#packets.push(packet);
-      this.#wake();
+      for (const wake of this.#waiters.splice(0)) wake();
     };
     const packets = parser(this.options).on('packet', add);
     socket.on('data', (bytes) => packets.parse(bytes));
@@ -39,7 +39,7 @@ export class RawMqtt {
     for (;;) {
       const at = this.#packets.findIndex(({ cmd }) => kinds.length === 0 || [...kinds, 'closed'].includes(cmd));
       if (at >= 0) return this.#packets[at].cmd === 'closed' ? this.#packets[at] : this.#packets.splice(at, 1)[0];
-      await new Promise((resolve) => (this.#wake = resolve));
+      await new Promise((resolve) => this.#waiters.push(resolve));
     }
   }
 

@@ -1,0 +1,94 @@
+/** All that Varve may do differently from ActiveMQ. ../README.md describes the entries. */
+
+const withSettings = ([start, ...steps], settings) => [{ ...start, ...settings }, ...steps];
+
+export default [
+  {
+    difference: 'Everything is replicated',
+    notice:
+      'Non-persistent messages, and those of temporary queues, survive a crash. As in ActiveMQ, non-persistent ones are sent without waiting and are not dead-lettered',
+    avoid(steps, hasKill) {
+      if (!hasKill) return steps;
+      const durable = (name) => (name === 'temporary' ? 'queue://$.a' : name);
+      return steps.map((step) => ({ ...step, isTransient: undefined, to: durable(step.to), from: durable(step.from) }));
+    },
+  },
+  {
+    difference: 'Delivery counts survive a crash, and the messages that a lost node had dispatched are marked',
+    notice:
+      '`JMSRedelivered` is set, where a restarted ActiveMQ has forgotten the delivery. The application always gets such a message, but if it then fails, it has one retry less',
+    avoid: (steps, hasKill) =>
+      hasKill && steps[0].maxRedeliveries > 0 ? withSettings(steps, { maxRedeliveries: 6 }) : steps,
+    mask: (line, { isAfterKill }) => (isAfterKill ? line.replace(/ delivery=\d+/g, '') : line),
+  },
+  {
+    difference: 'A message that the application has seen is always marked when its consumer closes',
+    notice:
+      '`JMSRedelivered` is also set after a rollback or an individual acknowledgement, where ActiveMQ can miss it',
+    mask(line, { earlier }) {
+      const first = earlier.findIndex(({ op, mode }) => op === 'undo' || mode === 'individual');
+      const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');
+      return hasClosed ? line.replace(/ delivery=\d+/g, '') : line;
+    },
+  },
+  {
+    difference: 'Messages always keep their place in a queue',
+    notice:
+      'ActiveMQ lets returned messages overtake those that a selector has skipped, and orders persistent and non-persistent ones separately',
+    avoid(steps) {
+      const { isTransient } = steps.find(({ op }) => op === 'send');
+      const keepsSelector = ({ from }) => steps[0].kind === 'selectors' || from.startsWith('topic');
+      return steps.map((step) => {
+        if (step.op === 'send') return { ...step, isTransient };
+        return step.op === 'open' && !keepsSelector(step) ? { ...step, selector: undefined } : step;
+      });
+    },
+    mask(line, { step, earlier }) {
+      const isMixed = step.op === 'browse' || (step.op === 'drain' && earlier[0].kind === 'selectors');
+      return isMixed ? line.slice(1, -1).split(', ').sort().join() : line;
+    },
+  },
+  {
+    difference: 'Only a message that was stored is dead-lettered when it expires',
+    notice:
+      'ActiveMQ also dead-letters one that arrives expired for a topic without subscribers, or in a transaction that never commits',
+    avoid: (steps) =>
+      steps.map((step) =>
+        step.ttlMs === 1 && (step.isInBatch || step.to.includes('topic')) ? { ...step, ttlMs: 0 } : step,
+      ),
+  },
+  {
+    difference: 'A message that was sent to a composite destination has no original destination',
+    notice:
+      '`getOriginalDestination()` is null, and a dead letter names its own queue, so sending it back reaches no other part',
+    mask: (line, { earlier }) => (earlier[0]?.kind === 'composite' ? line.replace(/ from=\S*[^\s,\]]/g, '') : line),
+  },
+  {
+    difference:
+      "After a failover, message groups and exclusiveness go to the connection's consumer that is restored first",
+    notice:
+      "That may be another consumer than before, whatever their priorities. It gets the group's unacknowledged messages first",
+    avoid: (steps, hasKill) =>
+      hasKill && ['groups', 'exclusive'].includes(steps[0].kind)
+        ? steps.filter(({ consumer }) => consumer !== 1)
+        : steps,
+  },
+  {
+    difference: 'Priorities and scheduling are always on',
+    notice: 'Messages arrive as with `prioritizedMessages` and `schedulerSupport`',
+  },
+  {
+    difference: 'A message group moves only when its consumer closes',
+    notice:
+      '`JMSXGroupSeq` of -1 has no effect, and `JMSXGroupFirstForConsumer` is never set. With a prefetch of 0, groups do not stay with one consumer',
+  },
+  { difference: 'A browser shows the whole queue', notice: 'It does not stop after 400 messages' },
+  {
+    difference: "A slow subscriber's messages wait on disk",
+    notice: 'They are not dropped, and do not slow the producer',
+  },
+  {
+    difference: 'A generated client id (`ID:…`) is not checked for duplicates',
+    notice: 'A second connection that copies such an id is not refused',
+  },
+];

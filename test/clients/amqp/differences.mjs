@@ -1,0 +1,149 @@
+/** All that Varve may do differently from RabbitMQ. ../README.md describes the entries. */
+
+const isDeclaration = ({ op }) => op === 'queue.declare';
+const isQuorum = (step) => isDeclaration(step) && step.arguments['x-queue-type'] === 'quorum';
+const queuesWith = (steps, test) =>
+  new Set(steps.filter((step) => isDeclaration(step) && test(step)).map(({ queue }) => queue));
+const without = (step, argument) => ({ ...step, arguments: { ...step.arguments, [argument]: undefined } });
+
+export default [
+  {
+    difference: 'Everything is replicated',
+    notice:
+      'Transient messages, queues and exchanges survive a restart. Exclusive queues end with their connection. Arguments about storage and placement, such as `x-queue-mode`, are checked and have no effect',
+    avoid: (steps, hasKill) =>
+      steps.map((step) => {
+        if (!hasKill) return step;
+        if (step.op === 'publish') return { ...step, deliveryMode: 2 };
+        return step.op.endsWith('.declare') ? { ...step, durable: true, autoDelete: undefined } : step;
+      }),
+  },
+  {
+    difference: "A node's failure does not count towards `x-delivery-limit`",
+    notice:
+      'A message can have more deliveries than its limit. Only messages that were delivered are flagged `redelivered` afterwards',
+    avoid: (steps, hasKill) =>
+      steps.map((step) => (hasKill && isDeclaration(step) ? without(step, 'x-delivery-limit') : step)),
+    mask: (line, { isAfterKill }) => (isAfterKill ? line.replace(/ redelivered| count=\d+/g, '') : line),
+  },
+  {
+    difference: 'Delayed messages need no plugin',
+    notice: 'They are replicated. `mandatory` does not return them, and a full queue does not reject them',
+  },
+  {
+    difference: 'An expired message never waits behind the head of its queue',
+    notice: 'It is dead-lettered on time, and no longer counts towards the length of the queue',
+    avoid: (steps) => steps.map((step) => (step.expiration === '0' ? { ...step, expiration: undefined } : step)),
+  },
+  {
+    difference: '`at-least-once` dead-lettering works with any `x-overflow`',
+    notice: 'A dead letter waits for its target, where RabbitMQ drops it unless the overflow is `reject-publish`',
+  },
+  {
+    difference: 'A transaction is atomic',
+    notice: 'If a queue is full, nothing is published and the channel closes with 406',
+    avoid: (steps) =>
+      steps.some(({ op }) => op === 'tx.select')
+        ? steps.map((step) => (isDeclaration(step) ? without(step, 'x-overflow') : step))
+        : steps,
+  },
+  {
+    difference: 'Quorum queues have strict priorities from 0 to 31',
+    notice: 'A message waits as long as any has a higher priority. RabbitMQ serves two levels 2:1',
+    avoid: (steps) => (steps.some(isQuorum) ? steps.map((step) => ({ ...step, priority: undefined })) : steps),
+  },
+  {
+    difference: 'Quorum queues never exceed their length limit',
+    notice: 'With `reject-publish`, the first message above the limit gets a nack. RabbitMQ takes a few more',
+    avoid: (steps) => steps.map((step) => (isQuorum(step) ? without(step, 'x-overflow') : step)),
+  },
+  {
+    difference: 'Quorum queues allow more',
+    notice:
+      'A prefetch per channel, `reject-publish-dlx`, a conditional delete, and `basic.get` beside a single active consumer are not refused',
+    avoid(steps) {
+      const single = queuesWith(steps, (step) => isQuorum(step) && step.arguments['x-single-active-consumer']);
+      const allowed = steps.filter(({ op, queue }) => !(op === 'basic.get' && single.has(queue)));
+      return steps.some(isQuorum) ? allowed.map((step) => ({ ...step, global: undefined })) : allowed;
+    },
+  },
+  {
+    difference: 'An exclusive consumer is exclusive on any queue',
+    notice:
+      'A second consumer gets 403. RabbitMQ ignores the flag on a quorum queue, and refuses it beside `x-single-active-consumer`',
+    avoid(steps) {
+      const special = queuesWith(steps, (step) => isQuorum(step) || step.arguments['x-single-active-consumer']);
+      return steps.map((step) =>
+        step.op === 'basic.consume' && special.has(step.queue) ? { ...step, exclusive: undefined } : step,
+      );
+    },
+  },
+  {
+    difference: "A quorum queue's consumer count is that of its running consumers",
+    notice: 'It includes standby consumers, and leaves out cancelled ones and `basic.get`, whatever they still hold',
+    mask: (line) => line.replace(/\/\d+q/g, ''),
+  },
+  {
+    difference: 'A message goes to a consumer with room before a limit applies',
+    notice: 'Fewer are dropped when requeued messages exceed `x-max-length`, or when a quorum queue has a TTL of 0',
+    avoid(steps) {
+      const limited = queuesWith(
+        steps,
+        ({ arguments: args }) => (args['x-max-length'] ?? args['x-max-length-bytes']) !== undefined,
+      );
+      return steps.map((step) => {
+        if (isQuorum(step) && step.arguments['x-message-ttl'] === 0) return without(step, 'x-message-ttl');
+        return step.op === 'basic.consume' && limited.has(step.queue) ? { ...step, noAck: true } : step;
+      });
+    },
+  },
+  {
+    difference: 'The `x-delivery-count` that a dead letter brings along counts only rejections',
+    notice: 'It is lower than in RabbitMQ if a channel closed while it held the message',
+    mask(line, { earlier }) {
+      const hasClosed = earlier.some(({ op }) => /close|drop|^tx/.test(op));
+      return hasClosed ? line.replace(/ redelivered count=\d+(?=( expires)? \w+\*)/g, '') : line;
+    },
+  },
+  {
+    difference: 'A queue with `x-expires` stays while a delivery is unacknowledged',
+    notice: 'The message can still be requeued. RabbitMQ deletes a classic queue with it',
+  },
+  {
+    difference: 'A higher prefetch also applies to running consumers, if no consumer follows it within 1 s',
+    notice:
+      'They get more messages, so a Celery worker does not stall behind scheduled tasks. They never get fewer than they started with',
+    /** Keeps only a prefetch that comes before the channel's consumers. */
+    avoid(steps) {
+      const consuming = new Set();
+      return steps.filter(({ op, channel = 0, global }) => {
+        if (op === 'kill') consuming.clear();
+        if (op === 'basic.consume') consuming.add(channel);
+        return op !== 'basic.qos' || global || !consuming.has(channel);
+      });
+    },
+  },
+  {
+    difference: 'A channel at its global prefetch may hold back a message of another of its queues',
+    notice: "Another client's consumer gets that message up to 100 ms later",
+  },
+  {
+    difference: 'A direct reply-to consumer has an exclusive queue',
+    notice:
+      'It stores replies that come from transactions or other protocols, exceed 1 MiB, or find the socket full. `mandatory` returns a reply whose requester has gone',
+  },
+  {
+    difference: 'Confirms and properties keep their order',
+    notice:
+      "Confirms arrive in the order of publishing, and properties byte for byte, with headers in the publisher's order",
+  },
+  { difference: 'Frames of 4,096 bytes and the field type `U` are accepted', notice: 'Older clients can connect' },
+  {
+    difference: 'A bad handshake or a malformed frame always gets a reply code',
+    notice: 'RabbitMQ may drop the connection or answer 541. Reply texts explain an invalid argument in other words',
+  },
+  {
+    difference: "The server's `product` is `Varve`",
+    notice: 'Its `version` is `4.2.0`, since clients enable features by that number',
+  },
+];

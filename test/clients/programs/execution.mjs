@@ -1,0 +1,132 @@
+/**
+ * Runs generated programs on one broker. A program's steps depend only on its seed, and each step gives one line: all that the client has
+ * seen since the last one. Without expected lines, a step is over when its line has stopped changing. With them, it is over when the
+ * line is the expected one, so that a slow machine causes no difference. Whatever comes too much then shows in a later line.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Cleanup } from '../../../dist/harness/cleanup.js';
+import { Prng } from '../../../dist/harness/prng.js';
+import { inParallel } from '../../../dist/src/in-parallel.js';
+
+/**
+ * `quietMs`: how long a line must stay the same. `waitMs`: how long a receive waits for a message that may not come. `patienceMs`: how
+ * long an expected line may take, which covers an election and the session of a lost node.
+ */
+export const PACES = {
+  fast: { quietMs: 60, waitMs: 500, patienceMs: 12_000, atOnce: 50 },
+  slow: { quietMs: 250, waitMs: 1500, patienceMs: 40_000, atOnce: 25 },
+};
+const KILL_EVERY = 5;
+/** The real brokers write their state in the background, and what they lose in a crash is not to be copied. */
+const FLUSH_MS = 2500;
+
+/** Generates a program, and takes out what would show a listed difference. */
+export function programOf({ generate, differences }, seed) {
+  const hasKill = seed % KILL_EVERY === 0;
+  let steps = generate(new Prng(Math.imul(seed, 0x9e3779b1)), hasKill);
+  for (const { avoid } of differences) steps = avoid?.(steps, hasKill) ?? steps;
+  return { seed, hasKill, steps: JSON.parse(JSON.stringify(steps)) };
+}
+
+/** Calls one of the functions, each with a chance in proportion to its weight. @param choices pairs of a weight and a function */
+export function pickWeighted(random, choices) {
+  let at = random.next() * choices.reduce((sum, [weight]) => sum + Number(weight), 0);
+  for (const [weight, choice] of choices) {
+    at -= Number(weight);
+    if (at < 0) return choice();
+  }
+}
+
+export function describeStep({ op, ...fields }) {
+  return `${op} ${JSON.stringify(fields).slice(1, -1).replaceAll('"', '')}`;
+}
+
+/**
+ * Starts a broker, runs the programs and stops it. Programs with a kill run in groups, whose members wait for each other at that step.
+ * @returns pairs of a program and its result
+ */
+export async function runPrograms(protocol, start, programs, pace, expectedOf = () => undefined) {
+  const cleanup = new Cleanup();
+  try {
+    const context = { folder: cleanup.folder(), cleanup, say: console.log };
+    const broker = await start(context);
+    const open = await protocol.connect(broker, context);
+    const results = new Map();
+    const run = async (program, kill) => {
+      const session = open(`p${program.seed}`);
+      const options = { pace, kill, expected: expectedOf(program), differences: protocol.differences };
+      results.set(program, await execute(program, session, options).finally(() => session.close()));
+    };
+    await inParallel(
+      programs.filter(({ hasKill }) => !hasKill),
+      pace.atOnce,
+      (program) => run(program),
+    );
+    for (const rest = programs.filter(({ hasKill }) => hasKill); rest.length > 0; ) {
+      await runAroundKill(broker, rest.splice(0, pace.atOnce), run);
+      if (rest.length > 0) await broker.recover?.();
+    }
+    return programs.map((program) => [program, results.get(program)]);
+  } finally {
+    await cleanup.finish();
+  }
+}
+
+async function runAroundKill(broker, programs, run) {
+  const arrive = [];
+  const arrivals = programs.map(() => new Promise((resolve) => arrive.push(resolve)));
+  const killed = Promise.all(arrivals).then(async () => {
+    await sleep(FLUSH_MS);
+    await broker.kill();
+  });
+  const runs = programs.map((program, i) => {
+    const kill = () => {
+      arrive[i]();
+      return killed;
+    };
+    return run(program, kill).finally(arrive[i]);
+  });
+  await Promise.all([killed, ...runs]);
+}
+
+async function execute({ steps }, session, { pace, kill, expected, differences }) {
+  const lines = [];
+  for (const [at, step] of steps.entries()) {
+    if (step.op === 'kill') await kill();
+    await session.perform(step, pace, expected?.[at]);
+    // A client that recovers does not wait for the broker to settle, and the next line covers these steps.
+    if (step.isHurried) {
+      lines.push('');
+      continue;
+    }
+    if (at === steps.length - 1) await sleep(4 * pace.quietMs);
+    const earlier = steps.slice(0, at);
+    const place = { step, earlier, isAfterKill: earlier.some(({ op }) => op === 'kill') };
+    const masked = (line) => differences.reduce((text, { mask }) => mask?.(text, place) ?? text, line);
+    const isExpected = (line) => masked(line) === masked(expected[at]);
+    const line = await (expected === undefined ? whenSteady(session, pace) : whenSeen(session, isExpected, pace));
+    session.forget();
+    lines.push(line);
+    if (expected !== undefined && !isExpected(line)) return { lines, difference: { at, expected, seen: line } };
+  }
+  return { lines };
+}
+
+async function whenSteady(session, { quietMs }) {
+  for (let line = await session.look(); ; ) {
+    if (session.isFinal) return line;
+    await sleep(quietMs);
+    const next = await session.look();
+    if (next === line) return line;
+    line = next;
+  }
+}
+
+async function whenSeen(session, isExpected, { patienceMs }) {
+  const deadline = performance.now() + patienceMs;
+  for (let pauseMs = 5; ; pauseMs = Math.min(2 * pauseMs, 500)) {
+    const line = await session.look();
+    if (isExpected(line) || session.isFinal || performance.now() > deadline) return line;
+    await sleep(pauseMs);
+  }
+}

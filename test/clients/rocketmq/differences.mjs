@@ -1,0 +1,43 @@
+/** All that Varve may do differently from RocketMQ. ../README.md describes the entries. */
+
+export default [
+  {
+    difference: 'Messages are kept until you set a retention',
+    notice: 'The disks fill, where RocketMQ deletes messages after 72 hours',
+  },
+  {
+    difference: 'Transaction checks are counted only while a producer of the group is connected',
+    notice:
+      'Until then a half message waits. After the last check it moves to `@rocketmq:half:GROUP/refused`, where RocketMQ uses a system topic. It stays there until you purge that queue, or have it checked again with `varve queue redrive`',
+  },
+  {
+    difference: 'A timer can be up to 3,650 days away',
+    notice: 'RocketMQ refuses more than 3 days, and rounds to the second',
+  },
+  {
+    difference: 'A new group reads a queue from its start if no message has been deleted and none is over 72 hours old',
+    notice:
+      'It gets the offset 0 also in an empty queue, and so cannot skip the first message. Otherwise its `ConsumeFromWhere` applies',
+    mask: (line, { step }) => (step.op === 'committed' && line === 'no offset' ? '0' : line),
+  },
+  {
+    difference: 'Each push consumer is filtered by its own subscription',
+    notice: 'The latest subscription of its group has no effect on it',
+  },
+  {
+    difference: 'Queues cannot be removed, and all are readable and writable',
+    notice: 'Such a change of a topic is refused',
+  },
+  {
+    difference: 'Messages lack the properties `CLUSTER`, `MSG_REGION`, `TRACE_ON` and `WAIT`',
+    notice: 'They are null, unless a request or the trace needs them',
+  },
+  {
+    difference: 'Replies are not stored',
+    notice: 'They cannot be viewed, and neither can the offset id of a delayed or half message',
+  },
+  {
+    difference: '`mqadmin` does less',
+    notice: 'An offset reset is refused while pull consumers run, and there are no rates or in-flight counts',
+  },
+];
