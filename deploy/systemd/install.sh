@@ -218,7 +218,7 @@ install -d "$units/varve@.service.d"
 # Releases that lack this flag never tell systemd that they have started.
 case $(varve cluster init --help) in
   *--from*) type=notify ;;
-  *) type=exec ;;
+  *) type='exec' ;;
 esac
 # Before version 246, systemd-notify may exit before systemd has found out which unit it speaks for.
 [ "$(systemctl --version | sed -n '1s/^systemd \([0-9]*\).*/\1/p')" -ge 246 ] || type=simple
