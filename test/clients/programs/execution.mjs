@@ -13,8 +13,8 @@ import { inParallel } from '../../../dist/src/in-parallel.js';
  * long an expected line may take, which covers an election and the session of a lost node.
  */
 export const PACES = {
-  fast: { quietMs: 60, waitMs: 500, patienceMs: 12_000, atOnce: 50 },
-  slow: { quietMs: 250, waitMs: 1500, patienceMs: 40_000, atOnce: 25 },
+  fast: { quietMs: 60, waitMs: 500, patienceMs: 12_000 },
+  slow: { quietMs: 250, waitMs: 1500, patienceMs: 40_000 },
 };
 const KILL_EVERY = 5;
 /** The real brokers write their state in the background, and what they lose in a crash is not to be copied. */

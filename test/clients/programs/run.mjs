@@ -28,12 +28,15 @@ command
   .option('--seeds <seeds>', 'such as 1-100,250; default: those with recorded answers', parseSeeds)
   .option('--full', 'run hundreds of programs of each protocol')
   .option('--control', 'compare the real broker with itself')
+  .option('--at-once <count>', 'how many programs run at the same time', Number, 25)
   .option('--once', 'do not run the programs that differ again at a slower pace')
   .option('--answers <file>', "the real broker's recorded answers; default: answers/programs.json of the protocol")
   .option('--record', 'add the answers of these seeds to that file')
   .option('--varve <file>', 'the main.js of another build of Varve')
   .parse();
 const flags = command.opts();
+
+const [FAST, SLOW] = [PACES.fast, PACES.slow].map((pace) => ({ ...pace, atOnce: flags.atOnce }));
 
 const digestOf = ({ steps }) => createHash('sha256').update(JSON.stringify(steps)).digest('hex').slice(0, 12);
 
@@ -67,15 +70,15 @@ async function compare(name, protocol) {
 
   const unknown = programs.filter((program) => recorded[program.seed]?.digest !== digestOf(program));
   if (unknown.length > 0 && !mayAsk) command.error(`the programs of ${name} have changed: run them with --record`);
-  if (unknown.length > 0) await ask(unknown, PACES.fast);
-  const suspects = await check(programs, mayAsk ? PACES.fast : PACES.slow);
+  if (unknown.length > 0) await ask(unknown, FAST);
+  const suspects = await check(programs, mayAsk ? FAST : SLOW);
   let differing = suspects;
   if (suspects.length > 0 && mayAsk && !flags.once) {
     // The real broker is given a fixed time to answer, which a busy machine can exceed. A difference counts if it stays with more time.
     const again = suspects.map(([program]) => program);
     console.log(`${name}: running seeds ${again.map(({ seed }) => seed)} again, more slowly`);
-    await ask(again, PACES.slow);
-    differing = await check(again, PACES.slow);
+    await ask(again, SLOW);
+    differing = await check(again, SLOW);
   }
   const kills = programs.filter(({ hasKill }) => hasKill).length;
   const steps = programs.reduce((sum, program) => sum + program.steps.length, 0);
