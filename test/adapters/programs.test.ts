@@ -20,7 +20,7 @@ describe.each([
 ])('%s', (name, host, adapters) => {
   const seeds = Array.from({ length: sized(6, 50) }, (_, i) => i + 1);
   test.each(seeds)('delivers what the in-memory adapter delivers in program %d', async (seed) => {
-    const varve = host.onVarve(adapters, { brokers: cluster.brokers }, name);
+    const varve = host.onVarve(adapters, { brokers: cluster.brokers }, name, cluster.node(1).memory);
     const { difference, observations } = await compare(host, { seed, layout: seed % 2 ? 'spread' : 'single', varve });
     expect(difference).toBeUndefined();
     expect(observations).toBeGreaterThan(10);

@@ -13,6 +13,7 @@ export { generate } from './aedes-program.mjs';
 
 /** More turns of the event loop than a packet takes between Aedes and a client. */
 const TURNS = 5;
+const UNRELEASED_ID = 60_000;
 /** The calls after which Aedes may send something. */
 const AWAITED = ['outgoingUpdate', 'outgoingClearMessageId', 'outgoingStream', 'createRetainedStreamCombi', 'delWill'];
 
@@ -25,13 +26,23 @@ export function inMemory() {
   return { persistence };
 }
 
+/** @param memory that of the cluster's only node, which no other program may be using */
 export const onVarve =
-  ({ createEmitter, createPersistence }, client, topic) =>
-  async (onError, { hasEmitter }) => {
+  ({ createEmitter, createPersistence }, client, topic, memory) =>
+  async (onError, { hasEmitter }, isRestart) => {
     const location = { ...client, name: `${topic}-state` };
-    const table = new Table(location);
-    await table.clear().finally(() => table.close());
+    const withTable = (use) => {
+      const table = new Table(location);
+      return use(table).finally(() => table.close());
+    };
+    if (!isRestart) await withTable((table) => table.clear());
     return {
+      storage: {
+        memory,
+        /** The keys of packets and subscriptions. */
+        sessionKeys: () =>
+          withTable(async (table) => (await table.keys().all()).filter((key) => /^[pqomnis]./.test(key))),
+      },
       persistence: createPersistence(location),
       ...(hasEmitter && { mq: createEmitter({ ...client, topic, onError }) }),
     };
@@ -58,6 +69,12 @@ export class Run {
   #events = 0;
   /** The brokers that have published since their last marker. */
   #senders = new Set();
+  /** By client: the index of the server that the program chose. */
+  #homes = [];
+  /** Set for a backend that outlives its brokers. */
+  #storage;
+  #endAlarm;
+  #messageIds = new Map();
 
   constructor(program, backend) {
     this.#program = program;
@@ -65,23 +82,27 @@ export class Run {
   }
 
   async start() {
-    const { servers, options } = this.#program;
-    const onError = (error) => this.#see('errors', error.message);
-    for (let i = 0; i < servers; i++) {
-      const broker = await Aedes.createBroker({
-        ...(await this.#backend(onError, options)),
-        ...(options.hasFixedId && { id: `broker-${i}` }),
-        concurrency: options.concurrency,
-        authorizeForward: (_, packet) => (options.hidesSecrets && packet.topic === 'a/secret' ? null : packet),
-      });
-      broker.on('error', onError).on('client', (client) => (this.#remotes[client.id] = client));
-      if (options.watchesAcks)
-        broker.on('ack', (packet, { id }) => this.#see(`acks of ${id} (any order)`, `${packet?.cmd} ${packet?.topic}`));
-      await promisify(broker.subscribe).call(broker, '$marker', (_, done) => done(void this.#pending--));
+    for (let i = 0; i < this.#program.servers; i++) await this.#startServer(i, false);
+  }
 
-      this.#servers.push({ broker, publish: broker.publish.bind(broker) });
-      this.#countCalls(broker);
-    }
+  async #startServer(i, isRestart) {
+    const { options } = this.#program;
+    const onError = (error) => this.#see('errors', error.message);
+    const { storage, ...backend } = await this.#backend(onError, options, isRestart);
+    this.#storage = storage;
+    const broker = await Aedes.createBroker({
+      ...backend,
+      ...(options.hasFixedId && { id: `broker-${i}` }),
+      concurrency: options.concurrency,
+      authorizeForward: (_, packet) => (options.hidesSecrets && packet.topic === 'a/secret' ? null : packet),
+    });
+    broker.on('error', onError).on('client', (client) => (this.#remotes[Number.parseInt(client.id, 10)] = client));
+    if (options.watchesAcks)
+      broker.on('ack', (packet, { id }) => this.#see(`acks of ${id} (any order)`, `${packet?.cmd} ${packet?.topic}`));
+    await promisify(broker.subscribe).call(broker, '$marker', (_, done) => done(void this.#pending--));
+
+    this.#servers[i] = { broker, publish: broker.publish.bind(broker) };
+    this.#countCalls(broker);
   }
 
   async take(step) {
@@ -98,6 +119,7 @@ export class Run {
       connect: async () => {
         // When a connection is taken over, whether its will reaches its successor is a race.
         if (remote?.will) await steps.drop().then(() => this.#settle());
+        this.#homes[step.client] = step.server;
         await this.#connect(server, step);
         await until('the former connection has ended', () => client?.socket.destroyed !== false);
       },
@@ -107,6 +129,17 @@ export class Run {
         for (const packet of packets) await client.send(packet, { cmd: 'pingreq' });
       },
       pipeline: () => client.send(...packets),
+      publishUnreleased: async () => {
+        client.withheld = step.isRepeat ? [] : ['pubrel'];
+        await client.send({ ...packets[0], messageId: UNRELEASED_ID, dup: step.isRepeat === true });
+      },
+      kill: () => this.#kill(this.#homes[step.client]),
+      raiseAlarm: () => this.#setAlarm(true),
+      endAlarm: () => this.#setAlarm(false),
+      inspect: async () => {
+        await this.#flush();
+        this.#see('left over', `${(await this.#storage?.sessionKeys()) ?? ''}`);
+      },
       brokerPublish: () => server.broker.publish(packets[0], () => {}),
       clientPublish: () => remote.connected && promisify(remote.publish).call(remote, packets[0]),
       withhold: () => (client.withheld = step.answers),
@@ -122,29 +155,77 @@ export class Run {
   }
 
   async close() {
+    this.#endAlarm?.();
     for (const client of this.#clients) client.socket.destroy();
     await until('the brokers have noticed', () => this.#remotes.every(({ connected }) => !connected));
     await this.#settle();
-    for (const { broker } of this.#servers) {
-      await promisify(broker.close).call(broker);
-      await broker.persistence.destroy();
-    }
+    for (const { broker } of this.#servers) await stop(broker);
   }
 
-  async #connect({ broker }, { client: index, clean, will }) {
+  /**
+   * On the reference, the broker's clients only lose their connections. On Varve, the persistence does not learn of that, so it leaves the
+   * sessions as a killed process would, and a new broker takes its place. Wills are left out, since they would come minutes later.
+   */
+  async #kill(index) {
+    const { broker } = this.#servers[index % this.#servers.length];
+    const victims = [...this.#homes.keys()].filter((i) => this.#homes[i] === index);
+    await this.#flush();
+    if (this.#storage) broker.removeAllListeners('clientDisconnect');
+    for (const i of victims) {
+      this.#remotes[i].will = null;
+      this.#clients[i].socket.destroy();
+    }
+    await until('the broker has noticed', () => victims.every((i) => !this.#remotes[i].connected));
+    if (!this.#storage) return;
+    await this.#settle();
+    await stop(broker);
+    await this.#startServer(index, true);
+  }
+
+  /** Reading a queue waits for the acknowledgements that a persistence stores in the background. */
+  async #flush() {
+    for (const { broker } of this.#servers) await broker.persistence.outgoingStream({ id: 'nobody' }).toArray();
+  }
+
+  async #setAlarm(isRaised) {
+    const memory = this.#storage?.memory;
+    if (memory === undefined) return;
+    await this.#flush();
+    if (isRaised) this.#endAlarm = memory.track('ballast', () => memory.limitBytes);
+    else this.#endAlarm();
+    await until('the alarm has changed', () => (memory.alarm !== undefined) === isRaised);
+  }
+
+  async #connect({ broker }, { client: index, clean, will, bridgeMode }) {
     const client = new MqttClient(broker, (packet) => this.#receive(index, packet));
     this.#clients[index] = client;
-    await client.send({ cmd: 'connect', clientId: `${index}`, clean, ...(will && { will: packetOf(will) }) });
+    await client.send({
+      cmd: 'connect',
+      clientId: `${index}`.padEnd(this.#program.options.hasLongIds ? 300 : 0, '"'),
+      clean,
+      bridgeMode,
+      ...(will && { will: packetOf(will) }),
+    });
   }
 
-  #receive(index, { cmd, topic, payload, qos, retain, sessionPresent, granted }) {
+  #receive(index, { cmd, topic, payload, qos, retain, messageId, sessionPresent, granted }) {
     if (cmd !== 'pingresp') this.#events++;
     if (cmd === 'connack' || cmd === 'suback' || cmd === 'pubrel')
       this.#see(`answers to ${index}`, `${cmd} ${sessionPresent ?? granted}`);
     if (cmd !== 'publish') return;
     const text = `${topic} ${payload.subarray(0, 10)} ${createHash('sha1').update(payload).digest('hex').slice(0, 6)} qos ${qos}`;
+    if (qos === 2 && !retain) this.#noteMessageId(index, text, messageId);
     if (retain) this.#see(`retained for ${index}${this.#program.hasRetainedOrder ? '' : ' (any order)'}`, text);
     else this.#see(`client ${index}${this.#laneOf(qos, payload)}`, text);
+  }
+
+  /** A client recognizes the repeat of a QoS 2 message only by its id. */
+  #noteMessageId(index, text, messageId) {
+    const key = `${index} ${text}`;
+    const former = this.#messageIds.get(key);
+    // Messages without a payload cannot be told apart.
+    if (former !== undefined && text.includes('q2')) this.#see(`repeats for ${index}`, former === messageId);
+    this.#messageIds.set(key, messageId);
   }
 
   /** Order is compared within a lane. A client has several only where QoS 2 waits for its message id to be stored: see the guide. */
@@ -201,6 +282,11 @@ export class Run {
     this.#seen[who] ??= [];
     this.#seen[who].push(what);
   }
+}
+
+async function stop(broker) {
+  await promisify(broker.close).call(broker);
+  await broker.persistence.destroy();
 }
 
 function packetOf({ number, topic, qos, retain, bytes }) {

@@ -37,6 +37,7 @@ export class MqttClient {
       const answer = { publish: [undefined, 'puback', 'pubrec'][qos], pubrec: 'pubrel', pubrel: 'pubcomp' }[cmd];
       if (answer === undefined) this.#waiting.get(messageId ?? cmd)?.(packet);
       else if (!this.withheld.includes(answer)) this.#write([{ cmd: answer, messageId }]);
+      else if (cmd === 'pubrec') this.#waiting.get(messageId)?.(packet);
     });
     this.socket = connectTo(broker)
       .on('data', (bytes) => parser.parse(bytes))
@@ -49,7 +50,7 @@ export class MqttClient {
   /** Sends the packets in one write, and resolves with their final answers, or when the connection closes. */
   async send(...packets) {
     if (this.socket.destroyed) return [];
-    const numbered = packets.map((packet) => ({ ...packet, messageId: ++this.#lastId }));
+    const numbered = packets.map((packet) => ({ messageId: ++this.#lastId, ...packet }));
     this.#write(numbered);
     const answerTo = ({ cmd, qos, messageId }) =>
       qos !== 0 &&

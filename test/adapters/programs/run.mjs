@@ -4,8 +4,9 @@ import { createRequire, register } from 'node:module';
 import { resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { Argument, Command, Option } from 'commander';
-import { install, redisPackages, startNode, startRedis } from '../../../dist/bench/measure/adapters/backends.js';
+import { install, redisPackages, startRedis } from '../../../dist/bench/measure/adapters/backends.js';
 import { Cleanup } from '../../../dist/harness/cleanup.js';
+import { Node } from '../../../dist/src/main.js';
 import { compare } from './comparison.mjs';
 
 const HOSTS = ['socket-io', 'aedes'];
@@ -46,7 +47,13 @@ if (peers) {
   );
 }
 const requireRedis = needsRedis && createRequire(redisPackages());
-const { brokers } = await startNode(cleanup);
+
+/** Each worker has a node of its own, since its programs raise the memory alarm. */
+function startNode() {
+  const store = { journalFileBytes: 2 ** 22, reserveBytes: 0 };
+  const identity = { nodeId: 1, clusterId: 'programs', dataDirectory: cleanup.folder(), formatIfMissing: true };
+  return Node.start({ ...identity, listen: { host: '127.0.0.1', port: 0 }, store });
+}
 
 let hasFailed = false;
 for (const name of command.processedArgs[0]) {
@@ -55,8 +62,9 @@ for (const name of command.processedArgs[0]) {
   const differing = [];
   let total = 0;
   let next = first;
-  const work = async (_, worker) => {
-    const varve = host.onVarve(adapters, { brokers }, `${name}-${worker}`);
+  const work = async () => {
+    const node = await startNode();
+    const varve = host.onVarve(adapters, { brokers: [`127.0.0.1:${node.port}`] }, name, node.memory);
     const redis = needsRedis && host.onRedis(requireRedis, await startRedis(cleanup));
     while (next <= last) {
       const seed = next++;
@@ -72,6 +80,7 @@ for (const name of command.processedArgs[0]) {
       differing.push(seed);
       console.log(difference);
     }
+    await node.close();
   };
   await Promise.all(Array.from({ length: WORKERS }, work));
   console.log(

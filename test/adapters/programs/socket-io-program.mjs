@@ -1,6 +1,8 @@
 /** Generates a Socket.IO application: its options, its clients, and steps. The calls of one step are made in one turn on one server. */
 
 const ROOMS = ['red', 'green', 'a,b', 'ü#'];
+/** No session expires by itself during a program: the step `expire` does that. */
+export const KEEP_MS = 3_600_000;
 
 export const VALUES = {
   text: () => 'grüße 🎉',
@@ -24,9 +26,11 @@ export const VALUES = {
 export function generate(random, layout) {
   const isRedis = layout === 'redis';
   const servers = layout === 'single' ? 1 : random.between(2, 3);
-  const hasRecovery = !isRedis && random.chance(0.6);
+  const hasRecovery = !isRedis && random.chance(0.75);
   const options = {
-    ...(hasRecovery && { connectionStateRecovery: { skipMiddlewares: random.chance(0.5) } }),
+    ...(hasRecovery && {
+      connectionStateRecovery: { skipMiddlewares: random.chance(0.5), maxDisconnectionDuration: KEEP_MS },
+    }),
     // The in-memory adapter forgets its sessions with their namespace.
     cleanupEmptyChildNamespaces: !hasRecovery && random.chance(0.6),
   };
@@ -97,8 +101,47 @@ export function generate(random, layout) {
     rooms: rooms(),
     middleware: random.pick(['pass', 'pass', 'join', 'slow', ...(hasRecovery ? [] : ['refuse'])]),
   });
+  /** Broadcasts that a client misses, many of which name it or its rooms as exceptions. */
+  const missedBy = (index) => {
+    const aimed = () => ({
+      call: 'broadcast',
+      nsp: clients[index].nsp,
+      to: random.several(0, 2, () => random.pick([index, ...ROOMS])),
+      except: random.several(0, 2, () => random.pick([index, ...ROOMS])),
+      ...event(),
+    });
+    return random.several(1, 2, () => onServer(random.several(2, 6, aimed)));
+  };
+  const moveRooms = (index) => ({ step: 'move', client: index, join: rooms(), leave: random.pick(ROOMS) });
+  const absence = (index, ...meanwhile) => [
+    connect(index),
+    moveRooms(index),
+    { step: 'drop', client: index },
+    ...missedBy(index),
+    ...meanwhile,
+    connect(index),
+  ];
+  const expire = (alsoConnected) => ({ step: 'expire', alsoConnected });
+  /** The connection is dead, and its server has not noticed when the client returns. */
+  const vanish = (index) => [connect(index), { step: 'vanish', client: index }, ...missedBy(index), connect(index)];
+  const forge = (index) => [
+    { step: 'drop', client: index },
+    { ...connect(index), forgedOffset: 'no offset' },
+  ];
+  /** A killed server's sessions last longer than those in memory, so all of its clients return before any can expire. */
+  const kill = (index) => [
+    connect(index),
+    moveRooms(index),
+    { step: 'kill', client: index },
+    ...missedBy(index),
+    ...connectAll(),
+    ...(hasRecovery ? absence(index, expire(false)) : []),
+  ];
+  const connectAll = () => clients.map((_, i) => connect(i));
   const step = () =>
     random.weighted(
+      [hasRecovery && 3, () => absence(client())],
+      [hasRecovery, () => forge(client())],
       [10, () => onServer(random.several(1, 8, call))],
       [2, () => onServer([bulk()])],
       [2, () => onServer([request()])],
@@ -108,11 +151,14 @@ export function generate(random, layout) {
         clients.every(({ transport }) => transport === 'websocket'),
         () => onServer([{ call: 'broadcast', ...audience(), ...event(), isVolatile: true }]),
       ],
-      [1, () => onServer(farewell())],
+      [2, () => onServer(farewell())],
       [3, () => ({ step: 'drop', client: client() })],
       [1, () => ({ step: 'quit', client: client() })],
       [6, () => connect(client())],
     );
-  const connectAll = () => clients.map((_, i) => connect(i));
-  return { servers, options, clients, steps: [...connectAll(), ...random.several(15, 30, step), ...connectAll()] };
+  const outage = (index) => [connect(index), expire(true), ...absence(index)];
+  const middle = random.several(15, 25, step);
+  for (const story of isRedis ? [] : hasRecovery ? [kill, vanish, outage] : [kill])
+    middle.splice(random.below(middle.length), 0, story(client()));
+  return { servers, options, clients, steps: [...connectAll(), ...middle.flat(), ...connectAll()] };
 }

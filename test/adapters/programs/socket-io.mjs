@@ -4,18 +4,39 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Server } from 'socket.io';
 import { io as connect } from 'socket.io-client';
+import { Table } from '../../../dist/src/table/main.js';
 import { until } from './comparison.mjs';
-import { VALUES } from './socket-io-program.mjs';
+import { KEEP_MS, VALUES } from './socket-io-program.mjs';
 
 export { generate } from './socket-io-program.mjs';
 
 const ACK_MS = 20_000;
 
-export const inMemory = () => ({});
+/** A backend's `expire` lets a little more than `KEEP_MS` pass for the stored sessions. One with `isLasting` can be killed. */
+export const inMemory = () => ({
+  expire(io) {
+    for (const { adapter } of io._nsps.values()) adapter.sessions?.clear();
+  },
+});
 
 export const onVarve =
   ({ createAdapter }, client, topic) =>
-  (onError) => ({ adapter: createAdapter({ ...client, topic, onError }) });
+  (onError) => ({
+    adapter: createAdapter({ ...client, topic, onError }),
+    isLasting: true,
+    /** @param connected private ids whose newest keys expire too, as they do when an outage keeps their server from renewing them */
+    async expire(io, connected) {
+      // A roll call makes all servers store their sessions.
+      await io.sockets.adapter.restoreSession('nobody', '0');
+      const table = new Table({ ...client, name: `${topic}-sessions` });
+      const keys = await table.keys().all();
+      for (const [i, key] of keys.entries()) {
+        const isRenewed = connected.some((pid) => key.includes(pid) && !keys[i + 1]?.includes(pid));
+        if (isRenewed || (await table.getEntry(key))?.expiresAt < Date.now() + 1.25 * KEEP_MS) await table.del(key);
+      }
+      await table.close();
+    },
+  });
 
 export const onRedis = (require, port) => async () => {
   const Redis = require('ioredis');
@@ -45,16 +66,22 @@ export class Run {
   }
 
   async start() {
-    for (let i = 0; i < this.#program.servers; i++) {
-      const { adapter, ...backend } = await this.#backend((error) => this.#see('errors', error.message));
-      const http = createServer();
-      const io = new Server(http, { ...structuredClone(this.#program.options), ...(adapter && { adapter }) });
-      const parent = io.of(/^\/dynamic-/);
-      for (const nsp of [io.of('/'), io.of('/fixed'), parent]) this.#serve(nsp);
-      io.on('marker', () => this.#markers--).on('question', (number, ack) => ack(`${number} at ${i}`));
-      await once(http.listen(0, '127.0.0.1'), 'listening');
-      this.#servers.push({ io, http, parent, ...backend });
-    }
+    for (let i = 0; i < this.#program.servers; i++) await this.#startServer(i);
+    await this.#meet();
+  }
+
+  async #startServer(i) {
+    const { adapter, ...backend } = await this.#backend((error) => this.#see('errors', error.message));
+    const http = createServer();
+    const io = new Server(http, { ...structuredClone(this.#program.options), ...(adapter && { adapter }) });
+    const parent = io.of(/^\/dynamic-/);
+    for (const nsp of [io.of('/'), io.of('/fixed'), parent]) this.#serve(nsp);
+    io.on('marker', () => this.#markers--).on('question', (number, ack) => ack(`${number} at ${i}`));
+    await once(http.listen(0, '127.0.0.1'), 'listening');
+    this.#servers[i] = { io, http, parent, ...backend };
+  }
+
+  async #meet() {
     if (this.#servers.length === 1) return;
     for (const { io } of this.#servers)
       await until(
@@ -69,6 +96,13 @@ export class Run {
     if (step.step === 'calls')
       this.#see('results', await Promise.all(step.calls.map((call) => this.#call(step.server, call))));
     if (step.step === 'drop' && client.socket.connected) await this.#drop(client);
+    if (step.step === 'move' && client.remote?.connected) {
+      client.remote.join(step.join);
+      client.remote.leave(step.leave);
+    }
+    if (step.step === 'vanish' && client.socket.connected) await this.#vanish(client);
+    if (step.step === 'kill') await this.#kill(client.server);
+    if (step.step === 'expire') await this.#expire(step);
     if (step.step === 'quit') client.socket.disconnect();
     if (step.step === 'drop' || step.step === 'quit')
       await until('the server has noticed', () => !client.remote?.connected);
@@ -80,12 +114,40 @@ export class Run {
 
   async close() {
     for (const { socket } of this.#clients) socket?.disconnect();
-    for (const { io, http, close } of this.#servers) {
-      const adapters = Array.from(io._nsps.values(), ({ adapter }) => adapter);
-      http.closeAllConnections();
-      await Promise.all([io.close(), ...adapters.map((adapter) => adapter.close())]);
-      await close?.();
-    }
+    for (const server of this.#servers) await stop(server);
+  }
+
+  /**
+   * On the reference, the server's clients only lose their connections. On Varve, the adapter does not learn of that, so it leaves the
+   * sessions as a killed process would, and a new server takes its place.
+   */
+  async #kill(index) {
+    const server = this.#serverOf(index);
+    const isOnServer = (client) => client.remote?.connected && client.server === index;
+    const victims = this.#clients.filter(isOnServer);
+    for (const client of victims.filter(({ isUnstored }) => isUnstored)) storeSession(client);
+    const adapters = server.isLasting ? Array.from(server.io._nsps.values(), ({ adapter }) => adapter) : [];
+    const disconnect = adapters.map((adapter) => adapter.delAll.bind(adapter));
+    for (const adapter of adapters) Object.assign(adapter, { persistSession() {}, delAll() {} });
+    for (const client of victims) await this.#drop(client);
+    await until('the server has noticed', () => victims.every(({ remote }) => !remote.connected));
+    if (!server.isLasting) return;
+    await stop(server);
+    for (const delAll of disconnect) for (const { remote } of victims) delAll(remote.id);
+    await this.#startServer(index);
+    if (this.#program.options.connectionStateRecovery)
+      for (const name of server.io._nsps.keys()) this.#serverOf(index).io.of(name);
+    await this.#meet();
+  }
+
+  async #expire({ alsoConnected }) {
+    const connected = alsoConnected ? this.#clients.filter(({ remote }) => remote?.connected) : [];
+    for (const client of connected) client.isUnstored = true;
+    const { io, expire } = this.#servers[0];
+    await expire(
+      io,
+      connected.map(({ remote }) => remote.pid),
+    );
   }
 
   #serve(nsp) {
@@ -107,18 +169,19 @@ export class Run {
   }
 
   async #connect(client, step) {
-    if (client.socket?.connected) return;
-    const ticket = client.isDropped &&
-      client.socket._pid && { pid: client.socket._pid, offset: client.socket._lastOffset };
+    const { vanished } = client;
+    if (client.socket?.connected && !vanished) return;
+    const own = vanished?.ticket ?? (client.isDropped && ticketOf(client.socket));
+    const ticket = own && { ...own, offset: step.forgedOffset ?? own.offset };
     const url = `http://127.0.0.1:${this.#serverOf(step.server).http.address().port}${client.nsp}`;
-    client.socket?.disconnect();
+    if (!vanished) client.socket?.disconnect();
     const socket = connect(url, {
       transports: [client.transport],
       forceNew: true,
       reconnection: false,
       auth: { ...step, ...ticket },
     });
-    Object.assign(client, { socket, server: step.server, isDropped: false });
+    Object.assign(client, { socket, server: step.server, isDropped: false, isUnstored: false, vanished: undefined });
     const see = (...what) => this.#see(`client ${step.client}`, what.join(' '));
     socket.onAny((name, ...args) => {
       // The last argument may be an offset, which each adapter writes in its own way.
@@ -131,6 +194,21 @@ export class Run {
     });
     const refusal = await new Promise((resolve) => socket.on('connect', resolve).on('connect_error', resolve));
     if (refusal) see(refusal.message);
+    if (vanished) await until('the former connection has ended', () => !vanished.remote.connected);
+  }
+
+  /** The client stops listening. Only the reference's server learns of that, since it cannot recover a session that is connected. */
+  async #vanish(client) {
+    const { socket, remote } = client;
+    if (client.isUnstored) storeSession(client);
+    remote.emit('last');
+    await once(socket, 'last');
+    socket.offAny().off('disconnect');
+    remote.offAnyOutgoing();
+    client.vanished = { remote, ticket: ticketOf(socket) };
+    if (this.#servers[0].isLasting) return;
+    socket.io.engine.close();
+    await until('the server has noticed', () => !remote.connected);
   }
 
   async #drop({ socket, remote }) {
@@ -151,7 +229,11 @@ export class Run {
       emitWithAck: () => socket?.timeout(ACK_MS).emitWithAck(...args),
       join: () => socket?.join(rooms),
       leave: () => socket?.leave(rest.room),
-      setData: () => void Object.assign(socket?.data ?? {}, { number }),
+      setData: () => {
+        if (socket === undefined) return;
+        socket.data.number = number;
+        this.#clients[client].isUnstored = true;
+      },
       disconnect: () => void socket?.disconnect(),
       broadcast: () => audience?.emit(...args),
       broadcastToChildren: () => parent.emit(...args),
@@ -219,6 +301,21 @@ export class Run {
     this.#seen[who] ??= [];
     this.#seen[who].push(what);
   }
+}
+
+const ticketOf = ({ _pid, _lastOffset }) => _pid && { pid: _pid, offset: _lastOffset };
+
+async function stop({ io, http, close }) {
+  const adapters = Array.from(io._nsps.values(), ({ adapter }) => adapter);
+  http.closeAllConnections();
+  await Promise.all([io.close(), ...adapters.map((adapter) => adapter.close())]);
+  await close?.();
+}
+
+/** A change of rooms stores the session, as its next renewal would. */
+function storeSession({ remote }) {
+  remote.join('for a moment');
+  remote.leave('for a moment');
 }
 
 function describe({ id, handshake, rooms, data }) {
