@@ -6,7 +6,7 @@ import { type AbortOptions, unlessAborted } from '../main.js';
 import { check, integer } from '../arguments.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
-import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
+import type { ConsumeOptions, DrainableConsumer, Message, Queue, QueueConsumer } from './contract/types.js';
 import { isRecoverable, Signal } from './contract/waiting.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 
@@ -18,7 +18,7 @@ const YIELD_MS = 50;
 /** How often a draining consumer asks the shard what it holds, since timeouts and transactions end deliveries without its knowledge. */
 const DRAIN_POLL_MS = 250;
 
-export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
+export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   readonly queue: Queue;
   readonly #session: ShardSession;
   readonly #options: ConsumeOptions;

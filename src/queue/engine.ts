@@ -31,11 +31,12 @@ import type {
   DeadLetterRouter,
   Declaration,
   Delivery,
+  DrainableConsumer,
+  ExtendableDelivery,
   Message,
   PublishOptions,
   Queue,
   QueueAdjuster,
-  QueueConsumer,
   QueuedMessage,
   QueueEngine,
   QueueOwner,
@@ -68,7 +69,7 @@ const CLOSE_MS = 2000;
 const TICKET = integer(0);
 const ZERO_COPY: TakeOptions = { zeroCopy: true };
 
-type Taken = { readonly delivery: Delivery; readonly ready: number };
+type Taken = { readonly delivery: ExtendableDelivery; readonly ready: number };
 
 const REFUSALS: Readonly<Record<ShardErrorCode, string>> = {
   UNKNOWN_QUEUE: DELETED,
@@ -220,18 +221,18 @@ export class Engine implements QueueEngine {
     return this.alarm.whenClear(options);
   }
 
-  async consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
+  async consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer> {
     checkConsumer(options);
     // A caller with `onCancel` may start a new consumer from it, as it had to in version 0.5.0.
     if (!(options.reconnect ?? options.onCancel === undefined)) return this.#consumeOnce(queue, options);
-    const consume = (each: ConsumeOptions): Promise<QueueConsumer> => this.#consumeOnce(queue, each);
+    const consume = (each: ConsumeOptions): Promise<DrainableConsumer> => this.#consumeOnce(queue, each);
     const consumer = new ReconnectingConsumer(consume, options, this.#lifetime, this.#onError);
     await consumer.start();
     return consumer;
   }
 
   /** Starts a consumer that ends with this node's session. */
-  async #consumeOnce(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
+  async #consumeOnce(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer> {
     const shard = this.shards.of(queue);
     const { absent } = shard;
     if (options.client === undefined || !absent.mayExist || !(await absent.use(queue.id)))
@@ -514,7 +515,7 @@ export class Engine implements QueueEngine {
     queue: Queue,
     options: ConsumeOptions,
     released?: Promise<void>,
-  ): Promise<QueueConsumer> {
+  ): Promise<DrainableConsumer> {
     const { session, index } = shard;
     this.#checkMemory('the consumer was not started', this.#consumerCount);
     shard.sendQuota();
@@ -526,7 +527,7 @@ export class Engine implements QueueEngine {
   async #get(queue: Queue, options: TakeOptions, place?: Place): Promise<Taken | undefined> {
     const { session } = this.shards.of(queue);
     const holder = session.supports('shard-version-5') ? options.client : undefined;
-    let delivery: Delivery | undefined;
+    let delivery: ExtendableDelivery | undefined;
     const id = session.addReceiver({ queue, options, receive: (received) => (delivery = received), end: () => {} });
     try {
       let answer: Exclude<AnswerOf<'get'>, ShardErrorCode>;

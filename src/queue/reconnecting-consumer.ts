@@ -4,28 +4,28 @@
  */
 import { type AbortOptions, unlessAborted, type VarveError } from '../main.js';
 import { check, integer } from '../arguments.js';
-import type { ConsumeOptions, QueueConsumer } from './contract/types.js';
+import type { ConsumeOptions, DrainableConsumer } from './contract/types.js';
 import { isRecoverable, type Lifetime } from './contract/waiting.js';
 
-type OnYield = Parameters<QueueConsumer['pause']>[0];
+type OnYield = Parameters<DrainableConsumer['pause']>[0];
 
 /** The shard may still count the lost consumer, which keeps an exclusive one out, and a node that is short of memory refuses new ones. */
 const EXPECTED_REFUSALS: ReadonlySet<string> = new Set(['QUEUE_IN_USE', 'OVERLOADED', 'SESSION_EXPIRED']);
 const RETRY_MS = 1000;
 
-export class ReconnectingConsumer implements QueueConsumer {
-  readonly #consume: (options: ConsumeOptions) => Promise<QueueConsumer>;
+export class ReconnectingConsumer implements DrainableConsumer {
+  readonly #consume: (options: ConsumeOptions) => Promise<DrainableConsumer>;
   readonly #options: ConsumeOptions;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
   /** Undefined during an outage. */
-  #current: QueueConsumer | undefined;
+  #current: DrainableConsumer | undefined;
   #prefetch: number | undefined;
   #pause: { readonly onYield: OnYield } | undefined;
   #isStopped = false;
 
   constructor(
-    consume: (options: ConsumeOptions) => Promise<QueueConsumer>,
+    consume: (options: ConsumeOptions) => Promise<DrainableConsumer>,
     options: ConsumeOptions,
     lifetime: Lifetime,
     onError: (error: Error) => void,

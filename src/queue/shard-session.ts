@@ -29,7 +29,7 @@ import {
 import type { HolderRow, ShardMachine } from './shard/shard-machine.js';
 import type { ShardReader } from './shard-reader.js';
 import { decodeStored, type StoredMessage, withMessage } from './stored-message.js';
-import type { Delivery, Message, MessageFilter, Queue, TakeOptions } from './contract/types.js';
+import type { ExtendableDelivery, Message, MessageFilter, Queue, TakeOptions } from './contract/types.js';
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
 /** The most deliveries per `settle` command, which keeps it well below the batch size limit. */
@@ -78,7 +78,7 @@ interface Unsent {
   send(): void;
 }
 
-export class HeldDelivery implements Delivery {
+export class HeldDelivery implements ExtendableDelivery {
   readonly queue: Queue;
   declare readonly message: Message;
   readonly storedAt: number;

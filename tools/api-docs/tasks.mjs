@@ -61,8 +61,8 @@ export const TASKS = {
       'QueueEngine.consume': 'Receive messages',
       'Delivery.ack': 'Remove a message that is done',
     },
-    sections: `openQueues queueMachines QueueEngine.declare QueueEngine.publish QueueEngine.consume QueueEngine.get Delivery Message
-      QueueSettings ConsumeOptions QueueConsumer`,
+    sections: `openQueues queueMachines QueueEngine.declare QueueEngine.publish QueueEngine.consume QueueEngine.get Delivery
+      ExtendableDelivery Message QueueSettings ConsumeOptions QueueConsumer DrainableConsumer`,
     module: 'varve/queue',
   },
   clients: {

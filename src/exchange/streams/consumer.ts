@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, type Pacer, retry, turn, VarveError } from '../../main.js';
-import type { ConsumeOptions, Delivery, Message, Queue, QueueConsumer } from '../../queue/main.js';
+import type { ConsumeOptions, ExtendableDelivery, Message, Queue, QueueConsumer } from '../../queue/main.js';
 import { EMPTY } from '../../brokers/shared/bytes.js';
 import type { Entry, Page, Pages } from './pages.js';
 import type { Subscription } from './subscription.js';
@@ -39,7 +39,7 @@ export interface Readers {
   readonly starved: Set<StreamConsumer>;
 }
 
-export class StreamConsumer implements Omit<QueueConsumer, 'drain'> {
+export class StreamConsumer implements QueueConsumer {
   /** The consumer that is registered with the queue engine on behalf of this stream consumer. */
   registration: QueueConsumer | undefined;
   readonly #stream: Queue;
@@ -185,7 +185,7 @@ export class StreamConsumer implements Omit<QueueConsumer, 'drain'> {
   }
 }
 
-class StreamDelivery implements Delivery {
+class StreamDelivery implements ExtendableDelivery {
   readonly queue: Queue;
   readonly storedAt: number;
   readonly redeliveries = 0;

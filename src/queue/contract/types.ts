@@ -214,6 +214,10 @@ export interface Delivery extends QueuedMessage {
   requeue(): Promise<boolean>;
   /** Dead-letters the message. The first 1,024 characters of the reason, or of the error's message, become its `deadLetterDetail`. */
   reject(reason?: string | Error): Promise<boolean>;
+}
+
+/** A delivery as `consume` and `get` give it. */
+export interface ExtendableDelivery extends Delivery {
   /**
    * Moves the deadline to at least `ms` from now; by default, the queue's `ackTimeoutMs`.
    * @returns false if the message is no longer held, so that another consumer may have it
@@ -253,7 +257,7 @@ export interface PublishOptions {
 /** How to consume. */
 export interface ConsumeOptions extends TakeOptions {
   /** Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. Must not throw. */
-  readonly onDelivery: (delivery: Delivery) => void;
+  readonly onDelivery: (delivery: ExtendableDelivery) => void;
   /** Called just before each `onDelivery`. If it pauses the consumer, for example because memory is short, that delivery waits. */
   readonly beforeDelivery?: (() => void) | undefined;
   /**
@@ -307,6 +311,10 @@ export interface QueueConsumer {
   cancel(): Promise<void>;
   /** Like `cancel`, but the next single active consumer starts without waiting for this one's unsettled messages. @internal */
   handOver?(): Promise<void>;
+}
+
+/** A consumer as `consume` gives it. */
+export interface DrainableConsumer extends QueueConsumer {
   /**
    * Stops calls of `onDelivery` at once, waits until each delivery so far is settled or no longer held, and then cancels the consumer.
    * An abort ends only the wait.
@@ -454,7 +462,7 @@ export interface QueueEngine {
   /** Resolves when `blocked` is undefined, or the engine has closed. */
   whenUnblocked(options?: AbortOptions): Promise<void>;
   /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
-  consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer>;
+  consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer>;
   /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
   takeOver?(queue: Queue, client: RemoteClient): Promise<void>;
   /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
@@ -463,7 +471,7 @@ export interface QueueEngine {
   get(
     queue: Queue,
     options?: TakeOptions,
-  ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
+  ): Promise<{ readonly delivery: ExtendableDelivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
   /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */

@@ -52,7 +52,7 @@ interface Consumer {
   readonly queue: Queue;
   readonly noAck: boolean;
   readonly prefetch: number;
-  readonly subscription: Omit<QueueConsumer, 'drain'>;
+  readonly subscription: QueueConsumer;
   /** The delivery state; 'limited' means paused by the channel's prefetch limit. */
   flow: 'running' | 'stopped' | 'limited';
 }
@@ -126,7 +126,7 @@ export class Consumers {
       origin: { client: this.#channel.connection.identity, tag },
       client: ANONYMOUS_CLIENT,
     };
-    const starting: Promise<Omit<QueueConsumer, 'drain'>> = isStream(queue)
+    const starting: Promise<QueueConsumer> = isStream(queue)
       ? host.streams.consume(queue, request.arguments, options, (error) => this.#channel.fail(error))
       : host.engine.consume(queue, options);
     const subscription = await host.on(queue, starting).catch((error: unknown) => {
