@@ -19,6 +19,7 @@ import { invariant, VarveError } from '../errors.js';
 import { FEATURE_LEVEL, type Feature, supports } from '../features.js';
 import { impliedSettings, withImpliedChanges } from '../kafka-properties.js';
 import type { StateMachine } from '../machine/state-machine.js';
+import { FailureDomains } from './failure-domains.js';
 import { type ConfirmCommand, type Fence, type FenceCommand, Fences, type RecoveryPlan } from './fences.js';
 import { type BegunLevels, begunLevelOf, type LevelCommand, levelOf, storedLevels } from './command-features.js';
 import { shardCounts } from './internal-topics.js';
@@ -242,6 +243,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   readonly #onChange: OnChange;
   #nextProducerId = 0;
   #nodes = new Map<number, NodeRecord>();
+  #domains = new FailureDomains([]);
   /** The topics by name. */
   #topics = new Map<string, TopicRecord>();
   /** Topic names by id. */
@@ -318,6 +320,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
 
   get nodes(): readonly NodeRecord[] {
     return [...this.#nodes.values()].sort((a, b) => a.id - b.id);
+  }
+
+  get domains(): FailureDomains {
+    return this.#domains;
   }
 
   /** Nodes added or removed (null) at run time. These override the configured peers. */
@@ -449,6 +455,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   }: ControllerSnapshot): void {
     this.#nextProducerId = nextProducerId;
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
+    this.#domains = new FailureDomains(this.nodes);
     this.#topics = new Map(topics.map((topic) => [topic.name, topic]));
     this.#names = new Map(topics.map(({ topicId, name }) => [topicId, name]));
     this.#deleted = new Map(deleted);
@@ -510,12 +517,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'begin-tier':
         return this.#beginTier(command);
       case 'reassign':
-      case 'start-healing': {
-        // The internal logs are not among the topics. Only their leaders request moves of them, always with details.
-        const needsTopic = command.type === 'reassign' && command.details === undefined;
-        const isKnown = needsTopic ? this.#names.has(command.topicId) : !this.isDeleted(command.topicId);
-        return isKnown ? this.#moves.apply(command) : unknownTopic(command.topicId);
-      }
+        return this.#reassign(command);
+      case 'start-healing':
+        return this.isDeleted(command.topicId) ? unknownTopic(command.topicId) : this.#moves.apply(command);
       case 'delay-move':
       case 'end-reassignment':
       case 'end-healing':
@@ -569,8 +573,12 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (this.#members.get(node.id) === null) {
       return new VarveError('INVALID_ARGUMENT', `node ${node.id} was removed from the cluster`);
     }
-    if (!this.#nodes.has(node.id)) this.#growthSuspended.clear();
+    if (!this.#nodes.has(node.id)) {
+      this.#growthSuspended.clear();
+      this.#moves.forgetChoices(({ topicId }) => !this.#names.has(topicId));
+    }
     this.#nodes.set(node.id, node);
+    this.#domains = new FailureDomains(this.nodes);
     return null;
   }
 
@@ -585,6 +593,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
     this.#members.set(node, null);
     this.#nodes.delete(node);
+    this.#domains = new FailureDomains(this.nodes);
     this.#listeners.delete(node);
     this.#moves.newcomers.delete(node);
     return null;
@@ -613,6 +622,20 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const kept = claims.filter((each, i) => i >= claims.length - RECENT_CLAIMS || stored.includes(each));
     this.#storeClaims.set(node, kept);
     return null;
+  }
+
+  #reassign(command: ControllerCommand & { type: 'reassign' }): ControllerAnswer {
+    const { topicId, to, details } = command;
+    // The internal logs are not among the topics. Only their leaders request moves of them, always with details.
+    const isInternal = !this.#names.has(topicId);
+    if (isInternal && (details === undefined || this.isDeleted(topicId))) return unknownTopic(topicId);
+    const isByOperator = details === undefined || details.reason === 'operator' || details.reason === 'reassignment';
+    if (isByOperator && to !== null && supports(this.#begunLevel, 'spread-replicas')) {
+      // Replicas that could not be spread better now were not crowded by choice.
+      const isDeliberate = isInternal || this.#domains.improvements(to).length > 0;
+      this.#moves.noteChoice(command, isDeliberate ? to : undefined);
+    }
+    return this.#moves.apply(command);
   }
 
   #fence(command: FenceCommand): ControllerAnswer {

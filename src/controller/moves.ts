@@ -1,6 +1,6 @@
 /**
- * The controller's table of the replica moves that are wanted and not finished, with the pause of self-healing and the nodes that are
- * due a share of the replicas. Pure.
+ * The controller's table of the replica moves that are wanted and not finished, with the pause of self-healing, the nodes that are
+ * due a share of the replicas, and the operators' choices that it must not undo. Pure.
  *
  * A partition has at most one **request**, which names all of its replicas, and one **healing move**, which replaces one of them.
  * Commands and snapshots keep the form of feature level 7, so that old and new nodes carry out each other's moves. Level 8 adds
@@ -82,6 +82,7 @@ export type MoveCommand =
   | { readonly type: 'end-share'; readonly node: number };
 
 export interface MovesSnapshot {
+  readonly chosen?: readonly Target[];
   readonly reassignments?: readonly (Target & Pick<Move, 'from'> & Partial<Move>)[];
   readonly healing?: {
     readonly isPaused: boolean;
@@ -96,8 +97,11 @@ export class Moves {
   readonly newcomers: Set<number>;
   readonly #requests: Map<string, Move>;
   readonly #healing: Map<string, Move>;
+  /** The voters that an operator has last asked for, where the cluster would change them by itself. */
+  readonly #chosen: Map<string, Target>;
 
-  constructor({ reassignments = [], healing }: MovesSnapshot = {}) {
+  constructor({ reassignments = [], healing, chosen = [] }: MovesSnapshot = {}) {
+    this.#chosen = new Map(chosen.map((row) => [partitionKey(row), row]));
     this.isHealingPaused = healing?.isPaused ?? false;
     this.newcomers = new Set(healing?.newcomers);
     this.#requests = new Map(reassignments.map((row) => [partitionKey(row), withDetails(row)]));
@@ -129,10 +133,27 @@ export class Moves {
     return this.#healing.get(partitionKey(place));
   }
 
+  /** Whether an operator has asked for these voters. The choice lapses when they change. */
+  isChosen(place: Place, voters: readonly number[]): boolean {
+    const to = this.#chosen.size === 0 ? undefined : this.#chosen.get(partitionKey(place))?.to;
+    return to?.length === voters.length && voters.every((id) => to.includes(id));
+  }
+
+  /** @param to undefined if the partition needs no such record */
+  noteChoice({ topicId, partition }: Place, to: readonly number[] | undefined): void {
+    const key = partitionKey({ topicId, partition });
+    if (to === undefined) this.#chosen.delete(key);
+    else this.#chosen.set(key, { topicId, partition, to });
+  }
+
+  forgetChoices(isForgotten: (place: Place) => boolean): void {
+    for (const [key, choice] of this.#chosen) if (isForgotten(choice)) this.#chosen.delete(key);
+  }
+
   snapshot(): Required<MovesSnapshot> {
     const moves = Array.from(this.#healing.values(), toHealing);
     const healing = { isPaused: this.isHealingPaused, newcomers: [...this.newcomers], moves };
-    return { reassignments: [...this.#requests.values()], healing };
+    return { reassignments: [...this.#requests.values()], healing, chosen: [...this.#chosen.values()] };
   }
 
   apply(command: MoveCommand): VarveError | null {
@@ -177,6 +198,7 @@ export class Moves {
   forget(topicId: string): void {
     for (const moves of [this.#requests, this.#healing])
       for (const [key, move] of moves) if (move.topicId === topicId) moves.delete(key);
+    this.forgetChoices((place) => place.topicId === topicId);
   }
 }
 

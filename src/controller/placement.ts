@@ -1,11 +1,18 @@
 /**
- * Chooses the nodes for a new partition's replicas: live nodes and as many racks as possible, then partners
- * (partners.ts) among the least loaded, with ties rotating by partition. Pure, so that every replica of the controller computes the same answer.
+ * Chooses the nodes for a partition's replicas: as many racks, machines and disks as possible, live nodes that hear each other, and then
+ * partners (partners.ts) among the least loaded, with ties rotating by partition. Pure, so that every replica of the controller computes
+ * the same answer. This file only has preferences: replica-set.ts says which results are allowed.
  */
 import { type RackedNode, rackOf } from './racks.js';
 import { invariant } from '../errors.js';
 
 export interface Candidate extends RackedNode {
+  /** See failure-domains.ts. New partitions are placed without these and the links below feature level 10. */
+  readonly machine?: string;
+  readonly disk?: string;
+  isCutOffFrom?(other: number): boolean;
+  /** The number of running nodes that it does not hear. Their clients could not reach a leader here. */
+  readonly missingLinks?: number;
   /** The number of replicas placed on the node so far. */
   readonly load: number;
   readonly isUp: boolean;
@@ -43,21 +50,45 @@ export function addReplicas(
   racksFirst = false,
 ): Candidate[] {
   const chosen = [...present];
-  const strangersTo = ({ partners }: Candidate): number =>
-    partners === undefined ? 0 : chosen.filter(({ id }) => !partners.has(id)).length;
-  const cost = (node: Candidate): readonly number[] => [
-    node.isUp || racksFirst ? 0 : 1,
-    chosen.filter((other) => rackOf(other) === rackOf(node)).length,
-    node.isUp ? 0 : 1,
-    node.load + PARTNER_ADVANTAGE * strangersTo(node),
-    (nodes.indexOf(node) - (partition % nodes.length) + nodes.length) % nodes.length,
-  ];
   while (chosen.length < replicas) {
     const rest = nodes.filter((node) => !chosen.includes(node));
     invariant(rest.length > 0, 'there is a node for each replica');
-    chosen.push(rest.reduce((best, node) => (isLess(cost(node), cost(best)) ? node : best)));
+    const costs = rest.map(costBeside(chosen, nodes, partition, racksFirst));
+    chosen.push(rest[costs.reduce((best, cost, i) => (isLess(cost, costs[best]!) ? i : best), 0)]!);
   }
   return chosen;
+}
+
+/** The nodes in the order in which they would be added to the `present` replicas. */
+export function rankCandidates(
+  present: readonly Candidate[],
+  nodes: readonly Candidate[],
+  partition: number,
+): Candidate[] {
+  const costOf = costBeside(present, nodes, partition, false);
+  const costs = new Map(nodes.map((node) => [node, costOf(node)]));
+  return nodes.toSorted((a, b) => (isLess(costs.get(a)!, costs.get(b)!) ? -1 : 1));
+}
+
+/** The cost of one more replica on a node, to be compared element by element. */
+function costBeside(
+  chosen: readonly Candidate[],
+  nodes: readonly Candidate[],
+  partition: number,
+  racksFirst: boolean,
+): (node: Candidate) => number[] {
+  const count = (test: (other: Candidate) => boolean | undefined): number => chosen.filter(test).length;
+  return (node) => [
+    node.isUp || racksFirst ? 0 : 1,
+    count((other) => rackOf(other) === rackOf(node)),
+    count(({ machine }) => machine !== undefined && machine === node.machine),
+    count(({ disk }) => disk !== undefined && disk === node.disk),
+    node.isUp ? 0 : 1,
+    count(({ id }) => node.isCutOffFrom?.(id)),
+    node.missingLinks ?? 0,
+    node.load + PARTNER_ADVANTAGE * count(({ id }) => node.partners?.has(id) === false),
+    (nodes.indexOf(node) - (partition % nodes.length) + nodes.length) % nodes.length,
+  ];
 }
 
 /**

@@ -18,6 +18,9 @@ const PORT = 1000;
 /** Node options, either the same for all nodes or by node id. */
 type Overrides = Partial<NodeOptions> | ((id: number) => Partial<NodeOptions>);
 
+/** The host and the disk of a node, for clusters whose nodes share them. */
+type SiteOf = (id: number) => SimMachine['site'];
+
 /** Overrides for a cluster that does not open the queue engine, whose Raft groups are most of an idle cluster's work. */
 export const NO_QUEUES = { machines: {} };
 
@@ -36,10 +39,12 @@ export class SimulatedCluster {
   readonly #random: Prng;
   readonly #network: SimNetwork;
   readonly #overrides: Overrides;
+  readonly #siteOf: SiteOf | undefined;
   readonly #client: SimMachine;
   readonly #engines = new Map<Node, QueueEngine>();
 
-  constructor(seed: number, overrides: Overrides, size = 3) {
+  constructor(seed: number, overrides: Overrides, size = 3, siteOf?: SiteOf) {
+    this.#siteOf = siteOf;
     this.#random = new Prng(seed);
     this.#overrides = overrides;
     this.#network = new SimNetwork(this.#loop, this.#fork());
@@ -53,9 +58,9 @@ export class SimulatedCluster {
     seed: number,
     scenario: (cluster: SimulatedCluster) => Promise<T>,
     overrides: Overrides = {},
-    { size = 3, limitMs = LIMIT_MS } = {},
+    { size = 3, limitMs = LIMIT_MS, siteOf = undefined as SiteOf | undefined } = {},
   ): Promise<T> {
-    const cluster = new SimulatedCluster(seed, overrides, size);
+    const cluster = new SimulatedCluster(seed, overrides, size, siteOf);
     let isOver = false;
     for (const node of cluster.nodes) node.start();
     const result = cluster
@@ -104,6 +109,7 @@ export class SimulatedCluster {
     const peers = Array.from({ length: peerCount }, (_, i) => ({ id: i + 1, host: `n${i + 1}`, port: PORT }));
     const port = PORT;
     const machine = new SimMachine(this.#loop, host, this.nodes.length + 1, this.#fork());
+    machine.site = this.#siteOf?.(id);
     machine.fileSystem.reservesAddresses = false;
     this.#network.add(machine);
     const options = {

@@ -5,6 +5,9 @@
  *      `minInSyncReplicas` if that is more.
  *   2. No node discards an acknowledged record if that leaves fewer intact copies than were promised for it.
  *
+ * Both rules count disks as well as copies. Where nodes share a disk, a partition promises as many disks as every majority of its voters
+ * has ever spanned, unless `expectDisks` says otherwise.
+ *
  * The copies are counted in the logs of all nodes (partition-copies.ts), and not taken from what a leader believes. A partition's number
  * of replicas follows the membership changes of its leaders. A configuration that is written without a leader, as in a recovery, does not
  * lower it.
@@ -27,6 +30,8 @@ class WatchedPartition extends PartitionCopies {
   committed = { voters: 0, epoch: -1 };
   /** The number of voters that a recovery has yet to restore; otherwise 0. */
   owedVoters = 0;
+  /** The most disks that all majorities of a committed membership have spanned. */
+  majorityDisks = 1;
 }
 
 /** Calls `observe` before each call of an object's method. */
@@ -49,6 +54,8 @@ export class CopyReferee {
   readonly #partitionOf = new WeakMap<Log, WatchedPartition>();
   readonly #replicaOf = new WeakMap<Log, Replica>();
   readonly #statedReplicas = new Map<string, number>();
+  readonly #statedDisks = new Map<string, number>();
+  readonly #diskOf = new Map<number, string>();
 
   /** @param fail gets each violation. It is not thrown, since the node would take it for an error of its own */
   constructor(clock: { readonly now: number }, fail: (error: RunError) => void) {
@@ -59,6 +66,16 @@ export class CopyReferee {
   /** States how many replicas the operator wants, whatever the memberships say: 1 after a choice to continue on one copy. */
   expectReplicas(topic: string, replicas: number): void {
     this.#statedReplicas.set(topic, replicas);
+  }
+
+  /** States that the operator wants a topic's replicas on only this many disks. */
+  expectDisks(topic: string, disks: number): void {
+    this.#statedDisks.set(topic, disks);
+  }
+
+  /** Nodes with the same name here share a disk. Any other node has its own. */
+  placeOnDisk(nodeId: number, disk: string): void {
+    this.#diskOf.set(nodeId, disk);
   }
 
   /** The copies of the partition that this log belongs to. */
@@ -143,6 +160,23 @@ export class CopyReferee {
     if (!committed || configuration.outgoing.length > 0) return;
     partition.committed = { voters: configuration.voters.length, epoch: replica.term };
     if (partition.committed.voters >= partition.owedVoters) partition.owedVoters = 0;
+    const voters = configuration.voters.map(({ id }) => id);
+    partition.majorityDisks = Math.max(partition.majorityDisks, this.#disksOfAnyMajority(voters));
+  }
+
+  /** How many of these nodes are on each of their disks, the most first. */
+  #onDisks(nodes: readonly number[]): number[] {
+    const disks = nodes.map((id) => this.#diskOf.get(id) ?? id);
+    return Array.from(new Set(disks), (disk) => disks.filter((each) => each === disk).length).sort((a, b) => b - a);
+  }
+
+  #disksOfAnyMajority(voters: readonly number[]): number {
+    let held = 0;
+    for (const [i, count] of this.#onDisks(voters).entries()) {
+      held += count;
+      if (held > voters.length / 2) return i + 1;
+    }
+    return 0;
   }
 
   #replicasOf(log: Log, voters: number): number {
@@ -166,7 +200,12 @@ export class CopyReferee {
       const found = `it is stored on nodes [${nodes}], and the topic promises ${copies} copies`;
       this.#violated(`${name}: node ${host.self.id} acknowledges offset ${offset} on too few copies: ${found}`);
     }
-    partition.acknowledge({ epoch, from, to, copies });
+    const disks = Math.min(copies, this.#statedDisks.get(log.topic) ?? partition.majorityDisks);
+    if (this.#onDisks(nodes).length < disks) {
+      const found = `it is stored on nodes [${nodes}], and the topic promises ${disks} disks`;
+      this.#violated(`${name}: node ${host.self.id} acknowledges offset ${offset} on too few disks: ${found}`);
+    }
+    partition.acknowledge({ epoch, from, to, copies, disks });
   }
 
   /** Called before a copy loses its records from this offset on. */
@@ -192,11 +231,13 @@ export class CopyReferee {
         if (offset < Math.max(from, run.from) || offset >= end) continue;
         if (!partition.intactCopies(record).includes(copy)) continue;
         const left = partition.intactCopies(record, this.#clock.now - EVIDENCE_MS).filter((other) => other !== copy);
-        if (left.length >= Math.min(run.copies, replicas)) continue;
+        const nodes = left.map((other) => other.volume.nodeId);
+        const hasDisks =
+          this.#onDisks(nodes).length >= Math.min(run.disks, this.#statedDisks.get(log.topic) ?? replicas);
+        if (hasDisks && left.length >= Math.min(run.copies, replicas)) continue;
         if (log.options.flush !== 'sync' && partition.wasForgotten(record)) continue;
         if (left.some((other) => other.log.compaction.compactedTo > log.end)) continue;
-        const nodes = left.map((other) => other.volume.nodeId);
-        const found = `it was acknowledged on ${run.copies} copies, and stays intact on nodes [${nodes}]`;
+        const found = `it was acknowledged on ${run.copies} copies and ${run.disks} disks, and stays intact on nodes [${nodes}]`;
         this.#violated(`${nameOf(log)}: node ${volume.nodeId} discards offset ${offset} of epoch ${epoch}: ${found}`);
         return;
       }

@@ -32,12 +32,13 @@ export interface Copy {
   damage: Damage[];
 }
 
-/** Consecutive records of one epoch, whose acknowledgements promised this number of copies. */
+/** Consecutive records of one epoch, whose acknowledgements promised this number of copies, on this number of disks. */
 export interface AcknowledgedRun {
   readonly epoch: number;
   readonly from: number;
   to: number;
   readonly copies: number;
+  readonly disks: number;
 }
 
 /** The end of what counts towards an acknowledgement under the log's flush setting. */
@@ -92,7 +93,8 @@ export class PartitionCopies {
 
   acknowledge(run: AcknowledgedRun): void {
     const last = this.acknowledged.at(-1);
-    if (last?.epoch === run.epoch && last.copies === run.copies && last.to === run.from) last.to = run.to;
+    const isSamePromise = last?.copies === run.copies && last.disks === run.disks;
+    if (isSamePromise && last.epoch === run.epoch && last.to === run.from) last.to = run.to;
     else this.acknowledged.push(run);
   }
 

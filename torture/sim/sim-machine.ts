@@ -29,6 +29,8 @@ export class SimMachine {
   readonly #random: Prng;
   disk = FAST_DISK;
   fileSystem = new TwinFileSystem();
+  /** The host and the disk that this machine's node shares with others, each of which is simulated on a machine of its own. */
+  site: { readonly host: string; readonly disk: string } | undefined;
   isPowered = true;
   /** Clock speed relative to true time. */
   clockRate = 1;

@@ -108,12 +108,15 @@ export class SimNode {
     const path = this.#options.dataDirectory;
     const bootId = `${machine.host} boot ${machine.boots}`;
     const { referee } = this.#watcher;
+    const { site } = machine;
+    if (site !== undefined) referee.placeOnDisk(this.id, `${site.host} ${site.disk}`);
     const volume = this.#volume();
     const runtime: NodeRuntime = {
       environment,
       transport: this.#network.transportOf(process),
       storage: {
         readOwner: () => readMeta(disk, path),
+        locate: () => site && { machine: `${site.host} boot ${machine.boots}`, device: site.disk },
         openStore: (_, options, ofNode = environment) =>
           Store.open({ disk, path, bootId, environment: ofNode }, options),
       },

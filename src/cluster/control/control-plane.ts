@@ -22,6 +22,7 @@ import { CleanupAgreement } from './cleanup-agreement.js';
 import { ConfiguredTopics } from './configured-topics.js';
 import { type KnownTopic, KnownTopics } from './known-topics.js';
 import { describeCluster, leadershipOf, type PartitionState, type MetadataPage } from './metadata.js';
+import type { Links } from '../../controller/replica-set.js';
 import type { NodeEvent } from '../../node-event.js';
 import { isInternalTopic } from '../../topic-name.js';
 import {
@@ -55,6 +56,7 @@ export interface ControlPlaneParts {
   readonly store: Store;
   readonly partitions: Partitions;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly areLinked: Links;
   /** The port that this node listens on. */
   port(): number;
   readonly location: DiskLocation | undefined;

@@ -4,12 +4,14 @@
  *
  *   - It is no member any more, by the rules of left-replica.ts.
  *   - No recovery is under way, and the last one has restored the number of replicas.
+ *   - The placed members are on as many disks as the voters were before, unless an operator has placed them so.
  *   - Every placed member has read its own copy, and found it intact (repair/copy-proof.ts).
  *   - Those copies have this log's acknowledged records, or an operator has agreed to discard them.
  */
 import type { Placement } from '../../controller/placements.js';
 import { invariant } from '../../errors.js';
 import { inParallel } from '../../in-parallel.js';
+import { includes } from '../../raft/membership.js';
 import { votingSets } from '../../raft/quorum.js';
 import type { LogEnd, Member, NodeId } from '../../raft/types.js';
 import { isBug, type MoveParts, Rounds } from '../moves/parts.js';
@@ -25,7 +27,7 @@ const PAUSE_MAX_MS = 5000;
 
 /** Why a replica that has left keeps its log. */
 export type Doubt =
-  | { readonly kind: 'recovering' | 'other-history' | 'no-controller' | 'changed' }
+  | { readonly kind: 'recovering' | 'fewer-disks' | 'other-history' | 'no-controller' | 'changed' }
   | { readonly kind: 'unreachable' | Exclude<Proof['state'], 'intact'>; readonly node: NodeId };
 
 interface Kept {
@@ -124,8 +126,21 @@ export class ReplicaRelease {
     if (holdsGivenUpRecords(replica, fence) && !replica.mayDiscardRecords) return { kind: 'other-history' };
     const isRefilling = isSuperseded(log, fence) && (moves.requestOf(log)?.to.length ?? 0) > members.length;
     if (isRefilling || moves.recoveringReplicasOf(log) > 0) return { kind: 'recovering' };
+    if (this.#hasFewerDisks(replica, members)) return { kind: 'fewer-disks' };
     const absent = members.find((member) => !host.isConnected(member));
     return absent && { kind: 'unreachable', node: absent.id };
+  }
+
+  /** Whether this copy is on a disk that the members lack, and they are on fewer disks than the last voters that it was among. */
+  #hasFewerDisks({ log, configurations }: Replica, members: readonly Member[]): boolean {
+    const { controller, self } = this.#parts;
+    const { domains, moves } = controller.state;
+    const placed = [...new Set(members.map(({ id }) => id))];
+    const disksOf = (ids: readonly NodeId[]): number => domains.groups('disk', ids).length;
+    const disks = disksOf(placed);
+    if (disks === placed.length || disks === disksOf([...placed, self.id]) || moves.isChosen(log, placed)) return false;
+    const former = configurations.findLast(({ voters }) => includes(voters, self))?.voters ?? [];
+    return disks < disksOf(former.map(({ id }) => id));
   }
 
   /** Has one member check its copy from `start` on. */

@@ -49,6 +49,8 @@ function describeDoubt(doubt: Doubt): string {
   switch (doubt.kind) {
     case 'recovering':
       return 'a recovery has not restored the number of replicas yet';
+    case 'fewer-disks':
+      return 'the new replicas are on fewer disks than before. Spread them with "varve partition move"';
     case 'no-controller':
       return 'the controller does not answer';
     case 'other-history':

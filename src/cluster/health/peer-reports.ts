@@ -25,7 +25,7 @@ interface Report {
   /** @see AccessLag.changedBefore */
   accessChangedBefore?: number;
   /** The peers that the node is connected to. */
-  hears?: readonly NodeId[];
+  hears?: readonly NodeId[] | undefined;
 }
 
 interface Peer extends Report {
@@ -69,6 +69,16 @@ export class PeerReports {
     const { links, plane } = this.#parts;
     const level = links.get(id)?.featureLevel ?? Number.POSITIVE_INFINITY;
     return this.#reportOf(id)?.works === true && level >= plane().controller.machine.version;
+  }
+
+  /** Whether two nodes are connected, as both report; undefined if one does not run, or neither has reported to this node. */
+  areLinked(a: NodeId, b: NodeId): boolean | undefined {
+    if (!this.isAlive(a) || !this.isAlive(b)) return undefined;
+    const { self } = this.#parts;
+    if (a === self || b === self) return this.#reportOf(a === self ? b : a) !== undefined;
+    const claims = [this.of(a)?.hears?.includes(b), this.of(b)?.hears?.includes(a)];
+    if (claims.includes(false)) return false;
+    return claims.includes(true) ? true : undefined;
   }
 
   /** A slow follower delays nobody, but a slow leader throttles its producers. */
@@ -155,7 +165,7 @@ export class PeerReports {
       const [works, sentBytes, isStuck, isDraining, accessChangedBefore, isFull, ...later] = unpackHeader(header);
       const [isSlow = wasSlow, writeDelayMs, hears] = later;
       Object.assign(peer, { works, isDraining, accessChangedBefore, isFull, isSlow, writeDelayMs });
-      peer.hears = Array.isArray(hears) ? hears : [];
+      peer.hears = Array.isArray(hears) ? hears : undefined;
       peer.data.reportedBytes = Number(sentBytes);
       if (isStuck === true) replaceData(link, peer.data);
       if (isFull !== this.fullNodes.has(link.id)) this.#countFull();

@@ -136,6 +136,10 @@ function remedyOf(
     case 'absent':
     case 'too-few-nodes':
       return startOrRun(downOf(plane, plane.nodes), oneCopy);
+    case 'unsafe': {
+      const remedy = startOrRun(downOf(plane, plane.nodes), oneCopy);
+      return { ...remedy, advice: `A new node elsewhere would do. ${remedy.advice}` };
+    }
     case 'corrupted':
       return startOrRun(downOf(plane, holders), oneCopy);
     case 'no-source':

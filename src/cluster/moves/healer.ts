@@ -260,8 +260,15 @@ export class Healer {
         if (term >= (led.get(key)?.term ?? 0)) led.set(key, { term, leader, bytes, voters, lost, inSync, isBusy });
       }
     }
+    const sizes = new Map(Array.from(reports, ([id, report]) => [id, new Map(report.leaderless)]));
+    const sizeOf = (place: NamedPlace, members: readonly StoredMember[]): number | undefined => {
+      const known = members.flatMap(([id, directory]) =>
+        directories.get(id) === directory ? (sizes.get(id)?.get(partitionKey(place)) ?? []) : [],
+      );
+      return known.length > 0 ? Math.max(...known) : undefined;
+    };
     const factsOf = (place: NamedPlace, members: readonly StoredMember[], isPinned: boolean): PartitionFacts => {
-      const known = led.get(partitionKey(place)) ?? leaderless(members, directories);
+      const known = led.get(partitionKey(place)) ?? leaderless(members, directories, sizeOf(place, members));
       // A leader below feature level 8 gives up every healing move of a partition that is being reassigned.
       const isReassigned = !supports(state.begunLevel, 'stored-moves') && state.moves.requestOf(place) !== undefined;
       const isBusy = known.isBusy || isReassigned || state.fences.of(place)?.attempt !== undefined;
@@ -338,9 +345,10 @@ export class Healer {
 function leaderless(
   members: readonly StoredMember[],
   directories: ReadonlyMap<number, string>,
+  bytes: number | undefined,
 ): Omit<PartitionFacts, keyof NamedPlace | 'isPinned'> {
   const lost = members.filter(([id, directory]) => directories.get(id) !== directory).map(([id]) => id);
-  return { leader: 0, bytes: 0, voters: [...new Set(members.map(([id]) => id))], lost, inSync: [], isBusy: false };
+  return { leader: 0, bytes, voters: [...new Set(members.map(([id]) => id))], lost, inSync: [], isBusy: false };
 }
 
 function warningsOf({ halt, moves, obstacles, takeovers }: HealingPlan, isPaused: boolean): string[] {

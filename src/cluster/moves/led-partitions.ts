@@ -20,6 +20,8 @@ type LedPartition = readonly [
 
 export interface PartitionReport {
   readonly led: readonly LedPartition[];
+  /** The sizes of the replicas that know of no leader. Release 0.5.0 does not report them. */
+  readonly leaderless?: readonly (readonly [key: string, bytes: number])[];
   /** @see NodeFacts.releasable */
   readonly releasable: readonly (readonly [key: string, bytes: number])[];
 }
@@ -54,6 +56,11 @@ export async function reportPartitions(
     : [];
   return {
     led: partitions.replicas.filter(({ mayRead }) => mayRead).map(describe),
-    releasable: releasable.map(({ log }) => [partitionKey(log), log.sizeBytes]),
+    leaderless: partitions.replicas.filter(({ leader }) => leader === 0).map(sizeOf),
+    releasable: releasable.map(sizeOf),
   };
+}
+
+function sizeOf({ log }: Replica): [key: string, bytes: number] {
+  return [partitionKey(log), log.sizeBytes];
 }

@@ -334,7 +334,7 @@ export class Mover {
 
   /** Gives a recovery's move another node in the place of `receiver`, if one has room. */
   async #replaceReceiver(replica: Replica, move: Move, receiver: number): Promise<void> {
-    const { controller, environment } = this.parts;
+    const { controller, environment, areLinked } = this.parts;
     const { log, host, membership } = replica;
     const { topicId, partition, from } = move;
     const copy = this.#copies.get(replica)!;
@@ -345,9 +345,12 @@ export class Mover {
     const roomy = spare.filter((_, i) => obstacles[i] === undefined);
     const present = move.to.filter((id) => id !== receiver);
     const isAble = (member: Member): boolean => includes(roomy, member);
-    const chosen = chooseSuccessors(controller.state, {
+    const { members: chosen } = chooseSuccessors(controller.state, {
       partition,
+      // Writes that wait for copies were promised as many disks as the stated replicas have.
+      former: replica.awaitsCopies ? move.to : idsOf(membership.configuration.voters),
       present,
+      links: areLinked,
       replicas: move.to.length,
       preferred: from,
       isAble,

@@ -1,4 +1,5 @@
 /** What a move or a recovery waits for. Decisions read these fields; the sentences are for people only. Pure. */
+import { describeObjection, type Objection } from '../../controller/replica-set.js';
 import type { NodeId } from '../../raft/types.js';
 
 export type Obstacle =
@@ -10,10 +11,17 @@ export type Obstacle =
   | { readonly kind: 'step-failed'; readonly message: string }
   | { readonly kind: 'no-controller' }
   | { readonly kind: 'too-few-nodes' }
+  /** The set with this receiver would be worse than the present one. */
+  | { readonly kind: 'unsafe'; readonly node: NodeId; readonly objection: Objection }
   /** The survivor cannot read its whole log, and no peer has repaired it. */
   | { readonly kind: 'corrupted'; readonly node: NodeId }
   /** The survivor of an unfinished recovery cannot go on, and this replica may lack what that one had. */
   | { readonly kind: 'no-source'; readonly node: NodeId };
+
+/** Blames the receiver that an objection names, or else the first. */
+export function unsafe(objection: Objection, receivers: readonly NodeId[]): Obstacle {
+  return { kind: 'unsafe', node: receivers.findLast((id) => objection.nodes.includes(id)) ?? receivers[0]!, objection };
+}
 
 export function nodeOf(obstacle: Obstacle | undefined): NodeId | undefined {
   return obstacle !== undefined && 'node' in obstacle ? obstacle.node : undefined;
@@ -36,6 +44,8 @@ export function describeObstacle(obstacle: Obstacle): string {
       return 'the controller does not answer';
     case 'too-few-nodes':
       return 'too few nodes can take a copy';
+    case 'unsafe':
+      return `node ${obstacle.node} cannot take a replica, since ${describeObjection(obstacle.objection)}`;
     case 'corrupted':
       return `the log of node ${obstacle.node} is corrupted, and no running node has an intact copy`;
     case 'no-source':

@@ -1,6 +1,7 @@
 /** What the parts of this folder need from their node, and how they run work in the background. */
 import type { ControllerCommand, ControllerState } from '../../controller/controller-state.js';
 import type { Place } from '../../controller/moves.js';
+import type { Links } from '../../controller/replica-set.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -20,6 +21,7 @@ export interface MoveParts {
   readonly location: DiskLocation | undefined;
   readonly partitions: Partitions;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly areLinked: Links;
   /** The replicas of the internal logs. */
   readonly internal: readonly Replica[];
   readonly controller: {

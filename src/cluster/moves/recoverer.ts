@@ -135,9 +135,8 @@ export class Recoverer {
   #round(): void {
     const { controller, partitions } = this.parts;
     const involved = new Set<Replica>();
-    for (const fence of supports(controller.state.begunLevel, 'recovery-attempts')
-      ? controller.state.fences.rows
-      : []) {
+    const { fences, begunLevel } = controller.state;
+    for (const fence of supports(begunLevel, 'recovery-attempts') ? fences.rows : []) {
       const replica = partitions.find(fence.topicId, fence.partition);
       if (replica === undefined || replica.stopped !== undefined) continue;
       const isPast = replica.log.lastEpoch > fence.epoch && !replica.membership.configuration.isProvisional;
@@ -273,6 +272,8 @@ export class Recoverer {
     const { log, host, membership, role, term } = replica;
     const survivor = fence.attempt?.survivor ?? fence.confirmed?.voters[0] ?? self;
     const leaderlessMs = replica.leader === 0 ? now - Math.max(replica.leaderLostAt, memory.seen.at) : 0;
+    const isCopying = replica.isLeader && membership.configuration.isProvisional;
+    const successors = isCopying ? memory.receivers.choose(this.goalOf(replica)) : undefined;
     return {
       self,
       fence,
@@ -287,8 +288,8 @@ export class Recoverer {
       isSurvivorOverdue:
         !includes(controller.state.nodes, survivor) || leaderlessMs >= SURVIVOR_ELECTIONS * options.electionMs,
       isSurvivorConnected: !sameMember(survivor, self) && host.isConnected(survivor),
-      choice:
-        replica.isLeader && membership.configuration.isProvisional ? memory.receivers.choose(this.goalOf(replica)) : [],
+      choice: successors?.members ?? [],
+      refused: successors?.obstacle,
       copied: memory.receivers.copied,
       unable: memory.receivers.unable,
     };

@@ -6,7 +6,7 @@ import type { Replica } from '../replica/replica.js';
 import type { CopyRoom } from './copy-room.js';
 import type { Obstacle } from './obstacle.js';
 import type { MoveParts } from './parts.js';
-import { chooseSuccessors } from './successors.js';
+import { chooseSuccessors, type Successors } from './successors.js';
 
 const ROOM_CHECK_MS = 5000;
 /** How long a node is passed over after it lacked room or stored nothing. */
@@ -52,14 +52,16 @@ export class RecoveryReceivers {
   }
 
   /** Prefers complete copies, then former voters that have returned, then copies that have begun, and then nodes with new disks. */
-  choose({ former, replicas }: RecoveryGoal, proposed: readonly NodeId[] = []): Member[] {
-    const { controller, self } = this.#parts;
+  choose({ former, replicas }: RecoveryGoal, proposed: readonly NodeId[] = []): Successors {
+    const { controller, self, areLinked } = this.#parts;
     const { log, host } = this.#replica;
     const begun = controller.state.fences.of(log)?.attempt?.receivers ?? [];
     const holders = [...this.copied, ...former.filter(host.isConnected), ...begun];
     return chooseSuccessors(controller.state, {
       partition: log.partition,
+      former: former.map(({ id }) => id),
       present: [self.id],
+      links: areLinked,
       replicas,
       preferred: [...holders.map(({ id }) => id), ...proposed, ...former.map(({ id }) => id)],
       // A receiver keeps its place while it restarts.
@@ -70,8 +72,8 @@ export class RecoveryReceivers {
   /** Like `choose`, but asks the nodes for room. Each round passes over one more of them. */
   async chooseWithRoom(goal: RecoveryGoal, proposed: readonly NodeId[]): Promise<Member[]> {
     for (;;) {
-      const chosen = this.choose(goal, proposed);
-      if (await this.#checkRoom(chosen)) return chosen;
+      const { members } = this.choose(goal, proposed);
+      if (await this.#checkRoom(members)) return members;
     }
   }
 

@@ -38,8 +38,10 @@ export interface RecoveryFacts {
   readonly isSurvivorOverdue: boolean;
   readonly isSurvivorConnected: boolean;
 
-  /** The receivers that a new attempt would choose. */
+  /** The receivers that a new attempt would choose. With the survivor, they pass the check of controller/replica-set.ts. */
   readonly choice: readonly Member[];
+  /** Why that check has refused a further receiver. */
+  readonly refused?: Obstacle | undefined;
   /** The receivers that durably hold the whole log, and do not abstain. */
   readonly copied: readonly Member[];
   /** Why nodes are passed over at present. */
@@ -105,7 +107,7 @@ function stepOfSurvivor(facts: RecoveryFacts, attempt: Attempt): RecoveryStep {
   const isFillingDisk = receivers.some(({ id }) => unable.get(id)?.kind === 'no-room');
   if ((hasBetter || isFillingDisk) && mayReplace(attempt, facts)) return { state: 'planning' };
   if (hasEnough) return { state: 'copying' };
-  const [obstacle = { kind: 'too-few-nodes' } as const] = unable.values();
+  const [obstacle = facts.refused ?? ({ kind: 'too-few-nodes' } as const)] = unable.values();
   return { state: 'blocked', obstacle };
 }
 

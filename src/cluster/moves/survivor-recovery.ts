@@ -146,8 +146,16 @@ async function takeOverDirectly(
   if (!isInternalTopic(log.topic)) {
     const { former, replicas } = recoverer.goalOf(replica);
     const preferred = former.map(({ id }) => id);
-    const choice = { ...place, present: [self.id], replicas, preferred, isAble: host.isConnected };
-    const chosen = chooseSuccessors(controller.state, choice).map(({ id }) => id);
+    const choice = {
+      ...place,
+      former: preferred,
+      present: [self.id],
+      replicas,
+      preferred,
+      links: parts.areLinked,
+      isAble: host.isConnected,
+    };
+    const chosen = chooseSuccessors(controller.state, choice).members.map(({ id }) => id);
     const to = [...new Set([self.id, ...chosen, ...preferred])].slice(0, replicas);
     const reason = givesUpAllOthers(parts, request) ? 'operator' : 'recovery';
     const details = { reason, receivers: to.slice(1), bytes: log.sizeBytes } as const;

@@ -233,6 +233,7 @@ export class Replication {
       store,
       partitions: this.partitions,
       links: this.links,
+      areLinked: (a, b) => this.health.nodes.areLinked(a, b),
       initialVoters: () => this.founding.members,
       onNodes: () => {
         // The control plane does not exist yet while its state is first loaded.

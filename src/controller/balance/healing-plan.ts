@@ -40,7 +40,8 @@ export interface NodeFacts extends LocatedNode {
 }
 
 export interface PartitionFacts extends NamedPlace {
-  readonly bytes: number;
+  /** Undefined if the partition has no leader, and none of its replicas has told its size. */
+  readonly bytes: number | undefined;
   /** 0 if there is none. */
   readonly leader: number;
   readonly voters: readonly number[];
@@ -130,7 +131,7 @@ class Planner {
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
     this.#onDisk = new Map(nodes.map(({ id }) => [id, nodesOnDisk(nodes, id)]));
     this.#racks = new Racks(nodes);
-    const placed = partitions.map(({ topic, partition, bytes, voters: replicas, isPinned: isFixed }) => {
+    const placed = partitions.map(({ topic, partition, bytes = 0, voters: replicas, isPinned: isFixed }) => {
       return { topic, partition, bytes, replicas, learners: [], isFixed, isInternal: isInternalTopic(topic) };
     });
     this.#layout = new Layout(nodes, placed);
@@ -180,11 +181,18 @@ class Planner {
       this.#block(slot, `${what}, and no majority of the replicas is in sync. See "varve partition list --unhealthy"`);
       return;
     }
+    if (facts.bytes === undefined) {
+      this.#block(
+        slot,
+        `${what}, and node ${survivor} has not told its size. Upgrade that node, or see "varve partition recover"`,
+      );
+      return;
+    }
     const isRefilled = !isGone && this.#canTake(slot, from, 0);
     const to = isRefilled ? from : (this.#target(slot, from, AMPLE_FREE) ?? this.#target(slot, from, 0));
     if (to !== undefined && survivor !== undefined) {
       this.#takeovers.push({ topicId, partition, survivor, from: from.id, to: to.id });
-      this.#count(slot, { from: from.id, to: to.id, bytes: 0 });
+      this.#count(slot, { from: from.id, to: to.id, bytes: facts.bytes });
     } else if (to !== undefined) this.#plan(slot, from.id, to, isGone ? 'node-gone' : 'empty-disk');
     else this.#block(slot, `${what}, and no node with room can take its replica within the rack rules. Add a node`);
   }
@@ -261,7 +269,8 @@ class Planner {
   /** @param keptFree the share of the node's disk that must stay free */
   #canTake(slot: Slot, { id, state, disk }: NodeFacts, keptFree: number): boolean {
     const { leader, bytes } = this.#facts.get(slot)!;
-    if (state !== 'up' || disk === null || !this.#nodes.get(leader)?.reaches.includes(id)) return false;
+    if (state !== 'up' || disk === null || bytes === undefined || !this.#nodes.get(leader)?.reaches.includes(id))
+      return false;
     const room = Math.min(roomOn(disk), disk.freeBytes - keptFree * disk.totalBytes);
     return this.#incomingBytes.of(id) + bytes < room;
   }
@@ -291,6 +300,7 @@ class Planner {
   #plan(slot: Slot, from: number, { id: to, directory }: NodeFacts, reason: HealingMove['reason']): void {
     invariant(!this.#moving.has(slot), 'a partition has one healing move at a time');
     const { topicId, partition, bytes } = this.#facts.get(slot)!;
+    invariant(bytes !== undefined, 'a partition moves only if its size is known');
     const move = { topicId, partition, from, to, directory, bytes, reason };
     this.#moves.push(move);
     this.#count(slot, move);

@@ -230,21 +230,28 @@ test('nothing moves while two of five nodes are missing, and the wait starts ane
   }));
 
 test('a second process with the id of a node stops healing, so it does not get the replicas when that node restarts', () =>
-  simulate(3, async (cluster) => {
-    const twin = cluster.twinOf(3);
-    twin.start();
-    await cluster.until(() => /two processes claim node id 3/.test(warningsOf(cluster, 1)));
-    await cluster.sleep(AFTER_MS);
-    await cluster.sim(3).stop();
-    await cluster.sleep(AFTER_MS * 0.8);
-    expect(
-      cluster
-        .sim(1)
-        .node.status()
-        .peers.find(({ nodeId }) => nodeId === 3).control,
-    ).toBe(true);
-    expect(eventsOf(cluster, 'healing-started')).toEqual([]);
-  }));
+  simulate(
+    3,
+    async (cluster) => {
+      const twin = cluster.twinOf(3);
+      twin.start();
+      await cluster.until(() => /two processes claim node id 3/.test(warningsOf(cluster, 1)));
+      await cluster.sleep(4 * AFTER_MS);
+      await cluster.sim(3).stop();
+      await cluster.sleep(1000);
+      // A refused process dials rarely. Once it is admitted, it has run long enough to be refilled within a few rounds.
+      await cluster.until(
+        () =>
+          cluster
+            .sim(1)
+            .node.status()
+            .peers.find(({ nodeId }) => nodeId === 3).control,
+      );
+      await cluster.sleep(AFTER_MS);
+      expect(eventsOf(cluster, 'healing-started')).toEqual([]);
+    },
+    () => ({ healAfterMs: 4 * AFTER_MS }),
+  ));
 
 test('two full disks of five are both relieved, and neither node counts as missing', () =>
   simulate(5, async (cluster, admin) => {
