@@ -14,7 +14,7 @@ import type { ResolvedTopic } from '../cluster/node-options.js';
 import { EPOCH_GAP } from '../cluster/replica/takeover.js';
 import { encodeConfiguration, encodeLogStart } from '../cluster/wire/control-batches.js';
 import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/founding.js';
-import type { TopicSettings } from '../controller/controller-state.js';
+import type { TopicSettings } from '../controller/records.js';
 import { VarveError } from '../errors.js';
 import { FEATURES } from '../features.js';
 import { ControlKind, type Log } from '../log/log.js';

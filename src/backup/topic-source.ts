@@ -1,5 +1,5 @@
 /** What a topic is restored from: a backup (backed-up-topics.ts), or the objects of a tiered topic (uploaded-topics.ts). */
-import type { TopicSettings } from '../controller/controller-state.js';
+import type { TopicSettings } from '../controller/records.js';
 
 export interface TopicSource {
   /** Names the source. It is stored with the new topic, so that only a restore from the same source continues it. */

@@ -1,7 +1,7 @@
 /** `varve cluster`: its nodes, its balance, the replication of all its topics, and recovery from one survivor. */
 import { Command } from 'commander';
 import { VarveError } from '../errors.js';
-import { DEFAULT_REPLICAS } from '../controller/controller-state.js';
+import { DEFAULT_REPLICAS } from '../controller/records.js';
 import { integerArgument } from '../input/argument.js';
 import { balanceCommand } from './balance-command.js';
 import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withAdmin, withBroker } from './broker-command.js';

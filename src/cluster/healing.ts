@@ -13,7 +13,7 @@ export interface HealingMoveDescription {
   /** The size of the replica. */
   readonly bytes: number;
   /** Why the replica moves. */
-  readonly reason: 'empty-disk' | 'node-gone' | 'disk-filling' | 'new-node';
+  readonly reason: 'empty-disk' | 'node-gone' | 'disk-filling' | 'crowded' | 'new-node';
 }
 
 /** A replica move that the cluster has stored and not finished. */

@@ -1,5 +1,5 @@
 /** The arguments of `createTopic` and `alterTopic`, and the controller commands they become. For `Admin` and `node.cluster`. */
-import type { ControllerCommand } from '../controller/controller-state.js';
+import type { ControllerCommand } from '../controller/commands.js';
 import type { TopicOptions } from './node-options.js';
 
 /** A topic's settings: see `TopicOptions`. */

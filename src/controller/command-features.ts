@@ -1,7 +1,7 @@
 /** The feature that each controller command needs, and the commands and snapshot fields by which a feature level begins. */
 import { FEATURES, type Feature } from '../features.js';
 import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
-import type { ControllerCommand } from './controller-state.js';
+import type { ControllerCommand } from './commands.js';
 
 /** The levels that begin by themselves, once every node supports them. Lower ones begin when a command first needs them. */
 const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10] as const;
@@ -68,6 +68,7 @@ export function featureOf(command: ControllerCommand): Feature {
   if ('ifProperties' in command) used.push('migrations');
   if (settings['machine'] === TABLE_MACHINE) used.push('tables');
   if ('recovery' in command) used.push('recovery-attempts');
+  if ('reason' in command && command.reason === 'crowded') used.push('spread-replicas');
   return used.reduce((newest, feature) => (FEATURES[feature] > FEATURES[newest] ? feature : newest));
 }
 

@@ -12,192 +12,40 @@
  * `apply` returns the error of a refused command instead of throwing it.
  */
 
-import type { DiskLocation } from '../disk/disk-location.js';
-import type { StoredChange } from '../access/access-model.js';
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
 import { invariant, VarveError } from '../errors.js';
 import { FEATURE_LEVEL, type Feature, supports } from '../features.js';
-import { impliedSettings, withImpliedChanges } from '../kafka-properties.js';
+import { impliedSettings } from '../kafka-properties.js';
 import type { StateMachine } from '../machine/state-machine.js';
+import { type BegunLevels, begunLevelOf, type LevelCommand, levelOf, storedLevels } from './command-features.js';
+import { alterationsOf, type ControllerAnswer, type ControllerCommand } from './commands.js';
 import { FailureDomains } from './failure-domains.js';
 import { type ConfirmCommand, type Fence, type FenceCommand, Fences, type RecoveryPlan } from './fences.js';
-import { type BegunLevels, begunLevelOf, type LevelCommand, levelOf, storedLevels } from './command-features.js';
+import { assignVoters, placeVoters, towardsTarget } from './initial-voters.js';
 import { shardCounts } from './internal-topics.js';
+import { isByOperator, Moves, type MovesSnapshot, type Place } from './moves.js';
 import { Partners } from './partners.js';
-import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
-import { type Quota, type QuotaChange, Quotas } from './quotas.js';
-import { type MoveCommand, Moves, type MovesSnapshot, type Place } from './moves.js';
+import { type Quota, Quotas } from './quotas.js';
+import {
+  DEFAULT_REPLICAS,
+  type Listeners,
+  MAX_INTERNAL_VOTERS,
+  type NodeAddress,
+  type NodeRecord,
+  type TopicRecord,
+  type TopicSettings,
+} from './records.js';
+import { adopted, altered, hasTier, isCompacted, merged, withoutCleanup } from './topic-changes.js';
 
 /** The number of producer ids in a block, which one node reserves and gives out. */
 export const PRODUCER_ID_BLOCK = 1000;
-
-/** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
-export const DEFAULT_REPLICAS = 3;
-
-/** An internal log with more voters gives some up: see cluster/moves/internal-voters.ts. */
-export const MAX_INTERNAL_VOTERS = 5;
 
 /** How many ids of deleted topics are remembered. A node that misses more deletions keeps the older topics' data. */
 const MAX_DELETED = 10_000;
 
 /** How many of a node's latest claims are remembered even if the object store lacks them, since a `put` may arrive late. */
 const RECENT_CLAIMS = 16;
-
-export type StoredMember = readonly [node: number, directory: string];
-
-export interface NodeRecord {
-  readonly id: number;
-  readonly directory: string;
-  readonly host: string;
-  readonly port: number;
-  /** The node's rack; empty if unknown. Nodes of one rack fail together. */
-  readonly rack: string;
-  /** From feature level 9 on: see colocation.ts. */
-  readonly location?: DiskLocation;
-}
-
-/** Settings of a topic's logs (LogOptions); what is left out has its default. */
-export type TopicSettings = Readonly<Record<string, string | number>>;
-
-/** Changes of a topic's settings. Null restores a setting's default. */
-export type TopicChanges = Readonly<Record<string, string | number | null>>;
-
-export type TopicProperties = Readonly<Record<string, string>>;
-
-/** The limit on the properties of one topic. */
-export const MAX_PROPERTIES = 100;
-
-/** The limit on the topics of one 'alter-topics' command, which must fit a frame header. */
-export const MAX_ALTERED_TOPICS = 5000;
-
-export interface TopicRecord {
-  readonly name: string;
-  /** The topic's id, as 32 hex digits. */
-  readonly topicId: string;
-  /** The initial voters of each partition. */
-  readonly partitions: readonly (readonly StoredMember[])[];
-  readonly settings: TopicSettings;
-  /** The topic is declared in the nodes' configuration, so its partitions start on the cluster's initial voters. */
-  readonly isConfigured: boolean;
-  /** A configured topic was altered: these settings now override the nodes' configuration. */
-  readonly isAltered: boolean;
-  /** Properties that brokers store with the topic; absent if there are none. */
-  readonly properties?: TopicProperties;
-  /** Set if the topic was created with a replication factor of 1 on purpose. Older snapshots lack it, so only health checks use it. */
-  readonly isUnreplicated?: true;
-  /** A state machine has run on the topic, so it cannot have retention or compaction. */
-  readonly holdsMachine?: true;
-  /** Partitions whose initial voters the caller chose, with the preferred leader first. */
-  readonly assigned?: readonly number[];
-  /**
-   * The random name under which this cluster stores the topic's objects, set once the topic has been tiered. Nodes
-   * write and delete only under this name. Empty after a restore or recovery, until the next leader chooses another.
-   */
-  readonly tierOwner?: string;
-}
-
-/** The node ids of each partition's replicas. */
-export type Assignments = readonly (readonly number[])[];
-
-export interface NodeAddress {
-  readonly host: string;
-  readonly port: number;
-}
-
-/** Advertised addresses by listener name. */
-export type Listeners = Readonly<Record<string, NodeAddress>>;
-
-/** The nodes as the controller's leader sees them when it accepts a command. */
-export interface KnownNodes {
-  /** Ids of all nodes of the cluster. */
-  readonly all: readonly number[];
-  readonly up: readonly number[];
-}
-
-export type ControllerCommand =
-  | MoveCommand
-  /** Reserves a block of producer ids, and returns its first id. */
-  | { readonly type: 'allocate-producer-ids' }
-  | LevelCommand
-  /** Records which object store is the cluster's own, unless one is recorded: see cluster/tier/cluster-store.ts. */
-  | { readonly type: 'record-store'; readonly storeId: string }
-  /** Announces a claim that a node will put into the object store. `stored` names its earlier claims that are still there. */
-  | { readonly type: 'claim-store'; readonly node: number; readonly claim: string; readonly stored: readonly string[] }
-  /** Changes users, ACL rules, virtual hosts and policies. */
-  | { readonly type: 'change-access'; readonly changes: readonly StoredChange[] }
-  | { readonly type: 'change-quotas'; readonly changes: readonly QuotaChange[] }
-  | { readonly type: 'register-node'; readonly node: NodeRecord }
-  | { readonly type: 'add-node'; readonly node: number; readonly host: string; readonly port: number }
-  /** Removes a node, even from nodes whose configuration still lists it. */
-  | { readonly type: 'remove-node'; readonly node: number }
-  /** Replaces all advertised addresses of a node. */
-  | { readonly type: 'advertise'; readonly node: number; readonly listeners: Listeners }
-  /** Suspends automatic replica growth after an operator has reduced a topic's replicas: see cluster/moves/replica-growth.ts. */
-  | { readonly type: 'suspend-growth'; readonly topicId: string }
-  /** Records that a state machine runs on this topic, which rules out retention and compaction. */
-  | { readonly type: 'protect-machine'; readonly topicId: string }
-  /** Sets the name under which a tiered topic's objects are stored (`tierOwner`), unless the topic has one. */
-  | { readonly type: 'begin-tier'; readonly topicId: string; readonly owner: string }
-  | FenceCommand
-  | ConfirmCommand
-  /** A partition's leader reports a newly committed membership. */
-  | ({ readonly type: 'place-replicas'; readonly topicId: string; readonly partition: number } & Placement)
-  /** Creates a topic. The caller chooses its id, so a retry is idempotent. With `replicas` 0 it gets three, or as many as there are nodes. */
-  | {
-      readonly type: 'create-topic';
-      readonly name: string;
-      readonly topicId: string;
-      readonly partitions: number;
-      readonly replicas: number;
-      readonly settings: TopicSettings;
-      readonly properties?: TopicProperties;
-      readonly assignments?: Assignments;
-      readonly nodes?: KnownNodes;
-    }
-  /** Registers a topic from a node's configuration. */
-  | {
-      readonly type: 'adopt-topic';
-      readonly name: string;
-      readonly topicId: string;
-      readonly partitions: number;
-      /** The initial voters. The field's name is stored in the log, so it cannot change. */
-      readonly founders: readonly StoredMember[];
-      readonly settings: TopicSettings;
-    }
-  | { readonly type: 'delete-topic'; readonly topicId: string }
-  | {
-      readonly type: 'alter-topic';
-      readonly topicId: string;
-      readonly settings: TopicChanges;
-      readonly properties?: Readonly<Record<string, string | null>>;
-      /** The change is refused unless the topic's properties have these values. */
-      readonly ifProperties?: TopicProperties;
-    }
-  /** Changes properties of all these topics, or of none. */
-  | {
-      readonly type: 'alter-topics';
-      /** Each topic, with the changes that only it gets. */
-      readonly topics: readonly { readonly topicId: string; readonly properties: TopicProperties }[];
-      readonly properties: Readonly<Record<string, string | null>>;
-      readonly ifProperties: TopicProperties;
-    }
-  /** Changes the settings that topics get when they are created. */
-  | { readonly type: 'alter-topic-defaults'; readonly settings: TopicChanges }
-  /** Raises the partition count to `partitions`. */
-  | {
-      readonly type: 'add-partitions';
-      readonly topicId: string;
-      readonly partitions: number;
-      /** The replica assignments of the new partitions only. */
-      readonly assignments?: Assignments;
-      readonly nodes?: KnownNodes;
-    }
-  /** Raises the number of queue shards, and appends it to their topic's property `addedShards`: see queue/shards.ts. */
-  | { readonly type: 'add-shards'; readonly topicId: string; readonly shards: number; readonly nodes?: KnownNodes };
-
-/** The result of a controller command. An error means that it was refused, and changed nothing. */
-export type ControllerAnswer = number | null | VarveError;
 
 export interface ControllerSnapshot extends MovesSnapshot, BegunLevels {
   readonly nextProducerId: number;
@@ -218,17 +66,6 @@ export interface ControllerSnapshot extends MovesSnapshot, BegunLevels {
   readonly deletedTiers?: readonly (readonly [topicId: string, owner: string])[];
   readonly quotas?: readonly Quota[];
   readonly topicDefaults?: TopicSettings;
-}
-
-/** What an 'alter-topics' command does to each of its topics. */
-export function alterationsOf({
-  topics,
-  properties,
-  ifProperties,
-}: ControllerCommand & { type: 'alter-topics' }): (ControllerCommand & { type: 'alter-topic' })[] {
-  return topics.map(({ topicId, properties: own }) => {
-    return { type: 'alter-topic', topicId, settings: {}, properties: { ...properties, ...own }, ifProperties };
-  });
 }
 
 /**
@@ -629,8 +466,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     // The internal logs are not among the topics. Only their leaders request moves of them, always with details.
     const isInternal = !this.#names.has(topicId);
     if (isInternal && (details === undefined || this.isDeleted(topicId))) return unknownTopic(topicId);
-    const isByOperator = details === undefined || details.reason === 'operator' || details.reason === 'reassignment';
-    if (isByOperator && to !== null && supports(this.#begunLevel, 'spread-replicas')) {
+    if (isByOperator(details) && to !== null && supports(this.#begunLevel, 'spread-replicas')) {
       // Replicas that could not be spread better now were not crowded by choice.
       const isDeliberate = isInternal || this.#domains.improvements(to).length > 0;
       this.#moves.noteChoice(command, isDeliberate ? to : undefined);
@@ -692,10 +528,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (this.topicOf(topicId) !== undefined)
       return new VarveError('INVALID_ARGUMENT', `topic id ${topicId} is in use by another topic: choose a random one`);
     const replicas =
-      command.replicas || this.#towardsTarget(settings, nodes) || Math.min(DEFAULT_REPLICAS, nodes?.all.length ?? 0);
+      command.replicas || towardsTarget(this, settings, nodes) || Math.min(DEFAULT_REPLICAS, nodes?.all.length ?? 0);
     const initialVoters = assignments
-      ? this.#assign(assignments, partitions, nodes)
-      : this.#place(0, partitions, replicas, nodes);
+      ? assignVoters(this, assignments, partitions, nodes)
+      : placeVoters(this, 0, partitions, replicas, nodes);
     if (initialVoters instanceof VarveError) return initialVoters;
     const implied = supports(this.#begunLevel, 'implied-settings') ? impliedSettings(properties) : {};
     return this.#set({
@@ -712,34 +548,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     });
   }
 
-  #adopt({ name, topicId, partitions, founders, settings }: ControllerCommand & { type: 'adopt-topic' }): null {
-    const known = this.#topics.get(name);
+  #adopt(command: ControllerCommand & { type: 'adopt-topic' }): null {
+    const known = this.#topics.get(command.name);
     // The configuration does not bring back a topic that was deleted, or replace one that was recreated.
-    if (this.isDeleted(topicId) || (known !== undefined && known.topicId !== topicId)) return null;
-    const count = Math.max(partitions, known?.partitions.length ?? 0);
-    const all = Array.from({ length: count }, (_, partition) => known?.partitions[partition] ?? founders);
-    const isAltered = known?.isAltered === true;
-    // Store the configured settings, unless the topic was altered. The stored copy is used when a node's configuration lacks the topic.
-    const given = isAltered ? known!.settings : settings;
-    const latest = known?.holdsMachine || 'machine' in settings ? withoutCleanup(given) : given;
-    const dense = known?.settings['offsets'] === 'dense' && { offsets: 'dense' };
-    const targetReplicas = known?.settings['targetReplicas'];
-    const machine = known?.settings['machine'] ?? settings['machine'];
-    return this.#set({
-      ...known,
-      name,
-      topicId,
-      partitions: all,
-      settings: {
-        ...(targetReplicas !== undefined && { targetReplicas }),
-        ...latest,
-        ...dense,
-        ...(machine !== undefined && { machine }),
-      },
-      ...(machine !== undefined && { holdsMachine: true }),
-      isConfigured: true,
-      isAltered,
-    });
+    if (this.isDeleted(command.topicId) || (known !== undefined && known.topicId !== command.topicId)) return null;
+    return this.#set(adopted(known, command));
   }
 
   #delete(topicId: string): ControllerAnswer {
@@ -766,66 +579,16 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #alter(alterations: readonly (ControllerCommand & { type: 'alter-topic' })[]): ControllerAnswer {
     const topics: TopicRecord[] = [];
     for (const alteration of alterations) {
-      const altered = this.#altered(alteration);
-      if (altered instanceof VarveError) return altered;
-      topics.push(altered);
+      const topic = this.topicOf(alteration.topicId);
+      if (topic === undefined) return unknownTopic(alteration.topicId);
+      const result = altered(topic, alteration, this.#begunLevel);
+      if (result instanceof VarveError) return result;
+      topics.push(result);
     }
     for (const { topicId, settings } of alterations)
       if (settings['targetReplicas'] !== undefined) this.#growthSuspended.delete(topicId);
     for (const topic of topics) this.#set(topic);
     return null;
-  }
-
-  #altered({
-    topicId,
-    ifProperties = {},
-    ...given
-  }: ControllerCommand & { type: 'alter-topic' }): TopicRecord | VarveError {
-    const topic = this.topicOf(topicId);
-    if (topic === undefined) return unknownTopic(topicId);
-    if (Object.entries(ifProperties).some(([name, value]) => topic.properties?.[name] !== value))
-      return new VarveError('CHANGE_FAILED', `another command has changed topic "${topic.name}"`);
-    const changes = supports(this.#begunLevel, 'implied-settings')
-      ? withImpliedChanges(topic.properties, given)
-      : given;
-    const settings = merged(topic.settings, changes.settings);
-    if (topic.settings['offsets'] === 'dense' && settings['offsets'] !== 'dense') {
-      return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has dense offsets, which cannot be undone`);
-    }
-    if (hasTier({ ...topic, settings }) && (isCompacted(settings) || topic.holdsMachine)) {
-      const why = topic.holdsMachine
-        ? 'holds a state machine, so it cannot be tiered'
-        : 'cannot be both compacted and tiered';
-      return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" ${why}: create another topic`);
-    }
-    if (topic.holdsMachine && hasCleanup(changes.settings)) {
-      return new VarveError(
-        'INVALID_ARGUMENT',
-        `topic "${topic.name}" holds a state machine, which deletes records itself after a snapshot: retentionMs, retentionBytes and compaction would destroy its state`,
-      );
-    }
-    if (settings['machine'] !== topic.settings['machine']) {
-      return new VarveError(
-        'INVALID_ARGUMENT',
-        `the machine of topic "${topic.name}" cannot be changed: create a new topic`,
-      );
-    }
-    const properties = merged(topic.properties ?? {}, changes.properties ?? {});
-    if (Object.keys(properties).length > MAX_PROPERTIES) {
-      return new VarveError(
-        'INVALID_ARGUMENT',
-        `topic "${topic.name}" would have more than ${MAX_PROPERTIES} properties`,
-      );
-    }
-    const { targetReplicas, ...others } = changes.settings;
-    // Changing only properties or `targetReplicas` leaves a configured topic's settings under the configuration's control.
-    const isMetadata = Object.keys(others).length === 0 && (changes.properties ?? targetReplicas) !== undefined;
-    return {
-      ...topic,
-      settings,
-      ...(changes.properties && { properties }),
-      isAltered: topic.isAltered || !isMetadata,
-    };
   }
 
   #addPartitions({
@@ -846,7 +609,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       if (topic.isConfigured) {
         return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" is static, so its replicas cannot be chosen`);
       }
-      const chosen = this.#assign(assignments, partitions - length, nodes);
+      const chosen = assignVoters(this, assignments, partitions - length, nodes);
       if (chosen instanceof VarveError) return chosen;
       const assigned = [...(topic.assigned ?? []), ...chosen.map((_, i) => length + i)];
       return this.#set({ ...topic, partitions: [...topic.partitions, ...chosen], assigned });
@@ -855,12 +618,18 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     // Nodes assume that all partitions of a configured topic have the same initial voters.
     const initialVoters = topic.isConfigured
       ? Array.from({ length: partitions - length }, () => first!)
-      : this.#place(length, partitions, Math.max(first!.length, this.#towardsTarget(topic.settings, nodes)), nodes);
+      : placeVoters(
+          this,
+          length,
+          partitions,
+          Math.max(first!.length, towardsTarget(this, topic.settings, nodes)),
+          nodes,
+        );
     if (initialVoters instanceof VarveError) return initialVoters;
     return this.#set({ ...topic, partitions: [...topic.partitions, ...initialVoters] });
   }
 
-  #addShards({ topicId, shards, nodes = NOBODY }: ControllerCommand & { type: 'add-shards' }): ControllerAnswer {
+  #addShards({ topicId, shards, nodes }: ControllerCommand & { type: 'add-shards' }): ControllerAnswer {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return unknownTopic(topicId);
     const counts = shardCounts(topic.properties ?? {});
@@ -870,54 +639,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       return new VarveError('INVALID_ARGUMENT', `the queues have ${present} shards: that number cannot be reduced`);
     // The topic may already have more partitions than shards, since earlier releases let clients add partitions.
     const partitions = Math.max(shards, topic.partitions.length);
-    const refusal = this.#addPartitions({ type: 'add-partitions', topicId, partitions, nodes });
+    const refusal = this.#addPartitions({ type: 'add-partitions', topicId, partitions, ...(nodes && { nodes }) });
     if (refusal !== null) return refusal;
     const properties = { ...topic.properties, addedShards: [...counts.slice(1), shards].join(' ') };
     return this.#set({ ...this.topicOf(topicId)!, properties });
-  }
-
-  /** The topic's `targetReplicas`, capped at the number of registered nodes; 0 if it has no target. */
-  #towardsTarget({ targetReplicas = 0 }: TopicSettings, nodes: KnownNodes = NOBODY): number {
-    return Math.min(Number(targetReplicas), nodes.all.filter((id) => this.#nodes.has(id)).length);
-  }
-
-  /** Chooses the initial voters of the partitions [from, to). */
-  #place(from: number, to: number, replicas: number, nodes: KnownNodes = NOBODY): StoredMember[][] | VarveError {
-    const records = this.nodes.filter(({ id }) => nodes.all.includes(id));
-    const load = this.replicaCounts();
-    const add = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
-    const partners = new Map(records.map(({ id }) => [id, this.partnersOf(id)]));
-    const placed: StoredMember[][] = [];
-    for (let partition = from; partition < to; partition++) {
-      const candidates = records.map(({ id, rack }): Candidate => {
-        return { id, rack, load: load.get(id) ?? 0, isUp: nodes.up.includes(id), partners: partners.get(id) };
-      });
-      const chosen =
-        replicas === 0
-          ? undefined
-          : placeReplicas(candidates, replicas, partition, supports(this.#begunLevel, 'few-neighbors'));
-      if (chosen === undefined) return notEnough(replicas, records.length, nodes);
-      chosen.forEach(add);
-      for (const id of chosen) for (const other of chosen) partners.get(id)?.add(other);
-      placed.push(chosen.map((id) => [id, this.#nodes.get(id)!.directory]));
-    }
-    return placed;
-  }
-
-  /** The initial voters of `count` partitions, as the caller chose them. */
-  #assign(assignments: Assignments, count: number, { up }: KnownNodes = NOBODY): StoredMember[][] | VarveError {
-    if (assignments.length !== count)
-      return new VarveError(
-        'INVALID_ARGUMENT',
-        `${assignments.length} assignments were given for ${count} new partitions`,
-      );
-    for (const ids of assignments) {
-      const unknown = ids.find((id) => !this.#nodes.has(id));
-      if (unknown !== undefined) return new VarveError('INVALID_ARGUMENT', `node ${unknown} is not in the cluster`);
-      if (ids.filter((id) => up.includes(id)).length <= ids.length / 2)
-        return new VarveError('NOT_ENOUGH_NODES', `a majority of the assigned nodes (${ids.join(', ')}) must be up`);
-    }
-    return assignments.map((ids) => ids.map((id) => [id, this.#nodes.get(id)!.directory]));
   }
 
   /** Adds the replicas of the partitions [from, to) to the counts, or subtracts them. */
@@ -948,43 +673,6 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   }
 }
 
-const NOBODY: KnownNodes = { all: [], up: [] };
-
-/** Returns the settings without those for retention and compaction. */
-export function withoutCleanup<T extends object>(settings: T): T {
-  const names = ['retentionMs', 'retentionBytes', 'cleanup'];
-  return Object.fromEntries(Object.entries(settings).filter(([name]) => !names.includes(name))) as T;
-}
-
-/** The topic is tiered, or has been. */
-function hasTier({ settings, tierOwner }: TopicRecord): boolean {
-  return 'localRetentionMs' in settings || 'localRetentionBytes' in settings || tierOwner !== undefined;
-}
-
-function isCompacted({ cleanup = 'delete' }: TopicSettings): boolean {
-  return cleanup !== 'delete';
-}
-
-function hasCleanup({ retentionMs, retentionBytes, cleanup }: TopicChanges): boolean {
-  return Number(retentionMs ?? -1) >= 0 || Number(retentionBytes ?? -1) >= 0 || (cleanup ?? 'delete') !== 'delete';
-}
-
-/** Merges changes into a record of values. Null removes a value. */
-function merged<T>(
-  values: Readonly<Record<string, T>>,
-  changes: Readonly<Record<string, T | null>>,
-): Record<string, T> {
-  const all = Object.entries({ ...values, ...changes });
-  return Object.fromEntries(all.filter((entry): entry is [string, T] => entry[1] !== null));
-}
-
 function unknownTopic(topicId: string): VarveError {
   return new VarveError('UNKNOWN_TOPIC', `no topic has id ${topicId}`);
-}
-
-function notEnough(replicas: number, registered: number, { up }: KnownNodes): VarveError {
-  return new VarveError(
-    'NOT_ENOUGH_NODES',
-    `replication factor ${replicas} needs that many nodes, with a majority up: ${registered} are registered, and ${up.length} are up`,
-  );
 }

@@ -8,7 +8,7 @@
  * colocation.ts answers the opposite question, which nodes are *known* to share memory or space.
  */
 import type { LocatedNode } from './colocation.js';
-import { isLess } from './placement.js';
+import { isLess } from './costs.js';
 import { rackOf } from './racks.js';
 
 export const DOMAIN_KINDS = ['rack', 'machine', 'disk'] as const;

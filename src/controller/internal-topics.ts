@@ -7,7 +7,9 @@
  */
 import { VarveError } from '../errors.js';
 import { supports } from '../features.js';
-import type { ControllerCommand, ControllerState, TopicProperties, TopicRecord } from './controller-state.js';
+import type { ControllerCommand } from './commands.js';
+import type { ControllerState } from './controller-state.js';
+import type { TopicProperties, TopicRecord } from './records.js';
 
 interface Owner {
   readonly machine: string;

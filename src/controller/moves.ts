@@ -8,7 +8,7 @@
  */
 import { VarveError } from '../errors.js';
 
-export const HEALING_REASONS = ['empty-disk', 'node-gone', 'disk-filling', 'new-node'] as const;
+export const HEALING_REASONS = ['empty-disk', 'node-gone', 'disk-filling', 'crowded', 'new-node'] as const;
 export const REQUEST_REASONS = ['recovery', 'growth', 'spare-voters', 'operator', 'reassignment'] as const;
 
 export type MoveReason = (typeof HEALING_REASONS | typeof REQUEST_REASONS)[number];
@@ -19,6 +19,7 @@ export const PRIORITIES: Readonly<Record<MoveReason, number>> = {
   'node-gone': 0,
   recovery: 0,
   'disk-filling': 1,
+  crowded: 2,
   growth: 2,
   operator: 3,
   reassignment: 3,
@@ -214,9 +215,14 @@ export function isRepair({ reason }: Move): boolean {
   return PRIORITIES[reason] === 0;
 }
 
+/** Whether a person has chosen the move's replicas. A request without a reason is a reassignment. */
+export function isByOperator({ reason = 'reassignment' }: Partial<Pick<Move, 'reason'>> = {}): boolean {
+  return reason === 'operator' || reason === 'reassignment';
+}
+
 /** Whether a person has asked for the move, or nobody would ask again. The others are given up when they fail, and planned anew. */
-export function isManual({ reason }: Move): boolean {
-  return reason === 'operator' || reason === 'reassignment' || reason === 'recovery';
+export function isManual(move: Move): boolean {
+  return isByOperator(move) || move.reason === 'recovery';
 }
 
 /** The command that takes a move out of the table. */

@@ -3,7 +3,9 @@
  * partners (partners.ts) among the least loaded, with ties rotating by partition. Pure, so that every replica of the controller computes
  * the same answer. This file only has preferences: replica-set.ts says which results are allowed.
  */
+import { isLess } from './costs.js';
 import { type RackedNode, rackOf } from './racks.js';
+import { ELECTS, electsOf } from './replica-set.js';
 import { invariant } from '../errors.js';
 
 export interface Candidate extends RackedNode {
@@ -23,10 +25,13 @@ export interface Candidate extends RackedNode {
 /** A partner is preferred until it has this many more replicas than another node. */
 export const PARTNER_ADVANTAGE = 3;
 
+/** The number of first nodes that are tried around a missing link. A topic of thousands of partitions is placed in one step. */
+const STARTS_MAX = 8;
+
 /**
  * @param racksFirst whether a rack that is down gets its replica, if a majority is up without it. Otherwise a partition that is created
  *   while a host reboots has two of three replicas on another host
- * @returns node ids; undefined if too few nodes exist, or too few are up to form a Raft group
+ * @returns node ids; undefined if too few nodes exist, or too few are up and hear each other to elect a leader
  */
 export function placeReplicas(
   nodes: readonly Candidate[],
@@ -35,10 +40,40 @@ export function placeReplicas(
   racksFirst = false,
 ): readonly number[] | undefined {
   if (nodes.length < replicas) return undefined;
-  const chosen = addReplicas([], nodes, replicas, partition, racksFirst);
-  const up = chosen.filter(({ isUp }) => isUp).length;
-  if (up > replicas / 2) return chosen.map(({ id }) => id);
+  const best = addReplicas([], nodes, replicas, partition, racksFirst);
+  const hasMissingLink = best.some((node) => best.some(({ id }) => node.isCutOffFrom?.(id)));
+  const choices = hasMissingLink ? alternativesTo(best, nodes, partition, racksFirst) : [best];
+  const chosen = choices.find((choice) => electsAmong(choice, (node) => node.isUp) > ELECTS.never);
+  if (chosen !== undefined) return chosen.map(({ id }) => id);
   return racksFirst ? placeReplicas(nodes, replicas, partition) : undefined;
+}
+
+/**
+ * Replica sets to try if the best one lacks a link, in order: those that are spread as well and outlast a failure, then the others that are
+ * spread as well, and last those that a single node holds together, however crowded. Self-healing spreads those later.
+ */
+function alternativesTo(
+  best: readonly Candidate[],
+  nodes: readonly Candidate[],
+  partition: number,
+  racksFirst: boolean,
+): (readonly Candidate[])[] {
+  const starts = rankCandidates([], nodes, partition).slice(0, STARTS_MAX);
+  const spread = [best, ...starts.map((first) => addReplicas([first], nodes, best.length, partition, racksFirst))];
+  const aroundOne = starts.flatMap((first) => {
+    const heard = nodes.filter(({ id }) => !first.isCutOffFrom?.(id));
+    return heard.length < best.length ? [] : [addReplicas([first], heard, best.length, partition, racksFirst)];
+  });
+  const sturdy = spread.filter((choice) => electsAmong(choice, () => true) === ELECTS.afterAnyFailure);
+  return [...sturdy, ...spread, ...aroundOne];
+}
+
+/** One of `ELECTS`, if only the nodes that pass this test run. */
+function electsAmong(voters: readonly Candidate[], runs: (node: Candidate) => boolean): number {
+  const running = new Map(voters.filter(runs).map((node) => [node.id, node]));
+  if (running.size === 0) return ELECTS.never;
+  const ids = voters.map(({ id }) => id);
+  return electsOf(ids, (a, b) => running.has(a) && running.has(b) && !running.get(a)!.isCutOffFrom?.(b));
 }
 
 /** Adds the best of `nodes` to the `present` replicas until there are `replicas`. There must be enough nodes. */
@@ -97,10 +132,4 @@ function costBeside(
  */
 export function reachableReplicas(target: number, nodes: number): number {
   return nodes >= target ? target : nodes - ((nodes + 1) % 2);
-}
-
-/** Compares two arrays lexicographically. */
-export function isLess(a: readonly number[], b: readonly number[]): boolean {
-  const at = a.findIndex((value, i) => value !== b[i]);
-  return at >= 0 && a[at]! < b[at]!;
 }

@@ -2,7 +2,7 @@
  * Tracks the replicas of partitions whose membership has changed. Each leader reports committed memberships, and the latest
  * report wins, by term and then by offset.
  */
-import type { StoredMember } from './controller-state.js';
+import type { StoredMember } from './records.js';
 
 export interface Placement {
   /** The reporting leader's term. */

@@ -1,6 +1,7 @@
 /** Rewrites the controller's state for a restore, or for recovery from a single surviving node. Pure. */
 import type { Member } from '../raft/types.js';
-import type { ControllerSnapshot, TopicRecord } from './controller-state.js';
+import type { ControllerSnapshot } from './controller-state.js';
+import type { TopicRecord } from './records.js';
 import { Moves } from './moves.js';
 import { Placements } from './placements.js';
 

@@ -10,7 +10,7 @@
  */
 import { describeCluster, type TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
-import { alterationsOf, MAX_ALTERED_TOPICS } from '../controller/controller-state.js';
+import { alterationsOf, MAX_ALTERED_TOPICS } from '../controller/commands.js';
 import { invariant, VarveError } from '../errors.js';
 import { FEATURES, supports } from '../features.js';
 import { inParallel } from '../in-parallel.js';

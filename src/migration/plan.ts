@@ -3,7 +3,7 @@ import { localBytes } from '../backup/restore-topics.js';
 import { roomOf } from '../client/admin/disk-room.js';
 import { describeCluster, type TopicSummary } from '../client/admin/topics.js';
 import { lackOfRoom } from '../controller/balance/room.js';
-import { DEFAULT_REPLICAS, type TopicSettings } from '../controller/controller-state.js';
+import { DEFAULT_REPLICAS, type TopicSettings } from '../controller/records.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
 import type { AclRule } from '../main.js';

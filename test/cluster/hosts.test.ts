@@ -125,35 +125,6 @@ test('copies to the nodes of one disk share its room', async () => {
   await untilVoters(cluster, [1, 2, 3], 't');
 });
 
-test('the internal logs wait until every node of a rack has told its machine, and then keep voters on all machines', async () => {
-  const cluster = await simulateCluster(9, { rack: 'zone', featureLevel: 8, topics: [] });
-  const machineOf = (id) => 'aaabbbccc'[id - 1];
-  const restart = async (id, location) => {
-    await cluster.stopNode(id);
-    const runtime = SimulatedHost.current.startProcess();
-    await cluster.startNode(
-      id,
-      { featureLevel: 9 },
-      { ...runtime, storage: { ...runtime.storage, locate: () => location } },
-    );
-    await sleep(3000);
-  };
-  const kept = () =>
-    ['__controller', '__positions'].map((log) =>
-      cluster
-        .node(1)
-        .replica(log, 0)
-        .membership.configuration.voters.map(({ id }) => machineOf(id))
-        .sort()
-        .join(''),
-    );
-  for (const id of [1, 2, 4, 5, 6, 7, 8, 9]) await restart(id, { machine: machineOf(id), device: '1' });
-  await restart(3, undefined);
-  expect([cluster.node(1).cluster.view.featureLevel, ...kept()]).toEqual([9, 'aaabbbccc', 'aaabbbccc']);
-  await restart(3, { machine: 'a', device: '1' });
-  await eventually(() => expect(kept()).toEqual(['aabbc', 'aabbc']));
-});
-
 test('real nodes of one rack find that they share a machine, and commands take its name', async () => {
   const shareHost = vi.spyOn(ProcessLoad.prototype, 'shareHost');
   onTestFinished(() => shareHost.mockRestore());

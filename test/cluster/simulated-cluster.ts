@@ -61,24 +61,35 @@ export class SimulatedCluster {
     { size = 3, limitMs = LIMIT_MS, siteOf = undefined as SiteOf | undefined } = {},
   ): Promise<T> {
     const cluster = new SimulatedCluster(seed, overrides, size, siteOf);
-    let isOver = false;
     for (const node of cluster.nodes) node.start();
-    const result = cluster
-      .until(() => cluster.nodes.every((node) => cluster.#isReady(node)))
-      .then(() => scenario(cluster));
+    const ready = cluster.until(() => cluster.nodes.every((node) => cluster.#isReady(node)));
+    return cluster.play(
+      ready.then(() => scenario(cluster)),
+      limitMs,
+    );
+  }
+
+  /** Runs the simulation until this work has ended. */
+  async play<T>(result: Promise<T>, limitMs = LIMIT_MS): Promise<T> {
+    let isOver = false;
     void Promise.allSettled([result]).then(() => (isOver = true));
     await runToEnd(() => {
-      if (cluster.#failure !== undefined) throw cluster.#failure;
-      cluster.onStep?.();
-      if (cluster.now > limitMs) throw new Error(`stuck: ${JSON.stringify(cluster.events.slice(-20), undefined, 1)}`);
-      return !isOver && cluster.#loop.step();
+      if (this.#failure !== undefined) throw this.#failure;
+      this.onStep?.();
+      if (this.now > limitMs) throw new Error(`stuck: ${JSON.stringify(this.events.slice(-20), undefined, 1)}`);
+      return !isOver && this.#loop.step();
     });
     return result;
   }
 
+  /** One more node, which knows the earlier ones. It is neither started nor added to the cluster. */
+  addMachine(): SimNode {
+    return this.#createNode(this.nodes.length + 1);
+  }
+
   /** Starts one more node, and resolves when it has joined. */
   async grow(admin: Admin): Promise<void> {
-    const node = this.#createNode(this.nodes.length + 1);
+    const node = this.addMachine();
     node.start();
     await this.until(() => node.node);
     await admin.addNode(node.id, { host: node.machine.host, port: PORT });
@@ -196,6 +207,13 @@ export class SimulatedCluster {
   /** The direction of the network from one node to another. */
   link(from: number, to: number) {
     return this.#network.link(this.sim(from).machine, this.sim(to).machine);
+  }
+
+  /** Ends the connections between two nodes at both ends, as TCP's keepalive does some time after their link is cut. */
+  disconnect(a: number, b: number): void {
+    const hosts = [a, b].map((id) => this.sim(id).machine.host);
+    for (const stream of [...this.#network.streams])
+      if (hosts.includes(stream.process.machine.host) && hosts.includes(stream.remoteAddress)) stream.reset();
   }
 
   isolate(id: number): void {

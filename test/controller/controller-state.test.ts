@@ -1,12 +1,8 @@
 import { expect, test } from 'vitest';
 import { levelOf } from '../../src/controller/command-features.js';
-import {
-  type ControllerAnswer,
-  type ControllerCommand,
-  ControllerState,
-  type KnownNodes,
-  type TopicRecord,
-} from '../../src/controller/controller-state.js';
+import type { ControllerAnswer, ControllerCommand, KnownNodes } from '../../src/controller/commands.js';
+import { ControllerState } from '../../src/controller/controller-state.js';
+import type { TopicRecord } from '../../src/controller/records.js';
 
 const idOf = (text: string): string => Buffer.from(text.padEnd(16, '.')).toString('hex');
 const everybody: KnownNodes = { all: [1, 2, 3], up: [1, 2, 3] };

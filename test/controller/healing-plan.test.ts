@@ -15,7 +15,7 @@ function factsOf(size, changes, partitions, rest = {}) {
   const described = partitions.map(({ voters, lost = [], ...own }, partition) => {
     const inSync = voters.filter((id) => nodes[id - 1].state === 'up' && !lost.includes(id));
     const place = { topic: 't', topicId: 't', partition, bytes: GIB, leader: inSync[0] ?? 0 };
-    return { ...place, voters, lost, inSync, isBusy: false, isPinned: false, ...own };
+    return { ...place, voters, lost, inSync, isBusy: false, isPinned: false, maySpread: false, ...own };
   });
   return { nodes, partitions: described, running: [], twins: [], ...rest };
 }
@@ -52,6 +52,40 @@ test('a replica does not move into a rack that has another', () => {
 
 const onHosts = (size, own) =>
   Object.fromEntries(Array.from({ length: size }, (_, i) => [i + 1, { rack: 'abc'[i % 3], ...own(i + 1) }]));
+
+test('a crowded partition is spread, unless that is unsafe or not wanted', () => {
+  const crowded = [{ voters: [1, 4, 2], maySpread: true }, { voters: [3, 6, 5] }];
+  const onThirdHost = (own) => onHosts(6, (id) => (id % 3 === 0 ? own : {}));
+  expect(plan(6, onThirdHost({}), crowded).moves).toMatchObject([{ partition: 0, to: 3, reason: 'crowded' }]);
+  const obstaclesOf = (nodes, partitions = crowded) => {
+    const { moves, obstacles, isCrowded } = plan(6, nodes, partitions);
+    expect([moves, isCrowded]).toEqual([[], true]);
+    return obstacles.join();
+  };
+  expect(obstaclesOf(onThirdHost(free(19)))).toMatch(/^t-0 .* node 3 lacks room/);
+  expect(obstaclesOf(onThirdHost({ state: 'alive' }))).toMatch(/node 3 is not ready/);
+  expect(obstaclesOf(onThirdHost({ reaches: [1, 4] }))).toMatch(/nodes 2, 3 do not hear each other/);
+  expect(obstaclesOf(onThirdHost({}), crowded.slice(0, 1))).toMatch(/node 3 has no replicas, and may have been drained/);
+  expect(obstaclesOf(onThirdHost({}), [{ ...crowded[0], inSync: [1, 4] }, crowded[1]])).toBe('');
+});
+
+test('new nodes that do not hear each other get no share, and stay new', () => {
+  const nodes = onHosts(6, (id) => id > 3 && { isNewcomer: true, reaches: [1, 2, 3] });
+  expect(plan(6, nodes, on123(6))).toMatchObject({
+    moves: [],
+    served: [],
+    obstacles: [expect.stringMatching(/^node 4 gets no share, since it does not hear node 5, 6/), expect.anything(), expect.anything()],
+  });
+});
+
+test('the survivor of a pair is not copied while its size is unknown, or to a disk without room for it', () => {
+  const pair = (bytes) => [{ voters: [1, 2], leader: 0, inSync: [], bytes }];
+  expect(plan(3, { 2: GONE }, pair(GIB)).takeovers).toMatchObject([{ survivor: 1, to: 3 }]);
+  for (const bytes of [undefined, 60 * GIB]) {
+    const { takeovers, obstacles } = plan(3, { 2: GONE }, pair(bytes));
+    expect([takeovers, obstacles.length]).toEqual([undefined, 1]);
+  }
+});
 
 test('new nodes get whole partitions, one voter at a time, so that each has two partners', () => {
   const nodes = onHosts(12, (id) => ({ isNewcomer: id > 3 }));

@@ -65,7 +65,7 @@ export const healingMutants = [
     name: 'healing-moves-assigned',
     says: "a new node's share takes replicas that were assigned by hand",
     file: HEALER,
-    changes: [['isRunByProgram || chosen.has(partition)', 'false']],
+    changes: [['chosen.has(partition) ?', 'false ?']],
     killer: simulated('assigned by hand'),
   },
   {

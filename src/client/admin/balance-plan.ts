@@ -1,7 +1,7 @@
 /** Asks all nodes which partitions they lead, and plans the replica moves that balance the cluster. */
 import { isInternalTopic } from '../../topic-name.js';
 import type { PartitionStatus } from '../../cluster/status.js';
-import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { Racks } from '../../controller/racks.js';
 import { sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';

@@ -2,7 +2,7 @@
  * Says which peers a node depends on, and so must watch (docs/internals/raft.md, "Who watches whom"). Their number follows from where
  * the node's partitions are placed, and not from the size of the cluster.
  */
-import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { supports } from '../../features.js';
 import type { NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC } from '../../topic-name.js';

@@ -57,6 +57,8 @@ export interface ControlPlaneParts {
   readonly partitions: Partitions;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
   readonly areLinked: Links;
+  /** @see ControllerParts.isJoining */
+  readonly isJoining: (node: NodeId) => boolean;
   /** The port that this node listens on. */
   port(): number;
   readonly location: DiskLocation | undefined;

@@ -2,12 +2,8 @@
 
 import { checkStoredChanges } from '../../access/access-changes.js';
 import { checkInteger, invalid, isInteger } from '../../arguments.js';
-import {
-  type ControllerCommand,
-  MAX_ALTERED_TOPICS,
-  MAX_PROPERTIES,
-  type TopicChanges,
-} from '../../controller/controller-state.js';
+import { type ControllerCommand, MAX_ALTERED_TOPICS } from '../../controller/commands.js';
+import { MAX_PROPERTIES, type TopicChanges } from '../../controller/records.js';
 import { HEALING_REASONS, REQUEST_REASONS } from '../../controller/moves.js';
 import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
 import { checkQuotaChanges } from '../../controller/quotas.js';

@@ -6,7 +6,8 @@
  * Every change rechecks all unsettled items. Failures are retried after a delay.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { ControllerCommand, StoredMember } from '../../controller/controller-state.js';
+import type { ControllerCommand } from '../../controller/commands.js';
+import type { StoredMember } from '../../controller/records.js';
 import { levelCommands, TIER_SETTINGS } from '../../controller/command-features.js';
 import { isLater } from '../../controller/placements.js';
 import type { DiskLocation } from '../../disk/disk-location.js';

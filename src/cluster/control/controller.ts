@@ -4,13 +4,9 @@
  *
  * Commands are idempotent: they refer to objects by id, and a repeat changes nothing.
  */
-import {
-  type ControllerCommand,
-  type ControllerState,
-  type KnownNodes,
-  DEFAULT_REPLICAS,
-  MAX_INTERNAL_VOTERS,
-} from '../../controller/controller-state.js';
+import type { ControllerCommand, KnownNodes } from '../../controller/commands.js';
+import type { ControllerState } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { featureOf, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
@@ -24,7 +20,7 @@ import { MAX_LEVEL_4_BATCH_BYTES, MAX_STORED_BATCH_BYTES } from '../../record/li
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { type CommandReplyHeader, type ControllerIndexReplyHeader, FrameType } from '../../rpc/protocol.js';
-import { rackOf } from '../../controller/racks.js';
+import { type Links, pairsOf } from '../../controller/replica-set.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
 import { isTiered, splitSettings } from '../partition-settings.js';
 import type { Replica } from '../replica/replica.js';
@@ -58,6 +54,9 @@ export interface ControllerParts {
   readonly replica: Replica;
   readonly machine: RunningMachine<ControllerState>;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly areLinked: Links;
+  /** Whether a peer has connected so recently that it may not have reached all the others yet. */
+  readonly isJoining: (node: NodeId) => boolean;
   /** Called once, when the local state has first caught up with the controller's log. */
   readonly onCurrent: () => void;
   readonly onFatal: (error: unknown) => void;
@@ -225,10 +224,7 @@ export class Controller {
     if (command.type === 'add-partitions') this.#checkInitialVoters(command);
     const places =
       command.type === 'create-topic' || command.type === 'add-partitions' || command.type === 'add-shards';
-    if (places) this.#checkRegistered();
-    if (places) this.#checkPlacesByPartners();
-    if (places) this.#checkRacksKnown();
-    return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
+    return this.#submit(places ? { ...command, nodes: this.#nodesToPlaceOn() } : command);
   }
 
   #lacking(feature: Feature): VarveError {
@@ -336,40 +332,27 @@ export class Controller {
   }
 
   /**
-   * Throws until every connected node has registered its data directory, which takes a moment after its start. Otherwise a replica could be
-   * placed on a disk that has been replaced.
+   * The facts by which new partitions are placed. This does not wait for a node that is missing: self-healing spreads the partitions when
+   * it comes. It waits only in the moment in which the facts about a connected node are known to be out of date.
+   * @throws VarveError NOT_LEADER during that moment
    */
-  #checkRegistered(): void {
-    const { nodes } = this.state;
-    const missing = this.#present.find((member) => !includes(nodes, member));
-    if (missing === undefined) return;
-    throw new VarveError(
-      'NOT_LEADER',
-      `node ${missing.id} has just started and is not registered with the controller yet: retry`,
-    );
-  }
-
-  /** Throws in the moment before a large cluster begins level 9. A topic that is placed then would give each node more neighbors for good. */
-  #checkPlacesByPartners(): void {
-    if (supports(this.state.begunLevel, 'few-neighbors') || this.#parts.links.size < MAX_INTERNAL_VOTERS) return;
-    if (this.nodesWithout('few-neighbors').length > 0) return;
-    throw new VarveError(
-      'NOT_LEADER',
-      `the cluster is about to begin feature level ${FEATURES['few-neighbors']}: retry`,
-    );
-  }
-
-  /** Throws if a new cluster has lost a host before its nodes registered. Another host would get two of three replicas for good. */
-  #checkRacksKnown(): void {
-    const { nodes, members, topics } = this.state;
-    const racks = new Set(nodes.map(rackOf)).size;
-    if (racks >= Math.min(DEFAULT_REPLICAS, nodes.length) || [...topics.values()].some((each) => !each.isConfigured))
-      return;
-    const missing = [...this.#parts.links.keys()].find(
-      (id) => !members.has(id) && !nodes.some((node) => node.id === id),
-    );
-    if (missing === undefined) return;
-    throw new VarveError('NOT_LEADER', `the rack of node ${missing} is unknown until it has registered: start it`);
+  #nodesToPlaceOn(): KnownNodes {
+    const { areLinked, isJoining } = this.#parts;
+    const { nodes, begunLevel } = this.state;
+    const known = this.#nodes();
+    const knowsLinks = supports(begunLevel, 'spread-replicas');
+    const unlinked = knowsLinks ? pairsOf(known.up).filter(([a, b]) => areLinked(a, b) !== true) : [];
+    const starting = (node: NodeId, what: string): VarveError => new VarveError('NOT_LEADER', `node ${node} has just started and ${what} yet: retry`);
+    // An unregistered node may have a new disk, and replicas would be placed on its old one.
+    const unregistered = this.#present.find((member) => !includes(nodes, member));
+    if (unregistered !== undefined) throw starting(unregistered.id, 'is not registered with the controller');
+    const joining = unlinked.flat().find(isJoining);
+    if (joining !== undefined) throw starting(joining, 'has not reached all other nodes');
+    // Each of the last levels places better, and a small cluster has no choice anyway.
+    const level = this.commonLevel;
+    if (level > begunLevel && supports(level, 'few-neighbors') && known.all.length > DEFAULT_REPLICAS)
+      throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${level}: retry`);
+    return { ...known, ...(unlinked.length > 0 && { unlinked }) };
   }
 
   #nodes(): KnownNodes {

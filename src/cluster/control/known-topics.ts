@@ -4,12 +4,9 @@
  * A configured topic has a deterministic id and starts on the cluster's initial voters, so it can be served before the controller
  * has a leader. It has the configured settings until they are altered.
  */
-import {
-  type ControllerState,
-  type TopicProperties,
-  type TopicRecord,
-  withoutCleanup,
-} from '../../controller/controller-state.js';
+import type { ControllerState } from '../../controller/controller-state.js';
+import type { TopicProperties, TopicRecord } from '../../controller/records.js';
+import { withoutCleanup } from '../../controller/topic-changes.js';
 import { VarveError } from '../../errors.js';
 import type { Member } from '../../raft/types.js';
 import type { ResolvedTopic } from '../node-options.js';

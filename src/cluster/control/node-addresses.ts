@@ -7,7 +7,9 @@
  *                        native listener the default is the peer address. Extra listeners have names like `kafka.external`.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { ControllerCommand, ControllerState, Listeners } from '../../controller/controller-state.js';
+import type { ControllerCommand } from '../../controller/commands.js';
+import type { ControllerState } from '../../controller/controller-state.js';
+import type { Listeners } from '../../controller/records.js';
 import { VarveError } from '../../errors.js';
 import { supports } from '../../features.js';
 import { isWildcard, sameAddress } from '../../input/address.js';

@@ -119,6 +119,7 @@ export class HealthMonitor {
   tick(): void {
     const { plane, clock, store, tickMs } = this.#parts;
     if (++this.#ticks % Math.ceil(SAMPLE_MS / tickMs) === 0) this.#progress.sample(plane(), clock.awakeReplicas);
+    this.nodes.sendNewLinks();
     if (this.#ticks % this.#checkTicks !== 0) return;
     this.#refusals = [...this.#checkSyncs(), ...this.#checkAccess()].slice(0, 1);
     const [isFull, { writeDelayMs }] = [store.stats().full, store];

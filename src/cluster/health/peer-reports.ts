@@ -15,6 +15,9 @@ import { type Finding, found } from '../finding.js';
 import { DataProgress, STUCK_CHECKS } from '../wire/data-progress.js';
 import type { PeerLink } from '../wire/peer-link.js';
 
+/** The checks for which a peer counts as joining: about three election timeouts. */
+const JOINING_CHECKS = 6;
+
 /** A field is missing before the first report, or if the sender's release lacks it. */
 interface Report {
   /** The node is fit, and its disk is not full. */
@@ -30,6 +33,8 @@ interface Report {
 
 interface Peer extends Report {
   readonly data: DataProgress;
+  /** The number of checks since this process of the peer was first connected. */
+  checks: number;
   /** The peer is working off a backlog of this node's data. */
   isDraining?: boolean;
   /** What the peer was last sent, and on which data connection, apart from the write delay. */
@@ -54,6 +59,7 @@ export class PeerReports {
   /** The key is `PeerLink.peer`, so a report ends with its process. */
   readonly #peers = new WeakMap<object, Peer>();
   #own: Report = { works: true, writeDelayMs: 0 };
+  #hasNewLinks = false;
 
   constructor(parts: PeerReportsParts) {
     this.#parts = parts;
@@ -79,6 +85,11 @@ export class PeerReports {
     const claims = [this.of(a)?.hears?.includes(b), this.of(b)?.hears?.includes(a)];
     if (claims.includes(false)) return false;
     return claims.includes(true) ? true : undefined;
+  }
+
+  /** Whether a peer has connected so recently that it may not have reached all the others yet. */
+  isJoining(id: NodeId): boolean {
+    return (this.of(id)?.checks ?? JOINING_CHECKS) < JOINING_CHECKS;
   }
 
   /** A slow follower delays nobody, but a slow leader throttles its producers. */
@@ -120,7 +131,7 @@ export class PeerReports {
   of(id: NodeId): Peer | undefined {
     const link = this.#parts.links.get(id);
     if (!link?.isUp('control')) return undefined;
-    if (!this.#peers.has(link.peer!)) this.#peers.set(link.peer!, { works: true, data: new DataProgress() });
+    if (!this.#peers.has(link.peer!)) this.#peers.set(link.peer!, { works: true, checks: 0, data: new DataProgress() });
     return this.#peers.get(link.peer!);
   }
 
@@ -133,22 +144,47 @@ export class PeerReports {
   send(own: Required<Omit<Report, 'hears'>>): void {
     this.#own = own;
     this.#countFull();
+    this.#tell((link, peer) => {
+      peer.checks++;
+      const isStuck = peer.data.check(link.dataBytesIn);
+      if (isStuck) replaceData(link, peer.data);
+      return { isStuck, isDue: isStuck || this.#parts.neighbors.of(link) === 'close' };
+    });
+  }
+
+  /** Called when a peer has connected or disconnected. */
+  onLinks(): void {
+    this.#hasNewLinks = true;
+  }
+
+  /** Reports changed links without waiting for the next check, since the placement of new partitions waits for them. */
+  sendNewLinks(): void {
+    if (this.#hasNewLinks) this.#tell(() => ({ isStuck: false, isDue: false }));
+  }
+
+  /** Sends the report to the peers for which it is due or has news. */
+  #tell(check: (link: PeerLink, peer: Peer) => { readonly isStuck: boolean; readonly isDue: boolean }): void {
+    this.#hasNewLinks = false;
     const hears = this.where();
-    const { works, accessChangedBefore, isFull, isSlow, writeDelayMs } = own;
+    const { works, accessChangedBefore, isFull, isSlow, writeDelayMs } = this.#own;
     const standing = [works, accessChangedBefore, isFull, isSlow, hears].join();
     for (const link of this.#parts.links.values()) {
       const peer = this.of(link.id);
-      if (
-        !peer ||
-        (!supports(link.featureLevel, 'health-reports') && !supports(link.supportedLevel, 'reports-while-held'))
-      )
-        continue;
-      const { data } = peer;
-      const isStuck = data.check(link.dataBytesIn);
-      if (isStuck) replaceData(link, data);
-      if (!takeNews(peer, link, standing) && !isStuck && this.#parts.neighbors.of(link) !== 'close') continue;
+      const takesReports =
+        supports(link.featureLevel, 'health-reports') || supports(link.supportedLevel, 'reports-while-held');
+      if (!peer || !takesReports) continue;
+      const { isStuck, isDue } = check(link, peer);
+      if (!takeNews(peer, link, standing) && !isDue) continue;
       // The peer is told, since the end of a stuck connection may not reach it either.
-      link.sendFitness(works, [isStuck, data.isDraining, accessChangedBefore, isFull, isSlow, writeDelayMs, hears]);
+      link.sendFitness(works, [
+        isStuck,
+        peer.data.isDraining,
+        accessChangedBefore,
+        isFull,
+        isSlow,
+        writeDelayMs,
+        hears,
+      ]);
     }
   }
 

@@ -10,6 +10,13 @@ export function candidatesOf(
   links: Links,
   load: ReadonlyMap<NodeId, number> = state.replicaCounts(),
 ): (id: NodeId) => Candidate {
+  const { nodes } = state;
+  const missingLinks = new Map<NodeId, number>();
+  const missingLinksOf = (id: NodeId): number => {
+    if (!missingLinks.has(id))
+      missingLinks.set(id, nodes.filter((other) => other.id !== id && links(id, other.id) === false).length);
+    return missingLinks.get(id)!;
+  };
   return (id) => ({
     id,
     ...state.domains.siteOf(id),
@@ -17,5 +24,6 @@ export function candidatesOf(
     isUp: true,
     partners: state.partnersOf(id),
     isCutOffFrom: (other) => links(id, other) === false,
+    missingLinks: missingLinksOf(id),
   });
 }

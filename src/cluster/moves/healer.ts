@@ -8,12 +8,12 @@ import {
   type HealingPlan,
   isFilling,
   movesToStart,
-  type NodeFacts,
   type PartitionFacts,
   planHealing,
   type Takeover,
 } from '../../controller/balance/healing-plan.js';
-import type { StoredMember } from '../../controller/controller-state.js';
+import type { StoredMember } from '../../controller/records.js';
+import type { NodeFacts } from '../../controller/balance/surveyed-nodes.js';
 import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
@@ -87,6 +87,12 @@ interface Watch {
   warnings: readonly string[];
 }
 
+/** Why a partition does not move for the sake of balance. */
+type Pin =
+  | { readonly kind: 'none' | 'internal' | 'run-by-program' }
+  /** Its creator has chosen these initial voters. */
+  | { readonly kind: 'assigned'; readonly voters: readonly StoredMember[] };
+
 type NodeSurvey = Pick<ClusterFacts, 'nodes' | 'running' | 'twins'>;
 
 export class Healer {
@@ -150,7 +156,9 @@ export class Healer {
     const isPaused = controller.state.moves.isHealingPaused;
     const states = survey.nodes.map(({ disk, ...node }) => [node, isFilling(disk)]);
     const counts = [...controller.state.replicaCounts()];
-    const digest = JSON.stringify([states, survey.running, survey.twins, isPaused, counts]);
+    const internal = this.#parts.internal.map(({ membership }) => membership.offset);
+    const { begunLevel } = controller.state;
+    const digest = JSON.stringify([states, survey.running, survey.twins, isPaused, counts, internal, begunLevel]);
     if (digest === watch.digest && --watch.roundsLeft > 0) return;
 
     const facts = await this.#surveyPartitions(survey);
@@ -159,7 +167,7 @@ export class Healer {
     const isUrgent = survey.nodes.some((node) => isFilling(node.disk) || (node.isNewcomer && node.state === 'up'));
     const isUnsettled = facts.partitions.some(({ leader, isBusy, lost }) => leader === 0 || isBusy || lost.length > 0);
     const warnings = warningsOf(plan, isPaused);
-    const hasWork = isUrgent || isUnsettled || warnings.length + plan.moves.length > 0;
+    const hasWork = isUrgent || isUnsettled || plan.isCrowded || warnings.length + plan.moves.length > 0;
     for (const message of warnings)
       if (!watch.warnings.includes(message)) event('warn', 'healing-blocked', { message });
     Object.assign(watch, { digest, roundsLeft: hasWork ? SURVEY_ROUNDS : Number.POSITIVE_INFINITY, warnings });
@@ -225,7 +233,7 @@ export class Healer {
       const isSettled = report.directory === directory && report.uptimeMs >= Math.min(SETTLE_MS, afterMs || SETTLE_MS);
       return isSettled && mayReceive(id) ? 'up' : 'alive';
     };
-    const nodes = records.map(({ id, rack, directory, location }): NodeFacts => {
+    const nodes = records.map(({ id, rack, host, directory, location }): NodeFacts => {
       const { disk = null, reaches = [] } = reports.get(id) ?? {};
       // A node's share is counted once the copies that others have asked for have arrived.
       const isNewcomer =
@@ -234,6 +242,7 @@ export class Healer {
       return {
         id,
         rack,
+        host,
         location,
         directory,
         state: stateOf(id, directory),
@@ -254,7 +263,10 @@ export class Healer {
     const directories = new Map(survey.nodes.map(({ id, directory }) => [id, directory]));
     const present = survey.nodes.filter(({ disk }) => disk !== null);
     const reports = await this.#ask<PartitionReport>(present, ['partitions', [...directories]]);
-    const led = new Map<string, { readonly term: number } & Omit<PartitionFacts, keyof NamedPlace | 'isPinned'>>();
+    const led = new Map<
+      string,
+      { readonly term: number } & Omit<PartitionFacts, keyof NamedPlace | 'isPinned' | 'maySpread'>
+    >();
     for (const [leader, report] of reports) {
       for (const [key, term, bytes, voters, lost, inSync, isBusy] of report.led) {
         if (term >= (led.get(key)?.term ?? 0)) led.set(key, { term, leader, bytes, voters, lost, inSync, isBusy });
@@ -267,17 +279,24 @@ export class Healer {
       );
       return known.length > 0 ? Math.max(...known) : undefined;
     };
-    const factsOf = (place: NamedPlace, members: readonly StoredMember[], isPinned: boolean): PartitionFacts => {
+    const factsOf = (place: NamedPlace, members: readonly StoredMember[], pin: Pin): PartitionFacts => {
       const known = led.get(partitionKey(place)) ?? leaderless(members, directories, sizeOf(place, members));
       // A leader below feature level 8 gives up every healing move of a partition that is being reassigned.
       const isReassigned = !supports(state.begunLevel, 'stored-moves') && state.moves.requestOf(place) !== undefined;
       const isBusy = known.isBusy || isReassigned || state.fences.of(place)?.attempt !== undefined;
       // The only voter of a partition would keep its records after a move.
-      return { ...place, ...known, isBusy, isPinned: isPinned || known.voters.length === 1 };
+      const isPinned = pin.kind !== 'none' || known.voters.length === 1;
+      const isAsAssigned =
+        pin.kind === 'assigned' &&
+        pin.voters.length === known.voters.length &&
+        pin.voters.every(([id]) => known.voters.includes(id));
+      const isChosen = isAsAssigned || state.moves.isChosen(place, known.voters);
+      const maySpread = supports(state.begunLevel, 'spread-replicas') && pin.kind !== 'run-by-program' && !isChosen;
+      return { ...place, ...known, isBusy, isPinned, maySpread };
     };
     const partitions = this.#parts.internal.map(({ log: { topic, topicId, partition }, membership }) => {
       const members = membership.configuration.voters.map(({ id, directory }) => [id, directory] as const);
-      return factsOf({ topic, topicId, partition }, members, true);
+      return factsOf({ topic, topicId, partition }, members, { kind: 'internal' });
     });
     for (const {
       name: topic,
@@ -292,7 +311,10 @@ export class Healer {
       const chosen = new Set(assigned);
       for (const [partition, initialVoters] of initial.entries()) {
         const members = state.placementOf(topicId, partition)?.replicas ?? initialVoters;
-        partitions.push(factsOf({ topic, topicId, partition }, members, isRunByProgram || chosen.has(partition)));
+        const pin: Pin = chosen.has(partition) ? { kind: 'assigned', voters: initialVoters } : { kind: 'none' };
+        partitions.push(
+          factsOf({ topic, topicId, partition }, members, isRunByProgram ? { kind: 'run-by-program' } : pin),
+        );
       }
     }
     const nodes = survey.nodes.map((node) => ({
@@ -346,7 +368,7 @@ function leaderless(
   members: readonly StoredMember[],
   directories: ReadonlyMap<number, string>,
   bytes: number | undefined,
-): Omit<PartitionFacts, keyof NamedPlace | 'isPinned'> {
+): Omit<PartitionFacts, keyof NamedPlace | 'isPinned' | 'maySpread'> {
   const lost = members.filter(([id, directory]) => directories.get(id) !== directory).map(([id]) => id);
   return { leader: 0, bytes, voters: [...new Set(members.map(([id]) => id))], lost, inSync: [], isBusy: false };
 }

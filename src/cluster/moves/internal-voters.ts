@@ -1,73 +1,84 @@
 /**
- * Chooses the voters that an internal log keeps. All founding nodes begin as its voters, so in a large cluster each commit would be
- * stored on every node. Pure.
+ * Chooses five voters for an internal log. Pure. All founding nodes begin as its voters, so in a large cluster each commit would be stored
+ * on every node, and in one that has grown from three nodes, two lost disks would take the metadata of all.
  */
-import { type ControllerState, MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
-import { addReplicas, type Candidate } from '../../controller/placement.js';
+import type { ControllerState } from '../../controller/controller-state.js';
+import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
+import { addReplicas } from '../../controller/placement.js';
+import { checkReplicaSet, type Links } from '../../controller/replica-set.js';
 import { supports } from '../../features.js';
 import { includes } from '../../raft/membership.js';
-import { majority } from '../../raft/quorum.js';
 import type { Member } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { Replica } from '../replica/replica.js';
+import { candidatesOf } from './candidates.js';
 
 /** Whether this is an internal log with more voters than it needs, which no operator has asked for. */
 export function hasSpareVoters(state: ControllerState, { log, membership }: Replica): boolean {
-  if (
-    !isInternalTopic(log.topic) ||
-    !supports(state.begunLevel, 'few-internal-voters') ||
-    state.isGrowthSuspended(log.topicId)
-  )
-    return false;
-  return membership.configuration.voters.length > MAX_INTERNAL_VOTERS;
+  if (!isInternalTopic(log.topic) || state.isGrowthSuspended(log.topicId)) return false;
+  return (
+    supports(state.begunLevel, 'few-internal-voters') && membership.configuration.voters.length > MAX_INTERNAL_VOTERS
+  );
 }
 
-/** Names what a node shares with others, and can lose together with them. */
-type FailureDomain = (node: ControllerState['nodes'][number]) => string;
-
-/** A rack may be a zone of several hosts, and containers with their own addresses may share a machine. */
-const FAILURE_DOMAINS: readonly FailureDomain[] = [
-  ({ rack, host }) => rack || host,
-  ({ host }) => host,
-  ({ location, host }) => location?.machine ?? host,
-];
+/** Whether this is an internal log with fewer than five voters in a cluster that has five nodes, and no operator has chosen them. */
+export function lacksVoters(state: ControllerState, { log, membership }: Replica): boolean {
+  const voters = membership.configuration.voters.map(({ id }) => id);
+  if (!isInternalTopic(log.topic) || !supports(state.begunLevel, 'spread-replicas')) return false;
+  if (state.isGrowthSuspended(log.topicId) || state.moves.isChosen(log, voters)) return false;
+  return voters.length < MAX_INTERNAL_VOTERS && state.nodes.length >= MAX_INTERNAL_VOTERS;
+}
 
 /**
- * Five voters, which outlast any two nodes, and every rack, host and machine that all the voters outlast.
+ * Five of the voters, which pass the check of a replica set.
  * @param areMachinesKnown whether this system identifies its machines. Nodes with a rack then register theirs, once level 9 has begun
- * @returns undefined until every voter has registered, or if spreading five over the racks, hosts or machines does not achieve that
+ * @returns undefined until every voter has registered, or if the best five do not pass
  */
 export function votersToKeep(
   state: ControllerState,
   voters: readonly Member[],
+  links: Links,
   areMachinesKnown: boolean,
 ): Member[] | undefined {
   const all = state.nodes.filter((node) => includes(voters, node));
   if (all.length < voters.length) return undefined;
   const expectsMachines = areMachinesKnown || all.some(({ location }) => location !== undefined);
   if (expectsMachines && all.some(({ rack, location }) => rack !== '' && location === undefined)) return undefined;
-  const spreadOver = (domainOf: FailureDomain): typeof all => {
-    // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
-    const candidates = all.map(
-      (node): Candidate => ({
-        id: node.id,
-        rack: domainOf(node),
-        load: 0,
-        isUp: true,
-        partners: state.partnersOf(node.id),
-      }),
-    );
-    return addReplicas([], candidates, MAX_INTERNAL_VOTERS, 0).map(({ id }) => all.find((node) => node.id === id)!);
-  };
-  const kept = FAILURE_DOMAINS.map(spreadOver).find((five) =>
-    FAILURE_DOMAINS.every((domainOf) => isAsSafe(five.map(domainOf), all.map(domainOf))),
-  );
-  return kept?.map(({ id }) => voters.find((voter) => voter.id === id)!);
+  return chooseFive(state, links, { voters, staying: [], spare: all });
 }
 
-/** Both lists hold one failure domain for each voter. */
-function isAsSafe(kept: readonly string[], all: readonly string[]): boolean {
-  const outlast = (voters: readonly string[], lost: string): boolean =>
-    voters.filter((domain) => domain !== lost).length >= majority(voters.length);
-  return all.every((lost) => outlast(kept, lost) || !outlast(all, lost));
+/**
+ * The voters and as many more as make five. A node without replicas may have been drained, and one that misses a link would cut other
+ * nodes off from the controller whenever it leads, so neither is added.
+ * @param able the nodes that could take a replica now
+ * @returns undefined if there are too few, or the best five do not pass the check of a replica set
+ */
+export function votersToGrowTo(
+  state: ControllerState,
+  voters: readonly Member[],
+  links: Links,
+  able: readonly Member[],
+): Member[] | undefined {
+  const counts = state.replicaCounts();
+  const { nodes, moves } = state;
+  const spare = able.filter(({ id }) => {
+    const isInUse = counts.has(id) || moves.newcomers.has(id);
+    return isInUse && nodes.every((other) => other.id === id || links(id, other.id) !== false);
+  });
+  if (voters.length + spare.length < MAX_INTERNAL_VOTERS) return undefined;
+  return chooseFive(state, links, { voters, staying: voters, spare });
+}
+
+function chooseFive(
+  state: ControllerState,
+  links: Links,
+  { voters, staying, spare }: Record<'voters' | 'staying' | 'spare', readonly Member[]>,
+): Member[] | undefined {
+  // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
+  const candidateOf = candidatesOf(state, links, new Map());
+  const describe = (members: readonly Member[]) => members.map(({ id }) => candidateOf(id));
+  const five = addReplicas(describe(staying), describe(spare), MAX_INTERNAL_VOTERS, 0).map(({ id }) => id);
+  const before = voters.map(({ id }) => id);
+  if (checkReplicaSet(before, five, { domains: state.domains, links }) !== undefined) return undefined;
+  return five.map((id) => ({ id, directory: [...staying, ...spare].find((member) => member.id === id)!.directory }));
 }

@@ -1,6 +1,8 @@
 /** Decides what a partition's leader does about the moves that are wanted of it. Pure. */
-import { type ControllerState, DEFAULT_REPLICAS } from '../../controller/controller-state.js';
+import type { ControllerState } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { isHealing, isRepair, type Move } from '../../controller/moves.js';
+import type { Objection } from '../../controller/replica-set.js';
 import { invariant } from '../../errors.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
@@ -12,11 +14,13 @@ export interface MoveFacts {
   readonly voters: readonly Member[];
   /** The cluster's nodes, with their registered data directories. */
   readonly registered: readonly Member[];
-  /** The number of voters that growth may reach. */
+  /** The most voters that growth may reach. */
   readonly target: number;
   isConnected(member: Member): boolean;
   /** Whether a voter is in sync, and its node could lead. */
   isSound(member: Member): boolean;
+  /** Why these voters would be worse than the present ones: see controller/replica-set.ts. */
+  objectionTo(wanted: readonly Member[]): Objection | undefined;
 }
 
 /** The move to attend to, and either the voters to work towards, or why it is given up. */

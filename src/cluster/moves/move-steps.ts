@@ -6,13 +6,15 @@
  *                 │  v         v
  *                 └─── blocked ──> failed, if an automatic move stays blocked
  *                         └──────> replanning, if a recovery's move does and another node is free
+ *
+ * The voters that an automatic move wants are checked before every step, up to the switch, since links can fail during a long copy.
  */
-import { isManual, type Move } from '../../controller/moves.js';
+import { isByOperator, isManual, type Move } from '../../controller/moves.js';
 import { invariant } from '../../errors.js';
 import { includes, isJoint } from '../../raft/membership.js';
 import type { Member, Membership, NodeId } from '../../raft/types.js';
 import { awaitedOf, type MoveFacts, type Verdict } from './move-rules.js';
-import { describeObstacle, nodeOf, type Obstacle } from './obstacle.js';
+import { describeObstacle, nodeOf, type Obstacle, unsafe } from './obstacle.js';
 
 /** The interval at which a copy's room and rate are checked. A new rate discards the throttle's credit, which covers a second. */
 const CHECK_MS = 1000;
@@ -24,7 +26,7 @@ const ABSENT_ELECTIONS = 30;
 
 /** What a leader remembers of the move that it attends to. The times are monotonic. */
 export interface MoveProgress {
-  /** When the members that the move needs were last all connected. */
+  /** When the members that the move needs were last all connected, to the leader and well enough to each other. */
   connectedAt: number;
   /** The last passed check of room and rate, and the log's end at that time. */
   checked: { readonly at: number; readonly end: number } | undefined;
@@ -71,9 +73,16 @@ export function nextMoveStep(situation: MoveSituation): MoveStep {
   const wanted = reachableOf(move, verdict.wanted, facts);
   invariant(wanted.length > 0, 'a move leaves its partition a voter');
   const absent = awaitedOf(wanted, facts);
-  if (absent !== undefined) {
-    const isLasting = now - progress.connectedAt > ABSENT_ELECTIONS * situation.electionMs;
-    return blockedBy({ kind: 'absent', node: absent.id, leader: situation.leader }, isLasting, move);
+  const hasWaitedLong = now - progress.connectedAt > ABSENT_ELECTIONS * situation.electionMs;
+  if (absent !== undefined)
+    return blockedBy({ kind: 'absent', node: absent.id, leader: situation.leader }, hasWaitedLong, move);
+  const receivers = wanted.filter(({ id }) => !facts.voters.some((voter) => voter.id === id)).map(({ id }) => id);
+  const changesNodes = receivers.length > 0 || wanted.length !== facts.voters.length;
+  const objection = changesNodes && !isByOperator(move) ? facts.objectionTo(wanted) : undefined;
+  if (objection !== undefined) {
+    // A link may come back, but racks and disks stay as they are.
+    const isLasting = objection.kind !== 'link' || hasWaitedLong;
+    return blockedBy(unsafe(objection, receivers), isLasting, move);
   }
   const { setback, checked } = progress;
   if (setback !== undefined && now - setback.at < RETRY_MS)

@@ -5,23 +5,25 @@
  * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
  */
 import { admit, rateOf } from '../../controller/balance/throttle.js';
-import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
+import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
+import { checkReplicaSet } from '../../controller/replica-set.js';
 import { supports } from '../../features.js';
 import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../kafka-properties.js';
-import { impossible, includes, sameMember } from '../../raft/membership.js';
+import { includes, sameMember } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
 import type { AssignReplicasReplyHeader } from '../../rpc/protocol.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { MoveDescription } from '../healing.js';
 import type { Replica } from '../replica/replica.js';
 import { CopyRoom } from './copy-room.js';
-import { awaitedOf, judge, type MoveFacts, targetOf } from './move-rules.js';
+import { classifyPoll } from './move-polls.js';
+import { judge, type MoveFacts, targetOf } from './move-rules.js';
 import { type MoveProgress, type MoveStep, nextMoveStep } from './move-steps.js';
-import { describeObstacle, isSameObstacle, type Obstacle } from './obstacle.js';
+import { describeObstacle, isDisconnection, isSameObstacle, type Obstacle } from './obstacle.js';
 import { catchUp, isBug, type MoveParts, Rounds, succeeds } from './parts.js';
 import { chooseSuccessors } from './successors.js';
 
@@ -98,12 +100,16 @@ export class Mover {
   factsOf(replica: Replica): MoveFacts {
     const { log, membership, host } = replica;
     const { state } = this.parts.controller;
+    const { voters } = membership.configuration;
+    const target = targetOf(state, log);
     return {
       request: this.#unstored.requestOf(log) ?? state.moves.requestOf(log),
       healing: state.moves.healingOf(log),
-      voters: membership.configuration.voters,
+      voters,
       registered: state.nodes,
-      target: targetOf(state, log),
+      target: isInternalTopic(log.topic) && target > 1 ? MAX_INTERNAL_VOTERS : target,
+      objectionTo: (wanted) =>
+        checkReplicaSet(idsOf(voters), idsOf(wanted), { domains: state.domains, links: this.parts.areLinked }),
       isConnected: (member) => sameMember(member, host.self) || host.isConnected(member),
       isSound: ({ id }) => replica.inSyncReplicas.includes(id) && host.canServe(id),
     };
@@ -122,54 +128,56 @@ export class Mover {
     const { log, name, assignment } = replica;
     const isCurrent = replica.mayRead && (await catchUp(this.parts));
     if (!replica.mayRead) throw replica.notLeader();
-    const facts = this.factsOf(replica);
-    const { request, voters } = facts;
-    const directories = wanted.map(({ directory }) => directory).join();
     if (!isWaiting) this.#finished.delete(replica);
-    const isStated = request?.directories?.join() === directories;
-    if (!isStated && this.#finished.get(replica)?.directories?.join() === directories) return { state: 'done' };
-    if (assignment.has(wanted) && (request === undefined || (isStated ? !isCurrent : isWaiting)))
-      return { state: 'done' };
+    const facts = this.factsOf(replica);
     const isStored = this.#unstored.requestOf(log) === undefined;
-    const mayStoreNow =
-      !isStored && !isWaiting && isCurrent && supports(this.parts.controller.state.begunLevel, 'stored-moves');
-    if (isStated && !mayStoreNow && (isWaiting || request!.bytesPerSecond === bytesPerSecond)) {
-      const copy = this.#copies.get(replica);
-      const error = copy?.error;
-      if (copy !== undefined) copy.error = undefined;
-      if (error !== undefined) throw error;
-      return { state: 'accepted', isStored, obstacle: request!.obstacle };
+    const poll = classifyPoll({
+      facts,
+      wanted,
+      bytesPerSecond,
+      isWaiting,
+      isCurrent,
+      isStored,
+      canStore: supports(this.parts.controller.state.begunLevel, 'stored-moves'),
+      isComplete: assignment.has(wanted),
+      finished: this.#finished.get(replica),
+      awaitsCopies: replica.awaitsCopies,
+    });
+    const describe = `see "varve partition describe ${name}"`;
+    switch (poll.case) {
+      case 'done':
+        return { state: 'done' };
+      case 'running':
+        this.#throwFailureOnce(replica);
+        return { state: 'accepted', isStored, obstacle: facts.request!.obstacle };
+      case 'unknown':
+        return { state: 'accepted', isStored: true, obstacle: describeObstacle({ kind: 'no-controller' }) };
+      case 'replaced':
+        throw new VarveError('CHANGE_FAILED', `${name}: the move was cancelled, or replaced by another: ${describe}`);
+      case 'invalid':
+        throw new VarveError('INVALID_ARGUMENT', `${name}: ${poll.problem}`);
+      case 'after-recovery':
+        return { state: 'deferred' };
+      case 'against-recovery':
+        throw new VarveError('CHANGE_FAILED', `${name} is being recovered: ${describe}`);
+      case 'absent':
+        return {
+          state: 'deferred',
+          obstacle: describeObstacle({ kind: 'absent', node: poll.node, leader: this.parts.self.id }),
+        };
+      case 'new':
+        await this.room.require(idsOf(wanted.filter((member) => !includes(facts.voters, member))), log);
+        return { state: 'accepted', isStored: await this.want(replica, wanted, 'operator', bytesPerSecond) };
     }
-    if (isWaiting && !isCurrent)
-      return { state: 'accepted', isStored: true, obstacle: describeObstacle({ kind: 'no-controller' }) };
-    if (isWaiting && voters.length === wanted.length && wanted.every((member) => includes(voters, member)))
-      return { state: 'done' };
-    if (isWaiting)
-      throw new VarveError(
-        'CHANGE_FAILED',
-        `${name}: the move was cancelled, or replaced by another: see "varve partition describe ${name}"`,
-      );
+  }
 
-    const problem =
-      wanted.length === 0
-        ? 'a configuration needs at least one voter'
-        : impossible({ voters: wanted, outgoing: [], learners: [] });
-    if (problem !== undefined) throw new VarveError('INVALID_ARGUMENT', `${name}: ${problem}`);
-    // Commands such as `node replace` derive their request from the present voters, and must not cut a recovery short by that.
-    if (request?.reason === 'recovery' && wanted.length < request.to.length) {
-      if (!request.obstacle) return { state: 'deferred' };
-      if (replica.awaitsCopies && wanted.length === 1)
-        throw new VarveError('CHANGE_FAILED', `${name} is being recovered: see "varve partition describe ${name}"`);
-    }
-    const added = wanted.filter((member) => !includes(voters, member));
-    const absent = awaitedOf(wanted, facts);
-    if (absent !== undefined)
-      return {
-        state: 'deferred',
-        obstacle: describeObstacle({ kind: 'absent', node: absent.id, leader: this.parts.self.id }),
-      };
-    await this.room.require(idsOf(added), log);
-    return { state: 'accepted', isStored: await this.want(replica, wanted, 'operator', bytesPerSecond) };
+  /** Tells the waiting command that a step has failed. The move itself goes on. */
+  #throwFailureOnce(replica: Replica): void {
+    const copy = this.#copies.get(replica);
+    if (copy?.error === undefined) return;
+    const { error } = copy;
+    copy.error = undefined;
+    throw error;
   }
 
   /** States the voters that a partition led here should have. @returns whether the controller has stored that */
@@ -262,7 +270,7 @@ export class Mover {
       now,
       electionMs: options.electionMs,
     });
-    if (!('obstacle' in step) || step.obstacle.kind !== 'absent') copy.connectedAt = now;
+    if (!('obstacle' in step) || !isDisconnection(step.obstacle)) copy.connectedAt = now;
     await this.#take(step, replica, move, running);
     return step;
   }
@@ -295,7 +303,8 @@ export class Mover {
   async #check(replica: Replica, move: Move, wanted: readonly Member[], running: readonly Move[]): Promise<void> {
     const { controller, environment } = this.parts;
     const { log, membership } = replica;
-    const { voters, target } = this.factsOf(replica);
+    const { voters } = membership.configuration;
+    const target = targetOf(controller.state, log);
     const copy = this.#copies.get(replica)!;
     replica.learnerThrottle.set(this.#rateOf(replica, move, running, copy.checked));
     copy.checked = undefined;
@@ -412,7 +421,7 @@ export class Mover {
     const { topicId, partition, to } = move;
     const copy = this.#copies.get(replica)!;
     if (obstacle === undefined) copy.error = undefined;
-    if (obstacle?.kind === 'absent') replica.assignment.abandon();
+    if (obstacle?.kind === 'absent' || obstacle?.kind === 'unsafe') replica.assignment.abandon();
     if (obstacle?.kind === 'no-room') this.#withdraw(replica);
     const message = obstacle === undefined ? '' : describeObstacle(obstacle);
     if (isManual(move) && obstacle !== undefined && !isSameObstacle(obstacle, copy.logged))

@@ -18,9 +18,15 @@ export type Obstacle =
   /** The survivor of an unfinished recovery cannot go on, and this replica may lack what that one had. */
   | { readonly kind: 'no-source'; readonly node: NodeId };
 
-/** Blames the receiver that an objection names, or else the first. */
+/** Blames the receiver that an objection names, or else the first. A change without receivers blames a member. */
 export function unsafe(objection: Objection, receivers: readonly NodeId[]): Obstacle {
-  return { kind: 'unsafe', node: receivers.findLast((id) => objection.nodes.includes(id)) ?? receivers[0]!, objection };
+  const node = receivers.findLast((id) => objection.nodes.includes(id)) ?? receivers[0] ?? objection.nodes[0]!;
+  return { kind: 'unsafe', node, objection };
+}
+
+/** Whether the obstacle is a missing connection, which may come back by itself. */
+export function isDisconnection(obstacle: Obstacle | undefined): boolean {
+  return obstacle?.kind === 'absent' || (obstacle?.kind === 'unsafe' && obstacle.objection.kind === 'link');
 }
 
 export function nodeOf(obstacle: Obstacle | undefined): NodeId | undefined {

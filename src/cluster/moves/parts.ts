@@ -1,5 +1,6 @@
 /** What the parts of this folder need from their node, and how they run work in the background. */
-import type { ControllerCommand, ControllerState } from '../../controller/controller-state.js';
+import type { ControllerCommand } from '../../controller/commands.js';
+import type { ControllerState } from '../../controller/controller-state.js';
 import type { Place } from '../../controller/moves.js';
 import type { Links } from '../../controller/replica-set.js';
 import type { DiskLocation } from '../../disk/disk-location.js';

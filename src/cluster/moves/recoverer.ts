@@ -11,6 +11,7 @@ import type { Replica } from '../replica/replica.js';
 import { EPOCH_GAP, historyOf, holdsEverything } from '../replica/takeover.js';
 import { describeLoss } from '../replica/unclean-recovery.js';
 import type { CopyRoom } from './copy-room.js';
+import { withoutUnusedTakeover } from './direct-takeover.js';
 import type { Obstacle } from './obstacle.js';
 import { catchUp, isBug, type MoveParts, Rounds } from './parts.js';
 import { type RecoveryGoal, RecoveryReceivers } from './recovery-receivers.js';
@@ -102,20 +103,9 @@ export class Recoverer {
     return attempt?.epoch === memory?.grantedEpoch && !hasEnded ? attempt : undefined;
   }
 
-  /**
-   * The fence by which a replica's log is judged. A direct takeover is announced before it happens, by a fence and by a move that names
-   * the survivor first. If that node's own log does not have it, it never happened, and its fence supersedes nothing there.
-   */
+  /** The fence by which a replica's log is judged. */
   fenceOf({ log }: Replica): Fence | undefined {
-    const { controller, self } = this.parts;
-    const { fences, moves } = controller.state;
-    const fence = fences.of(log);
-    if (fence === undefined || fence.confirmed !== undefined) return fence;
-    const move = moves.requestOf(log);
-    const placedTerm = controller.state.placementOf(log.topicId, log.partition)?.term ?? 0;
-    // A log that ends further back has missed an earlier takeover too.
-    const isLastFence = placedTerm < fence.epoch && fence.epoch < log.lastEpoch + 2 * EPOCH_GAP;
-    return move?.reason === 'recovery' && move.to[0] === self.id && isLastFence ? { ...fence, epoch: 0 } : fence;
+    return withoutUnusedTakeover(this.parts, log);
   }
 
   /** Stores an attempt from this replica, which the rounds then carry out. @throws VarveError as `Controller.submit` */

@@ -1,11 +1,12 @@
 /**
  * Asks the mover for more voters in the partitions that this node leads, until they have their target replication factor: 3 for the
- * internal logs, and the setting `targetReplicas` for a topic. It also asks it to take an internal log's spare voters away.
+ * internal logs, and the setting `targetReplicas` for a topic. It also brings the internal logs of a larger cluster to five voters
+ * (internal-voters.ts).
  *
  * An operator's move takes precedence. One that reduces the voters below the target suspends the growth of its topic, in the
  * controller's state, until a new node joins or the target is set again: a cluster could not shrink otherwise.
  */
-import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
+import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
 import { supports } from '../../features.js';
@@ -14,15 +15,17 @@ import type { Member, NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
-import { hasSpareVoters, votersToKeep } from './internal-voters.js';
+import { candidatesOf } from './candidates.js';
+import { hasSpareVoters, lacksVoters, votersToGrowTo, votersToKeep } from './internal-voters.js';
 import { judge, targetOf } from './move-rules.js';
 import type { Mover } from './mover.js';
+import { describeObstacle, nodeOf, unsafe } from './obstacle.js';
 import { catchUp, type MoveParts, Rounds } from './parts.js';
 
 /** The delay before a growth step, so that one step handles the changes of many partitions. */
 const STEP_MS = 20;
 const RETRY_MS = 1000;
-/** The wait after too few nodes had room for a partition's new replicas. */
+/** The wait after too few nodes had room for a partition's new replicas, or would have spread it well enough. */
 const CRAMPED_MS = 30_000;
 
 /** How many voters a partition should have, given the cluster's current size. */
@@ -81,8 +84,7 @@ export class ReplicaGrowth {
 
   async #round(): Promise<void> {
     const { controller, internal } = this.#parts;
-    for (const replica of internal)
-      if (replica.isLeader && hasSpareVoters(controller.state, replica)) await this.#trim(replica);
+    for (const replica of internal) await this.#bringToFive(replica);
     for (const replica of this.#candidates)
       if (!replica.isLeader || this.#lackOf(replica, this.#available(replica)) <= 0) this.#candidates.delete(replica);
     if (this.#candidates.size === 0) return;
@@ -96,20 +98,44 @@ export class ReplicaGrowth {
     for (const replica of due.sort((a, b) => rank(a) - rank(b))) await this.#grow(replica, load);
   }
 
-  /** Fewer voters outlast fewer faults, so this waits until none of them has one. */
-  async #trim(replica: Replica): Promise<void> {
-    const { controller, location } = this.#parts;
-    const choose = (): Member[] | undefined =>
-      votersToKeep(controller.state, replica.membership.configuration.voters, location !== undefined);
-    // Keeping all is safe, so there is no retry. A change of the nodes or the voters starts another round.
-    if (choose() === undefined) return;
+  /** Neither change is urgent, and fewer voters outlast fewer faults, so this waits until no voter has one. */
+  async #bringToFive(replica: Replica): Promise<void> {
+    if (this.#changeOf(replica) === undefined) return;
+    // No event announces a link between two other nodes.
     this.rounds.after(RETRY_MS);
     const { isSound } = this.#mover.factsOf(replica);
-    const isDue = (): boolean => this.#mayGrow(replica) && replica.membership.configuration.voters.every(isSound);
-    if (!isDue() || !(await catchUp(this.#parts))) return;
-    if (!isDue() || !hasSpareVoters(controller.state, replica)) return;
-    const kept = choose();
-    if (kept !== undefined) await this.#mover.want(replica, kept, 'spare-voters');
+    const choose = (): Member[] | undefined => {
+      const isDue = this.#mayGrow(replica) && replica.membership.configuration.voters.every(isSound);
+      return isDue ? this.#fiveVotersOf(replica) : undefined;
+    };
+    if (choose() === undefined || !(await catchUp(this.#parts))) return;
+    const five = choose();
+    if (five !== undefined) await this.#mover.want(replica, five, this.#changeOf(replica)!);
+  }
+
+  /** Voters are added beyond three only while self-healing is on. */
+  #changeOf(replica: Replica): 'spare-voters' | 'growth' | undefined {
+    const { controller, options } = this.#parts;
+    const { state } = controller;
+    if (!replica.isLeader) return undefined;
+    if (hasSpareVoters(state, replica)) return 'spare-voters';
+    const isHealingOn = Boolean(options.healAfterMs) && !state.moves.isHealingPaused;
+    return isHealingOn && lacksVoters(state, replica) ? 'growth' : undefined;
+  }
+
+  #fiveVotersOf(replica: Replica): Member[] | undefined {
+    const { controller, areLinked, location } = this.#parts;
+    const { voters } = replica.membership.configuration;
+    switch (this.#changeOf(replica)) {
+      case 'spare-voters':
+        return votersToKeep(controller.state, voters, areLinked, location !== undefined);
+      case 'growth': {
+        const able = this.#available(replica).filter(({ id }) => replica.host.canServe(id));
+        return votersToGrowTo(controller.state, voters, areLinked, able);
+      }
+      case undefined:
+        return undefined;
+    }
   }
 
   #mayGrow(replica: Replica): boolean {
@@ -139,9 +165,19 @@ export class ReplicaGrowth {
     const { log, name, membership } = replica;
     const { voters } = membership.configuration;
     let lack = '';
-    // Choose again without the nodes that lack room, for as long as the others can still add voters.
+    // Choose again without the nodes that lack room or fail the check, for as long as the others can still add voters.
     for (let others = this.#available(replica); this.#lackOf(replica, others) > 0; ) {
       const added = this.#choose(replica, others, voters.length + this.#lackOf(replica, others), load);
+      const objection = this.#mover.factsOf(replica).objectionTo([...voters, ...added]);
+      if (objection !== undefined) {
+        const obstacle = unsafe(
+          objection,
+          added.map(({ id }) => id),
+        );
+        lack = `${describeObstacle(obstacle)}: choose the replicas with "varve partition move"`;
+        others = others.filter(({ id }) => id !== nodeOf(obstacle));
+        continue;
+      }
       const lacks = await Promise.all(added.map(({ id }) => this.#mover.room.lackOn([id], log)));
       if (!this.#mayGrow(replica) || replica.membership.offset !== membership.offset) return;
       lack = lacks.find((text) => text !== '') ?? '';
@@ -160,12 +196,10 @@ export class ReplicaGrowth {
 
   /** Chooses the members that bring a partition to `count` voters. */
   #choose(replica: Replica, others: readonly Member[], count: number, load: ReadonlyMap<NodeId, number>): Member[] {
-    const { controller } = this.#parts;
+    const { controller, areLinked } = this.#parts;
     const { voters, learners } = replica.membership.configuration;
-    const candidate = ({ id }: Member): Candidate => {
-      const rack = controller.state.nodes.find((node) => node.id === id)?.rack ?? '';
-      return { id, rack, load: load.get(id) ?? 0, isUp: true, partners: controller.state.partnersOf(id) };
-    };
+    const candidateOf = candidatesOf(controller.state, areLinked, load);
+    const candidate = ({ id }: Member): Candidate => candidateOf(id);
     // Keep the learners that an earlier step chose. If there are more than needed (as in the controller's log), choose among them.
     const learning = others.filter((member) => includes(learners, member));
     const chosen = learning.length <= count - voters.length ? [...voters, ...learning] : voters;

@@ -205,6 +205,7 @@ export class Replication {
       plane: () => this.plane,
       onLinks: () => {
         this.health.catchUp.onLinks();
+        this.health.nodes.onLinks();
         parts.onLinks();
       },
       isOut: () => parts.isClosing() || this.diskFailure !== undefined,
@@ -234,6 +235,7 @@ export class Replication {
       partitions: this.partitions,
       links: this.links,
       areLinked: (a, b) => this.health.nodes.areLinked(a, b),
+      isJoining: (node) => this.health.nodes.isJoining(node),
       initialVoters: () => this.founding.members,
       onNodes: () => {
         // The control plane does not exist yet while its state is first loaded.

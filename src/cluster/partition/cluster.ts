@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type AbortOptions, unlessAborted } from '../../abort.js';
-import type { ControllerCommand } from '../../controller/controller-state.js';
+import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { checkInteger, checkOptionNames } from '../../arguments.js';

@@ -6,7 +6,7 @@
  * Only the current step is remembered. Each call compares the target with the configuration in effect, so a caller can resume
  * later, or at the next leader.
  */
-import { MAX_INTERNAL_VOTERS } from '../../controller/controller-state.js';
+import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
 import { VarveError } from '../../errors.js';
 import { includes, isJoint, sameMember } from '../../raft/membership.js';

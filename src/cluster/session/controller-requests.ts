@@ -1,6 +1,7 @@
 /** Handlers for clients' controller requests, on any node. A thrown error becomes the reply. */
 import type { StoredChange } from '../../access/access-model.js';
-import { alterationsOf, type ControllerCommand, type ControllerState } from '../../controller/controller-state.js';
+import { alterationsOf, type ControllerCommand } from '../../controller/commands.js';
+import type { ControllerState } from '../../controller/controller-state.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import type { Quota } from '../../controller/quotas.js';
 import { unpackHeader } from '../../rpc/frame.js';

@@ -3,21 +3,25 @@
  *
  *   1. replace the voters whose disk was replaced, or whose node is gone
  *   2. move replicas off a disk that is filling
- *   3. give new nodes their share
+ *   3. spread the partitions that have several replicas in one rack, or on one machine or disk
+ *   4. give new nodes their share
  *
- * Every move replaces one voter of a partition whose majority is in sync. None lowers the number of voters, concentrates them in a
- * rack, or goes to a disk without room.
+ * Every move replaces one voter of a partition whose majority is in sync. Its result passes the check of ../replica-set.ts, and it
+ * goes to a disk with room. That check lets no move crowd a partition more, and goal 3 always crowds it less, so the goals cannot undo
+ * each other.
  */
 import { invariant } from '../../errors.js';
 import { isInternalTopic } from '../../topic-name.js';
-import { DEFAULT_REPLICAS } from '../controller-state.js';
+import { DEFAULT_REPLICAS } from '../records.js';
 import { fromHealing, type HealingMove, type NamedPlace, partitionKey } from '../moves.js';
-import { addReplicas, type Candidate } from '../placement.js';
-import { type LocatedNode, nodesOnDisk } from '../colocation.js';
-import { Racks } from '../racks.js';
+import { addReplicas, type Candidate, PARTNER_ADVANTAGE } from '../placement.js';
+import { nodesOnDisk } from '../colocation.js';
+import type { Improvement } from '../failure-domains.js';
+import { describeObjection } from '../replica-set.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';
 import { type DiskSpace, roomOn } from './room.js';
+import { isPresent, type NodeFacts, SurveyedNodes } from './surveyed-nodes.js';
 import { minimizesPartners, teamsOf } from './teams.js';
 import { admit, MOVES_MAX } from './throttle.js';
 
@@ -25,19 +29,6 @@ import { admit, MOVES_MAX } from './throttle.js';
 const FILLING_FREE = 0.15;
 /** Only a repair may leave a disk with less than this share free. The gap to FILLING_FREE keeps replicas from moving back and forth. */
 const AMPLE_FREE = 0.2;
-
-export interface NodeFacts extends LocatedNode {
-  readonly directory: string;
-  /** A node that answers is 'up' if it may receive replicas, and else 'alive'. A silent one is 'absent' until the set time has passed. */
-  readonly state: 'up' | 'alive' | 'absent' | 'gone';
-  /** Null if the node has not told its free space. */
-  readonly disk: DiskSpace | null;
-  /** The peers that this node can send records to. */
-  readonly reaches: readonly number[];
-  readonly isNewcomer: boolean;
-  /** On a filling disk: the bytes that the removal of each replica would free, by `partitionKey`. */
-  readonly releasable: ReadonlyMap<string, number>;
-}
 
 export interface PartitionFacts extends NamedPlace {
   /** Undefined if the partition has no leader, and none of its replicas has told its size. */
@@ -52,6 +43,8 @@ export interface PartitionFacts extends NamedPlace {
   readonly isBusy: boolean;
   /** The partition does not move for the sake of balance. */
   readonly isPinned: boolean;
+  /** The partition may move for a better spread. That is not so if an operator has chosen its voters, or below feature level 10. */
+  readonly maySpread: boolean;
 }
 
 export interface ClusterFacts {
@@ -72,6 +65,8 @@ export interface HealingPlan {
   /** The new nodes that can get no more replicas. */
   readonly served: readonly number[];
   readonly takeovers?: readonly Takeover[];
+  /** Set while a partition could be spread better, even if nothing can be done about that yet. */
+  readonly isCrowded?: true;
 }
 
 /** A partition that has lost one of two replicas, and continues from the other if that has every committed record. */
@@ -106,13 +101,9 @@ export function movesToStart(planned: readonly HealingMove[], { running, partiti
   return planned.filter((move) => keys.has(partitionKey(move)));
 }
 
-function isPresent({ state }: NodeFacts): boolean {
-  return state === 'up' || state === 'alive';
-}
-
 class Planner {
   readonly #nodes: ReadonlyMap<number, NodeFacts>;
-  readonly #racks: Racks;
+  readonly #survey: SurveyedNodes;
   readonly #layout: Layout;
   readonly #facts = new Map<Slot, PartitionFacts>();
   /** The partitions with a running or planned move. */
@@ -120,17 +111,22 @@ class Planner {
   /** By node id: the nodes on its disk, and the bytes that moves bring to that disk. */
   readonly #onDisk: ReadonlyMap<number, readonly number[]>;
   readonly #incomingBytes = new Tally<number>();
+  /** The voters of all partitions, including the internal logs. */
+  readonly #holders: ReadonlySet<number>;
   /** The targets of the running and planned moves. */
   readonly #receivers = new Set<number>();
   readonly #moves: HealingMove[] = [];
   readonly #takeovers: Takeover[] = [];
   /** The names of the partitions that cannot move, by cause. */
   readonly #obstacles = new Map<string, string[]>();
+  /** The nodes on which a crowded partition would be spread better. */
+  readonly #wanted = new Set<number>();
 
   constructor({ nodes, partitions, running }: ClusterFacts) {
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
     this.#onDisk = new Map(nodes.map(({ id }) => [id, nodesOnDisk(nodes, id)]));
-    this.#racks = new Racks(nodes);
+    this.#holders = new Set(partitions.flatMap(({ voters }) => voters));
+    this.#survey = new SurveyedNodes(nodes);
     const placed = partitions.map(({ topic, partition, bytes = 0, voters: replicas, isPinned: isFixed }) => {
       return { topic, partition, bytes, replicas, learners: [], isFixed, isInternal: isInternalTopic(topic) };
     });
@@ -149,6 +145,7 @@ class Planner {
       for (const slot of slots) if (slot.source.isInternal === isInternal) this.#repair(slot);
     }
     for (const node of this.#nodes.values()) if (isFilling(node.disk)) this.#relieve(node);
+    for (const slot of slots) this.#spread(slot);
     const served = isComplete && this.#moves.length === 0 ? this.#share() : [];
     const obstacles = Array.from(this.#obstacles, ([cause, [first, ...others]]) => {
       return `${first}${others.length > 0 ? ` and ${others.length} more` : ''} cannot move: ${cause}`;
@@ -156,8 +153,9 @@ class Planner {
     return {
       halt: '',
       moves: this.#moves,
-      obstacles,
+      obstacles: [...obstacles, ...this.#describeUnlinkedNewcomers()],
       served,
+      ...(this.#wanted.size > 0 && { isCrowded: true }),
       ...(this.#takeovers.length > 0 && { takeovers: this.#takeovers }),
     };
   }
@@ -194,7 +192,7 @@ class Planner {
       this.#takeovers.push({ topicId, partition, survivor, from: from.id, to: to.id });
       this.#count(slot, { from: from.id, to: to.id, bytes: facts.bytes });
     } else if (to !== undefined) this.#plan(slot, from.id, to, isGone ? 'node-gone' : 'empty-disk');
-    else this.#block(slot, `${what}, and no node with room can take its replica within the rack rules. Add a node`);
+    else this.#block(slot, `${what}, and ${this.#whyNoTarget(slot, from)}. Add a node`);
   }
 
   #relieve(node: NodeFacts): void {
@@ -219,8 +217,13 @@ class Planner {
       count++;
     }
     if (lack <= 0 || placeable.size > 0) return;
-    const cause = `the disk of node ${id} is filling, and no node with room can take its replica within the rack rules. Free some space, or add a node`;
-    for (const slot of movable) if (!this.#moving.has(slot)) this.#block(slot, cause);
+    for (const slot of movable) {
+      if (this.#moving.has(slot)) continue;
+      this.#block(
+        slot,
+        `the disk of node ${id} is filling, and ${this.#whyNoTarget(slot, node)}. Free some space, or add a node`,
+      );
+    }
   }
 
   /** Replicas that are leaving a node, or have just left, will free their space soon. */
@@ -233,13 +236,50 @@ class Planner {
     return bytes;
   }
 
+  #spread(slot: Slot): void {
+    if (!this.#facts.get(slot)!.maySpread) return;
+    const improvements = this.#survey.improvements(slot.replicas);
+    for (const { to } of improvements) this.#wanted.add(to);
+    if (improvements.length === 0 || this.#moves.length >= MOVES_MAX || !this.#isSound(slot)) return;
+    const obstacleTo = ({ from, to }: Improvement): string | undefined => {
+      const node = this.#nodes.get(to)!;
+      if (node.state !== 'up') return `node ${to} is not ready. Start it`;
+      if (!this.#isInUse(node))
+        return `node ${to} has no replicas, and may have been drained. If not, run "varve cluster balance"`;
+      const objection = this.#survey.objectionTo(slot.replicas, from, to);
+      if (objection !== undefined) return `${describeObjection(objection)}. Check the network`;
+      return this.#canTake(slot, node, AMPLE_FREE)
+        ? undefined
+        : `node ${to} lacks room, or does not hear the leader. Free some space there`;
+    };
+    const costOf = ({ from, to, crowding }: Improvement): number[] => {
+      const staying = slot.replicas.filter((id) => id !== from).map((id) => this.#candidateOf(id));
+      const { missingLinks = 0, load, partners } = this.#candidateOf(to);
+      const strangers = staying.filter(({ id }) => partners?.has(id) === false).length;
+      return [...crowding, missingLinks, load + PARTNER_ADVANTAGE * strangers - this.#layout.node(from).replicas];
+    };
+    const best = cheapest(
+      improvements.filter((each) => obstacleTo(each) === undefined),
+      costOf,
+    );
+    if (best !== undefined) this.#plan(slot, best.from, this.#nodes.get(best.to)!, 'crowded');
+    else
+      this.#block(
+        slot,
+        `it should be spread better, but ${obstacleTo(cheapest(improvements, costOf)!)}, or add a node`,
+      );
+  }
+
   /** @returns the new nodes that can get no more replicas */
   #share(): number[] {
-    const newcomers = [...this.#nodes.values()].filter(({ isNewcomer, state }) => isNewcomer && state === 'up');
+    // The clients of a node that a newcomer does not hear could not use the partitions that it leads.
+    const newcomers = this.#newcomers.filter(({ id }) => this.#survey.cutOffFrom(id).length === 0);
     if (newcomers.length === 0) return [];
     const targets = new Set(newcomers.map(({ id }) => id));
-    const mayMove = (slot: Slot, to: number): boolean =>
-      this.#isSound(slot) && this.#canTake(slot, this.#nodes.get(to)!, AMPLE_FREE);
+    const mayMove = (slot: Slot, from: number, to: number): boolean =>
+      this.#isSound(slot) &&
+      this.#canTake(slot, this.#nodes.get(to)!, AMPLE_FREE) &&
+      this.#survey.objectionTo(slot.replicas, from, to) === undefined;
     const teams = teamsOf(this.#layout);
     while (this.#moves.length < MOVES_MAX) {
       // A team receives one replica at a time. Otherwise each of its nodes would begin another partition, and none would arrive whole.
@@ -251,7 +291,52 @@ class Planner {
     }
     const isSettled = this.#layout.slots.every((slot) => slot.source.isFixed || this.#isSound(slot));
     const isWaiting = teams.flat().some(({ id }) => this.#receivers.has(id));
-    return isSettled && !isWaiting ? [...targets] : [];
+    // A node that has no replicas and is not new any more would pass for drained, so it stays new while a crowded partition needs it.
+    const isDone = (id: number): boolean => !this.#wanted.has(id) || this.#holders.has(id);
+    return isSettled && !isWaiting ? [...targets].filter(isDone) : [];
+  }
+
+  get #newcomers(): NodeFacts[] {
+    return [...this.#nodes.values()].filter(({ isNewcomer, state }) => isNewcomer && state === 'up');
+  }
+
+  #describeUnlinkedNewcomers(): string[] {
+    return this.#newcomers.flatMap(({ id }) => {
+      const others = this.#survey.cutOffFrom(id);
+      if (others.length === 0) return [];
+      return `node ${id} gets no share, since it does not hear node ${others.join(', ')}. Check the network, or remove it`;
+    });
+  }
+
+  #whyNoTarget(slot: Slot, from: NodeFacts): string {
+    const [objection] = this.#withRoom(slot, 0).flatMap(
+      ({ id }) => this.#survey.objectionTo(slot.replicas, from.id, id) ?? [],
+    );
+    if (objection === undefined) return 'no other node with room can take its replica';
+    return `no node with room can take its replica safely, since ${describeObjection(objection)}`;
+  }
+
+  #withRoom(slot: Slot, keptFree: number): NodeFacts[] {
+    return [...this.#nodes.values()].filter(
+      (node) => !slot.replicas.includes(node.id) && this.#canTake(slot, node, keptFree),
+    );
+  }
+
+  /** A node without replicas may have been drained, unless it is new. */
+  #isInUse({ id, isNewcomer }: NodeFacts): boolean {
+    return isNewcomer || this.#holders.has(id);
+  }
+
+  #candidateOf(id: number): Candidate {
+    return {
+      id,
+      ...this.#survey.domains.siteOf(id),
+      partners: minimizesPartners(this.#layout) ? this.#layout.partners.of(id) : undefined,
+      load: this.#layout.node(id)?.replicas ?? 0,
+      isUp: true,
+      isCutOffFrom: (other) => this.#survey.areLinked(id, other) === false,
+      missingLinks: this.#survey.cutOffFrom(id).length,
+    };
   }
 
   #hasHealthyMajority(slot: Slot): boolean {
@@ -276,24 +361,13 @@ class Planner {
   }
 
   #target(slot: Slot, from: NodeFacts, keptFree: number): NodeFacts | undefined {
-    const able = [...this.#nodes.values()].filter(
-      (node) => this.#racks.gain(slot.replicas, from.id, node.id) >= 0 && this.#canTake(slot, node, keptFree),
+    const able = this.#withRoom(slot, keptFree).filter(
+      ({ id }) => this.#survey.objectionTo(slot.replicas, from.id, id) === undefined,
     );
-    // A node without replicas comes last, unless it is new: it may have been drained.
-    const inUse = able.filter(({ id, isNewcomer }) => isNewcomer || this.#layout.node(id).replicas > 0);
     if (able.length === 0) return undefined;
-    const candidate = (id: number): Candidate => {
-      const partners = minimizesPartners(this.#layout) ? this.#layout.partners.of(id) : undefined;
-      return {
-        id,
-        partners,
-        rack: this.#nodes.get(id)?.rack ?? '',
-        load: this.#layout.node(id)?.replicas ?? 0,
-        isUp: true,
-      };
-    };
-    const others = slot.replicas.filter((id) => id !== from.id).map(candidate);
-    const choices = (inUse.length > 0 ? inUse : able).map(({ id }) => candidate(id));
+    const inUse = able.filter((node) => this.#isInUse(node));
+    const others = slot.replicas.filter((id) => id !== from.id).map((id) => this.#candidateOf(id));
+    const choices = (inUse.length > 0 ? inUse : able).map(({ id }) => this.#candidateOf(id));
     return this.#nodes.get(addReplicas(others, choices, others.length + 1, slot.source.partition).at(-1)!.id);
   }
 

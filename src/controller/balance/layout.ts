@@ -1,6 +1,6 @@
 /** The working model of the balance planner: each partition's replicas, and each node's load totals. Pure. */
 import { Partners } from '../partners.js';
-import { isLess } from '../placement.js';
+import { isLess } from '../costs.js';
 import type { RackedNode } from '../racks.js';
 
 /** A leader also serves the clients and sends to the followers, so it bears a partition's traffic this many times. */

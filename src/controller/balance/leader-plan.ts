@@ -5,7 +5,7 @@
  *
  * A partition with traffic changes its leader only for the totals, and last, since traffic-plan.ts may have chosen that leader.
  */
-import { isLess } from '../placement.js';
+import { isLess } from '../costs.js';
 import { type Layout, type Slot, Tally } from './layout.js';
 
 type Hop = readonly [slot: Slot, to: number];

@@ -39,7 +39,7 @@ export function planBytes(layout: Layout): void {
   new ReplicaPlan(layout).evenBytes();
 }
 
-type MayMove = (slot: Slot, to: number) => boolean;
+type MayMove = (slot: Slot, from: number, to: number) => boolean;
 
 /** The next move towards equal replica counts that goes to one of `targets`. It is not applied to the layout. */
 export function nextForCounts(
@@ -127,7 +127,9 @@ class ReplicaPlan {
           .flatMap((from) => receivers.map((to) => ({ slot, from, to })))
           .find(
             (each) =>
-              each.from.replicas - each.to.replicas >= 2 && this.#rackGain(each) >= 0 && mayMove(slot, each.to.id),
+              each.from.replicas - each.to.replicas >= 2 &&
+              this.#rackGain(each) >= 0 &&
+              mayMove(slot, each.from.id, each.to.id),
           );
         if (move !== undefined) return move;
       }
@@ -140,7 +142,7 @@ class ReplicaPlan {
       const surplus = from.replicas - to.replicas;
       if (surplus < 2 || targets?.has(to.id) === false) continue;
       const fittingBytes = (from.bytes - to.bytes) / surplus;
-      const allowed = this.#allowed(from, to).filter(({ slot }) => mayMove(slot, to.id));
+      const allowed = this.#allowed(from, to).filter(({ slot }) => mayMove(slot, from.id, to.id));
       const newPartners = this.#newPartnersOf(to);
       const best = cheapest(allowed, ({ slot, slot: { source } }) => [
         newPartners({ slot, from, to }),

@@ -3,7 +3,7 @@
  * of replicas and leaders and its partners, and the racks stay as they were. Pure.
  */
 import { invariant } from '../../errors.js';
-import { isLess } from '../placement.js';
+import { isLess } from '../costs.js';
 import { type Layout, type NodeLoad, type Slot, WEIGHTS } from './layout.js';
 
 type Measure = keyof typeof WEIGHTS;

@@ -6,7 +6,7 @@
  * racks, the k-th node of each. Nodes that are left over have no team, and get their replicas one by one (replica-plan.ts).
  */
 import { invariant } from '../../errors.js';
-import { DEFAULT_REPLICAS } from '../controller-state.js';
+import { DEFAULT_REPLICAS } from '../records.js';
 import { rackOf } from '../racks.js';
 import { cheapest, type Layout, type NodeLoad, type Slot, Tally } from './layout.js';
 

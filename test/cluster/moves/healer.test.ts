@@ -232,21 +232,14 @@ test('nothing moves while two of five nodes are missing, and the wait starts ane
 test('a second process with the id of a node stops healing, so it does not get the replicas when that node restarts', () =>
   simulate(
     3,
-    async (cluster) => {
+    async (cluster, admin) => {
       const twin = cluster.twinOf(3);
       twin.start();
       await cluster.until(() => /two processes claim node id 3/.test(warningsOf(cluster, 1)));
       await cluster.sleep(4 * AFTER_MS);
       await cluster.sim(3).stop();
-      await cluster.sleep(1000);
-      // A refused process dials rarely. Once it is admitted, it has run long enough to be refilled within a few rounds.
-      await cluster.until(
-        () =>
-          cluster
-            .sim(1)
-            .node.status()
-            .peers.find(({ nodeId }) => nodeId === 3).control,
-      );
+      // A refused process dials rarely. Once it has registered, it has run long enough to be refilled within a few rounds.
+      while ((await admin.describeCluster()).nodes[2].directory !== twin.directory) await cluster.sleep(500);
       await cluster.sleep(AFTER_MS);
       expect(eventsOf(cluster, 'healing-started')).toEqual([]);
     },

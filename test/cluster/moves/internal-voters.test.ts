@@ -1,7 +1,15 @@
 import { expect, test } from 'vitest';
 import { votersToKeep } from '../../../src/cluster/moves/internal-voters.js';
+import { FailureDomains } from '../../../src/controller/failure-domains.js';
 import { readinessOf } from '../../../src/metrics/readiness.js';
 import { hostOf, INTERNAL, isTrimmed, leaderOf, onHosts, settle, votersOf } from '../large-cluster.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
+
+/** The voters that are kept of these nodes, which all hear each other. */
+function keep(nodes, areMachinesKnown = false) {
+  const state = { nodes, domains: new FailureDomains(nodes), partnersOf: () => new Set() };
+  return votersToKeep(state, nodes, () => true, areMachinesKnown);
+}
 
 const countsOf = (cluster) => INTERNAL.map((log) => votersOf(cluster, log)?.length);
 const reasonsOf = (cluster) => cluster.nodes.flatMap(({ node }) => readinessOf(node.figures()).reasons);
@@ -54,13 +62,15 @@ test.each([
   ['aaabbbbb', undefined],
 ])('nodes without racks on the hosts %s keep voters on %s', (hosts, expected) => {
   const nodes = [...hosts].map((host, i) => ({ id: i + 1, directory: `d${i}`, host, rack: '' }));
-  const kept = votersToKeep({ nodes, partnersOf: () => new Set() }, nodes);
-  expect(kept?.map(({ host }) => host).join('')).toBe(expected);
+  const kept = keep(nodes);
+  expect(kept?.map(({ id }) => hosts[id - 1]).join('')).toBe(expected);
 });
 
 test.each([
   ['xxxxxxxxx', 'aaabbbccc', 'abcab'],
-  ['xxxxxxyyyyyy', 'aaabbbcccddd', 'abcda'],
+  ['xxxxyyyyzzzz', 'aabbccddeeff', 'acebd'],
+  // Every majority of the twelve is in both racks, and three of five would be in one.
+  ['xxxxxxyyyyyy', 'aaabbbcccddd', undefined],
   // Spread over the racks, three would be on a. Spread over the machines, three would be in y.
   ['xxxyyyyxx', 'aaabcdeaf', undefined],
 ])('nodes in the racks %s on the machines %s keep voters on %s', (racks, machines, expected) => {
@@ -68,7 +78,7 @@ test.each([
   const inContainers = (i) => ({ host: `pod${i}`, location: { machine: machines[i] } });
   for (const place of [byAddress, inContainers]) {
     const nodes = [...racks].map((rack, i) => ({ id: i + 1, directory: `d${i}`, rack, ...place(i) }));
-    const kept = votersToKeep({ nodes, partnersOf: () => new Set() }, nodes);
+    const kept = keep(nodes);
     expect(kept?.map(({ id }) => machines[id - 1]).join('')).toBe(expected);
   }
 });
@@ -83,9 +93,62 @@ test.each([[[]], [[1, 2, 4, 5, 6, 7, 8, 9]]])(
       rack: 'x',
       ...(ids.includes(i + 1) && { location: { machine } }),
     }));
-    expect(votersToKeep({ nodes, partnersOf: () => new Set() }, nodes, ids.length === 0)).toBeUndefined();
+    expect(keep(nodes, ids.length === 0)).toBeUndefined();
   },
 );
+
+test('the internal logs wait until every node of a rack has told its machine, and then keep voters on all machines', () => {
+  const machineOf = (id) => 'aaabbbccc'[id - 1];
+  const siteOf = (id) => ({ host: machineOf(id), disk: '1' });
+  const scenario = async (cluster) => {
+    const kept = () => INTERNAL.map((log) => votersOf(cluster, log)?.map(machineOf).sort().join(''));
+    await cluster.sleep(6000);
+    expect(kept()).toEqual(['aaabbbccc', 'aaabbbccc']);
+    await cluster.sim(3).stop();
+    cluster.sim(3).machine.site = siteOf(3);
+    cluster.sim(3).start();
+    await cluster.until(() => isTrimmed(cluster));
+    expect(kept()).toEqual(['aabbc', 'aabbc']);
+  };
+  const options = { ...NO_QUEUES, rack: 'zone', topics: [] };
+  return SimulatedCluster.run(1, scenario, options, { size: 9, siteOf: (id) => (id === 3 ? undefined : siteOf(id)) });
+});
+
+/** A cluster of three nodes that has got three more. */
+const grown = (scenario, options = {}) =>
+  onHosts(
+    3,
+    async (cluster) => {
+      const admin = cluster.admin();
+      await admin.createTopic('events', { partitions: 6 });
+      for (let i = 0; i < 3; i++) await cluster.grow(admin);
+      await cluster.sleep(30_000);
+      await scenario(cluster, admin);
+    },
+    options,
+  );
+
+test('a cluster that has grown gets five voters on all its hosts, and an operator can go back to three', () =>
+  grown(async (cluster, admin) => {
+    for (const log of INTERNAL) expect(new Set(votersOf(cluster, log).map(hostOf)).size).toBe(3);
+    expect(countsOf(cluster)).toEqual([5, 5]);
+    for (const log of INTERNAL) await admin.moveReplicas(log, 0, [1, 2, 3]);
+    await cluster.sleep(10_000);
+    expect(countsOf(cluster)).toEqual([3, 3]);
+  }));
+
+test('a grown cluster shrinks to three nodes again', () =>
+  grown(async (cluster, admin) => {
+    for (const id of [4, 5, 6]) expect((await admin.removeNode(id)).flatMap(({ error }) => error ?? [])).toEqual([]);
+    await cluster.sleep(5000);
+    expect(INTERNAL.map((log) => votersOf(cluster, log).toSorted())).toEqual([
+      [1, 2, 3],
+      [1, 2, 3],
+    ]);
+  }));
+
+test('without self-healing, a grown cluster keeps three voters', () =>
+  grown(async (cluster) => expect(countsOf(cluster)).toEqual([3, 3]), { healAfterMs: undefined }));
 
 const STEPS = {
   'is wanted': (cluster, log) =>
