@@ -91,6 +91,10 @@ const CAMPAIGNS = {
     about: 'every second fault at every step of a recovery, a move and a refill',
     commands: [`${vitest} test/cluster/second-faults`],
   },
+  layouts: {
+    about: '500 layouts of hosts, disks and links, each with and without what the cluster does by itself (an hour of CPU)',
+    commands: [`LAYOUTS=1..500 ${vitest} test/cluster/layouts`],
+  },
   extremes: {
     about: 'requests with extreme values for every listener, 200 seeds',
     commands: [`VARVE_EXTREME_SEEDS=200 ${vitest} test/brokers -t seed`],

@@ -256,7 +256,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'healAfterMs',
     flag: '--heal-after-ms <duration>',
-    help: 'turn on self-healing: refill empty disks, relieve full ones, give new nodes their share, and replace a node that is silent for this long (default: 0, off)',
+    help: 'turn on self-healing: refill empty disks, relieve full ones, spread crowded partitions, give new nodes their share, and replace a node that is silent for this long (default: 0, off)',
     ...duration(),
   },
   {

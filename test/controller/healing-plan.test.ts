@@ -65,7 +65,9 @@ test('a crowded partition is spread, unless that is unsafe or not wanted', () =>
   expect(obstaclesOf(onThirdHost(free(19)))).toMatch(/^t-0 .* node 3 lacks room/);
   expect(obstaclesOf(onThirdHost({ state: 'alive' }))).toMatch(/node 3 is not ready/);
   expect(obstaclesOf(onThirdHost({ reaches: [1, 4] }))).toMatch(/nodes 2, 3 do not hear each other/);
-  expect(obstaclesOf(onThirdHost({}), crowded.slice(0, 1))).toMatch(/node 3 has no replicas, and may have been drained/);
+  expect(obstaclesOf(onThirdHost({}), crowded.slice(0, 1))).toMatch(
+    /node 3 has no replicas, and may have been drained/,
+  );
   expect(obstaclesOf(onThirdHost({}), [{ ...crowded[0], inSync: [1, 4] }, crowded[1]])).toBe('');
 });
 
@@ -74,7 +76,11 @@ test('new nodes that do not hear each other get no share, and stay new', () => {
   expect(plan(6, nodes, on123(6))).toMatchObject({
     moves: [],
     served: [],
-    obstacles: [expect.stringMatching(/^node 4 gets no share, since it does not hear node 5, 6/), expect.anything(), expect.anything()],
+    obstacles: [
+      expect.stringMatching(/^node 4 gets no share, since it does not hear node 5, 6/),
+      expect.anything(),
+      expect.anything(),
+    ],
   });
 });
 

@@ -34,18 +34,33 @@ test.each([
 ])('%s', (_, before, after, crowded) => {
   const kinds = { racks: 'rack', addresses: 'machine', containers: 'machine', disks: 'disk' };
   for (const [layout, kind] of Object.entries(kinds))
-    expect(verdict(domainsOf('abcabcabc', layout), before, after)).toBe(crowded ? `nodes ${crowded} share a ${kind}` : 'allowed');
+    expect(verdict(domainsOf('abcabcabc', layout), before, after)).toBe(
+      crowded ? `nodes ${crowded} share a ${kind}` : 'allowed',
+    );
 });
 
 test('on one machine every change is allowed, also when a stopped node has registered an earlier boot', () => {
-  const nodes = ['old', 'new', 'new', 'new'].map((machine, i) => ({ id: i + 1, rack: 'h', host: 'h', location: { machine, device: '1' } }));
-  for (const [before, after] of [['12', '32'], ['123', '423'], ['2', '234'], ['1234', '234']])
+  const nodes = ['old', 'new', 'new', 'new'].map((machine, i) => ({
+    id: i + 1,
+    rack: 'h',
+    host: 'h',
+    location: { machine, device: '1' },
+  }));
+  for (const [before, after] of [
+    ['12', '32'],
+    ['123', '423'],
+    ['2', '234'],
+    ['1234', '234'],
+  ])
     expect(verdict(new FailureDomains(nodes), before, after)).toBe('allowed');
 });
 
 test('a node that has not registered its disk is taken to share that of its machine', () => {
   const location = { machine: 'm', device: '1' };
-  const domains = new FailureDomains([{ id: 1, rack: 'h', host: 'h', location }, { id: 2, rack: 'h', host: 'h' }]);
+  const domains = new FailureDomains([
+    { id: 1, rack: 'h', host: 'h', location },
+    { id: 2, rack: 'h', host: 'h' },
+  ]);
   expect(domains.groups('disk', [1, 2])).toEqual([[1, 2]]);
 });
 
@@ -54,7 +69,14 @@ test.each([
   ['two new members do not hear each other', '423', '453', ['45'], [], 'nodes 4, 5 do not hear each other'],
   ['the link between them is not known', '423', '453', [], ['45'], 'nodes 4, 5 do not hear each other'],
   ['the old set lacked a link too', '123', '124', ['23', '24'], [], 'allowed'],
-  ['the member that is replaced is down, and may return', '123', '124', ['24'], ['13', '23'], 'nodes 2, 4 do not hear each other'],
+  [
+    'the member that is replaced is down, and may return',
+    '123',
+    '124',
+    ['24'],
+    ['13', '23'],
+    'nodes 2, 4 do not hear each other',
+  ],
   ['five voters outlast any failure without one link', '123', '12345', ['45'], [], 'allowed'],
   ['a new partition could elect no leader', '', '456', ['45', '46', '56'], [], 'nodes 4, 5 do not hear each other'],
 ])('links: %s', (_, before, after, missing, unknown, expected) => {
@@ -67,12 +89,26 @@ test.each([
 
 test.each([
   ['the least loaded nodes miss each other', ['45', '46', '56'], ELECTS.afterAnyFailure],
-  ['only 1, 2 and 3 hear each other across all racks', ['45', '46', '56', '15', '16', '24', '34', '35'], ELECTS.afterAnyFailure],
-  ['the racks do not hear each other', ['12', '13', '15', '16', '23', '24', '26', '34', '35', '45', '46', '56'], ELECTS.now],
+  [
+    'only 1, 2 and 3 hear each other across all racks',
+    ['45', '46', '56', '15', '16', '24', '34', '35'],
+    ELECTS.afterAnyFailure,
+  ],
+  [
+    'the racks do not hear each other',
+    ['12', '13', '15', '16', '23', '24', '26', '34', '35', '45', '46', '56'],
+    ELECTS.now,
+  ],
 ])('a new partition is placed as well as the links allow if %s', (_, missing, elects) => {
   const isCut = (a, b) => missing.includes([a, b].sort().join(''));
   const nodes = [1, 2, 3, 4, 5, 6].map((id) => {
-    return { id, rack: 'abc'[(id - 1) % 3], load: id <= 3 ? 10 : 0, isUp: true, isCutOffFrom: (other) => isCut(id, other) };
+    return {
+      id,
+      rack: 'abc'[(id - 1) % 3],
+      load: id <= 3 ? 10 : 0,
+      isUp: true,
+      isCutOffFrom: (other) => isCut(id, other),
+    };
   });
   const replicas = elects === ELECTS.now ? 2 : 3;
   for (let partition = 0; partition < 6; partition++)

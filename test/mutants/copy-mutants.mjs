@@ -27,4 +27,25 @@ export const copyMutants = [
     ],
     killer: enumerated('recovery from one of three: returns .* end-reassignment'),
   },
+  {
+    name: 'recovery-onto-same-disk',
+    says: "a recovery copies to a node on the survivor's disk",
+    file: 'src/cluster/moves/successors.ts',
+    changes: [['checkReplicaSet(former, ', 'checkReplicaSet([], ']],
+    killer: { files: ['test/cluster/moves/shared-disks.test.ts'], test: 'waits for another disk' },
+  },
+  {
+    name: 'release-to-fewer-disks',
+    says: 'a replica is deleted although its successors share a disk',
+    file: RELEASE,
+    changes: [['if (this.#hasFewerDisks(replica, members))', 'if (false)']],
+    killer: { files: ['test/cluster/moves/shared-disks.test.ts'], test: 'a former replica is kept' },
+  },
+  {
+    name: 'move-checked-only-when-planned',
+    says: 'a move completes although its receiver has lost the link to another replica',
+    file: 'src/cluster/moves/move-steps.ts',
+    changes: [['changesNodes && !isByOperator(move)', 'false']],
+    killer: { files: ['test/cluster/moves/mover.test.ts'], test: 'stops before the switch' },
+  },
 ];

@@ -342,7 +342,8 @@ export class Controller {
     const known = this.#nodes();
     const knowsLinks = supports(begunLevel, 'spread-replicas');
     const unlinked = knowsLinks ? pairsOf(known.up).filter(([a, b]) => areLinked(a, b) !== true) : [];
-    const starting = (node: NodeId, what: string): VarveError => new VarveError('NOT_LEADER', `node ${node} has just started and ${what} yet: retry`);
+    const starting = (node: NodeId, what: string): VarveError =>
+      new VarveError('NOT_LEADER', `node ${node} has just started and ${what} yet: retry`);
     // An unregistered node may have a new disk, and replicas would be placed on its old one.
     const unregistered = this.#present.find((member) => !includes(nodes, member));
     if (unregistered !== undefined) throw starting(unregistered.id, 'is not registered with the controller');

@@ -46,17 +46,24 @@ function simulate(assignments: number[][], mib: number, scenario, options = {}) 
 }
 
 test('a repair stops before the switch when its receiver loses the link to another replica, and another node takes over', () =>
-  simulate([[1, 2, 3]], 8, async ({ cluster, voters, learners, events }) => {
-    cluster.sim(3).kill();
-    await cluster.until(() => learners());
-    const receiver = Number(learners());
-    const follower = [1, 2].find((id) => !cluster.sim(id).node.replica('t', 0).isLeader);
-    cluster.link(receiver, follower).isRefusing = cluster.link(follower, receiver).isRefusing = true;
-    cluster.disconnect(receiver, follower);
-    await cluster.until(() => voters() !== '1,2,3');
-    expect(voters()).toBe(`1,2,${receiver === 4 ? 5 : 4}`);
-    expect(events('healing-abandoned')).toMatchObject([{ message: expect.stringContaining('do not hear each other') }]);
-  }, { healAfterMs: 4000, repairBytesPerSecond: MIB }));
+  simulate(
+    [[1, 2, 3]],
+    8,
+    async ({ cluster, voters, learners, events }) => {
+      cluster.sim(3).kill();
+      await cluster.until(() => learners());
+      const receiver = Number(learners());
+      const follower = [1, 2].find((id) => !cluster.sim(id).node.replica('t', 0).isLeader);
+      cluster.link(receiver, follower).isRefusing = cluster.link(follower, receiver).isRefusing = true;
+      cluster.disconnect(receiver, follower);
+      await cluster.until(() => voters() !== '1,2,3');
+      expect(voters()).toBe(`1,2,${receiver === 4 ? 5 : 4}`);
+      expect(events('healing-abandoned')).toMatchObject([
+        { message: expect.stringContaining('do not hear each other') },
+      ]);
+    },
+    { healAfterMs: 4000, repairBytesPerSecond: MIB },
+  ));
 
 test('a drain copies four partitions at a time, and outlives its command and a crash of all nodes', () =>
   simulate(Array(6).fill([1, 2, 3]), 2, async ({ cluster, admin, voters, learners, requested, begin }) => {
