@@ -54,7 +54,7 @@ test('the topics that brokers create as a cluster is founded divide it into sets
     { machines: queueMachines() },
   ));
 
-test("a new cluster's first topics wait for a host whose nodes register late", () => {
+test("a new cluster's first topics do not wait for a host whose nodes register late, and are spread when it comes", () => {
   const { submit } = Controller.prototype;
   vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (command) {
     const isLate = command.type === 'register-node' && command.node.rack === 'host0' && !isReleased;
@@ -63,13 +63,13 @@ test("a new cluster's first topics wait for a host whose nodes register late", (
   let isReleased = false;
   const scenario = async (cluster) => {
     for (const id of [3, 6]) cluster.sim(id).kill();
-    const created = cluster.admin().createTopic('first', { replicas: 3 });
-    await cluster.sleep(4000);
+    await cluster.admin().createTopic('first', { replicas: 3 });
     isReleased = true;
     for (const id of [3, 6]) cluster.sim(id).start();
-    await created;
-    await cluster.until(() => votersOf(cluster, 'first'));
-    expect(votersOf(cluster, 'first').map(hostOf).sort()).toEqual(['host0', 'host1', 'host2']);
+    const hosts = () => new Set(votersOf(cluster, 'first')?.map(hostOf)).size;
+    await cluster.until(hosts);
+    expect(hosts()).toBe(2);
+    await cluster.until(() => hosts() === 3);
   };
   return onHosts(6, scenario);
 });

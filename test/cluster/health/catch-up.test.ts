@@ -89,11 +89,14 @@ test('one partition whose copy stands still delays readiness, but not for ever',
   run(async ({ cluster, health, ready, write }) => {
     await cluster.sim(3).stop();
     await write('events');
+    // The node could catch up before its replica is reached here.
+    cluster.isolate(3);
     cluster.sim(3).start();
     await cluster.until(() => cluster.sim(3).node);
     const replica = cluster.sim(3).node.replica('events', 0);
     const step = replica.step.bind(replica);
     replica.step = (message) => message.type === 'append' || step(message);
+    cluster.heal();
     await cluster.sleep(30_000);
     expect(health(3).findings).toMatchObject([{ code: 'catching-up', subject: { names: ['events-0'] } }]);
     await ready(3);

@@ -56,7 +56,7 @@ test('a repair stops before the switch when its receiver loses the link to anoth
       const follower = [1, 2].find((id) => !cluster.sim(id).node.replica('t', 0).isLeader);
       cluster.link(receiver, follower).isRefusing = cluster.link(follower, receiver).isRefusing = true;
       cluster.disconnect(receiver, follower);
-      await cluster.until(() => voters() !== '1,2,3');
+      await cluster.until(() => ![undefined, "1,2,3"].includes(voters()));
       expect(voters()).toBe(`1,2,${receiver === 4 ? 5 : 4}`);
       expect(events('healing-abandoned')).toMatchObject([
         { message: expect.stringContaining('do not hear each other') },

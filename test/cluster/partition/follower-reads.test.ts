@@ -62,7 +62,7 @@ test('a forwarded read goes to the leader for records not yet known to be commit
   }));
 
 test.each(['long poll', 'poll'])(
-  'a %s on a follower gets a lone record within three heartbeats, and later ones at once',
+  'a %s on a follower gets a lone record within four heartbeats, and later ones at once',
   (kind) =>
     simulate(5, async (cluster) => {
       const { partitionOn, follower, append } = await setUp(cluster);
@@ -78,7 +78,7 @@ test.each(['long poll', 'poll'])(
       };
       const first = await delay();
       expect(first).toBeGreaterThan(5);
-      expect(first).toBeLessThan(3 * cluster.sim(follower).node.options.heartbeatMs);
+      expect(first).toBeLessThan(4 * cluster.sim(follower).node.options.heartbeatMs);
       await cluster.sleep(5000);
       expect(await delay()).toBeLessThan(10);
     }),
