@@ -92,7 +92,8 @@ const CAMPAIGNS = {
     commands: [`${vitest} test/cluster/second-faults`],
   },
   layouts: {
-    about: '500 layouts of hosts, disks and links, each with and without what the cluster does by itself (an hour of CPU)',
+    about:
+      '500 layouts of hosts, disks and links, each with and without what the cluster does by itself (an hour of CPU)',
     commands: [`LAYOUTS=1..500 ${vitest} test/cluster/layouts`],
   },
   extremes: {

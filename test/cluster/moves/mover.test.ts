@@ -49,14 +49,15 @@ test('a repair stops before the switch when its receiver loses the link to anoth
   simulate(
     [[1, 2, 3]],
     8,
-    async ({ cluster, voters, learners, events }) => {
+    async ({ cluster, admin, voters, learners, events }) => {
+      // The controller's leader must hear both ends of the link, or it stops healing.
+      for (const topic of ['__controller', 't']) await admin.transferLeadership(topic, 0, 1);
       cluster.sim(3).kill();
       await cluster.until(() => learners());
       const receiver = Number(learners());
-      const follower = [1, 2].find((id) => !cluster.sim(id).node.replica('t', 0).isLeader);
-      cluster.link(receiver, follower).isRefusing = cluster.link(follower, receiver).isRefusing = true;
-      cluster.disconnect(receiver, follower);
-      await cluster.until(() => ![undefined, "1,2,3"].includes(voters()));
+      cluster.link(receiver, 2).isRefusing = cluster.link(2, receiver).isRefusing = true;
+      cluster.disconnect(receiver, 2);
+      await cluster.until(() => ![undefined, '1,2,3'].includes(voters()));
       expect(voters()).toBe(`1,2,${receiver === 4 ? 5 : 4}`);
       expect(events('healing-abandoned')).toMatchObject([
         { message: expect.stringContaining('do not hear each other') },
