@@ -36,6 +36,28 @@ test('no mix of QoS, retained and direct messages makes Aedes skip one', async (
     await eventually(() => expect(got().sort()).toEqual([...sent.map(({ text }) => text), 'direct'].sort()));
 });
 
+test("a bridge's own messages that an earlier release has stored are dropped, and the others delivered", async () => {
+  const { a, queued } = await start();
+  const bridge = { clientId: 'bridge', topic: 't', qos: 1, nl: true };
+  await a.persistence.addSubscriptions({ id: 'bridge' }, [bridge]);
+  for (const [i, clientId] of ['bridge', 'other'].entries()) {
+    const packet = { cmd: 'publish', topic: 't', qos: 1, payload: `from ${clientId}`, clientId };
+    await a.persistence.outgoingEnqueueCombi([bridge], { ...packet, brokerId: 'old', brokerCounter: i + 1 });
+  }
+  const { got } = await a.join('bridge');
+  await eventually(async () => expect([got(), await queued()]).toEqual([['from other'], 0]));
+});
+
+test("client.publish calls back once its packet is stored, also if the application's packet has the field nl", async () => {
+  const { a, queued } = await start();
+  await a.join('here', { withheld: ['puback'] });
+  const add = vi.spyOn(SessionQueues.prototype, 'add');
+  onTestFinished(() => add.mockRestore());
+  await new Promise((done) => a.aedes.clients.here.publish({ topic: 't', qos: 1, payload: 'x', nl: false }, done));
+  expect(add.mock.settledResults).toContainEqual({ type: 'fulfilled', value: undefined });
+  expect(await queued()).toBeGreaterThan(0);
+});
+
 test('a payload is stored once for all sessions, and goes with the last of them, on whichever broker', async () => {
   const { a, b, queued } = await start();
   const third = sized(50, 500);

@@ -5,6 +5,7 @@ import { Bus } from '../../src/adapters/bus.js';
 import { decode } from '../../src/adapters/host-values.js';
 import { ServerLink } from '../../src/adapters/socket-io/server-link.js';
 import { StallWatch } from '../../src/adapters/stall-watch.js';
+import { Table } from '../../src/table/main.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
 import { startServer } from './applications.js';
 
@@ -96,6 +97,25 @@ test('a server that was presumed killed repeats no event when it returns', async
   release();
   await until('the client is dropped', () => moved.socket.disconnected);
   expect([moved.got, (await b.join(moved.ticket())).remote.recovered]).toEqual([[], false]);
+});
+
+test('a superseded session does not come back when its successor expires, even if its former server writes it again', async () => {
+  const { a, b, where, silenceA } = await start();
+  const client = await a.join();
+  await silenceA();
+  const moved = await b.join(client.ticket());
+  expect(moved.remote.recovered).toBe(true);
+  const ticket = await moved.drop();
+  const sessions = new Table({ ...where, name: 'socket.io-sessions' });
+  onTestFinished(() => sessions.close());
+  const keys = async () => (await sessions.keys().all()).filter((key) => key.includes(ticket.pid));
+  await b.join({ pid: 'starts a roll call', offset: '0' });
+  const [successor, ...others] = await keys();
+  expect([successor.endsWith('#0000000000000000'), others]).toEqual([false, []]);
+  await sessions.del(successor);
+  void client.remote.join('admins');
+  await until('the former server has given up', () => a.errors.length > 0);
+  expect([await keys(), (await b.join(ticket)).remote.recovered]).toEqual([[], false]);
 });
 
 test('once a client shows that a killed server has lost a broadcast, only those who missed it start anew', async () => {

@@ -36,7 +36,7 @@ export const tableMutants = [
     says: 'the copy of an old value replaces a newer one of the same length',
     file: STATE,
     changes: [['row?.revision !== revision) return;', 'row?.value[2] !== bytes.length) return;']],
-    killer,
+    killer: { files: ['test/table/model.test.ts'], test: 'gets the answers of a map' },
   },
   {
     name: 'table-copy-drops-expiry',

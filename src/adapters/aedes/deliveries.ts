@@ -89,7 +89,8 @@ export class Deliveries {
     const sent = this.#sentTo(client);
     const id = idOf(packet);
     sent.ids.add(id);
-    const isLive = !sent.direct.delete(id) && 'nl' in packet;
+    const isDirect = sent.direct.delete(id);
+    const isLive = !isDirect && 'nl' in packet;
     const { brokerId, brokerCounter, qos } = packet as Required<Packet>;
     if (!isLive) {
       if (client.connecting) sent.backlog.add(id);
@@ -106,7 +107,7 @@ export class Deliveries {
     const mayBeAcknowledged = isLive && brokerCounter <= (sent.formerCounters?.get(brokerId) ?? 0);
     let isAcknowledged = false;
     // The callback of `client.publish` says that its packet is stored.
-    if (qos === 2 || mayBeAcknowledged || (!isLive && !client.connecting)) {
+    if (qos === 2 || mayBeAcknowledged || isDirect || (!isLive && !client.connecting)) {
       const consulted = this.#published().then(async () => {
         isAcknowledged = mayBeAcknowledged && !(await this.#queues.has(client.id, id));
         if (qos === 2 && !client.clean) await this.#storeMessageId(client, packet);

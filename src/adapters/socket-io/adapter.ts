@@ -37,8 +37,7 @@ class Router {
     this.#link = link;
     // Its listener comes first, since it may have to disconnect a socket before a message reaches that.
     if (keepMs > 0) {
-      const catchUp = (): Promise<number> => link.roundTrip('/', { type: Type.Heartbeat });
-      const store = new SessionStore(client, `${topic}-sessions`, link.bus.report, catchUp);
+      const store = new SessionStore(client, `${topic}-sessions`, link.bus.report, () => link.catchUp());
       this.#recovery = new Recovery(link, store, keepMs);
     }
     link.on('message', (message) => this.#route(message));

@@ -1,6 +1,7 @@
 /** One Socket.IO server's end of the topic, which all of its namespaces share: messages, heartbeats and requests. */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { VarveError } from '../../main.js';
 import type { BusMessage } from '../bus-records.js';
 import { Bus, type BusOptions, type Span } from '../bus.js';
 import { decode } from '../host-values.js';
@@ -111,6 +112,12 @@ export class ServerLink extends EventEmitter<Events> {
   roundTrip(nsp: string, body: Body): Promise<number> {
     const readBack = (offset: number): Promise<number> => this.bus.delivered(offset).then(() => offset);
     return this.outage.track(this.#publish(nsp, body).then(readBack));
+  }
+
+  /** Resolves once this server has read all that the topic had at the call. It rejects at an outage, so that closing never hangs. */
+  async catchUp(): Promise<void> {
+    const offset = await this.outage.unlessStalled(this.roundTrip('/', { type: Type.Heartbeat }));
+    if (offset === undefined) throw new VarveError('TIMEOUT', "this server cannot read the adapter's topic");
   }
 
   /** Sends a call at once, in its place among this server's messages, and collects the answers. */
