@@ -6,11 +6,11 @@
  * process. Both use the system's resolver, so hosts files and search domains apply. Every connection asks again, since addresses change,
  * but takes the last good answer if the new one is late or fails.
  */
-import { execFile } from 'node:child_process';
 import dns, { type LookupAddress } from 'node:dns';
 import type { LookupFunction, Socket } from 'node:net';
 import { basename } from 'node:path';
 import { type Environment, systemEnvironment } from './environment.js';
+import { builtin } from './package-files.js';
 
 /** How long a connection waits for a new answer if there is an earlier one. */
 const FRESH_WAIT_MS = 250;
@@ -133,7 +133,7 @@ function lookupInChild(host: string, isAwaited: boolean): Promise<Answer | undef
   return new Promise<string>((resolve) => {
     const options = { env: { ...process.env, NODE_OPTIONS: '' }, windowsHide: true };
     const args = [`--dns-result-order=${dns.getDefaultResultOrder()}`, '-e', CHILD_SCRIPT, '--', host];
-    const child = execFile(process.execPath, args, options, (_, output) => {
+    const child = builtin('child_process').execFile(process.execPath, args, options, (_, output) => {
       systemEnvironment.cancel(timer);
       resolve(output);
     });

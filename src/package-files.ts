@@ -38,6 +38,19 @@ export function requireNative(id: string): unknown {
   return createRequire(from)(id);
 }
 
+interface LazyModules {
+  child_process: typeof import('node:child_process');
+  http: typeof import('node:http');
+  https: typeof import('node:https');
+  tls: typeof import('node:tls');
+  zlib: typeof import('node:zlib');
+}
+
+/** Loads one of Node.js' larger modules at its first use, since a program that only opens a log needs none of them. */
+export function builtin<Name extends keyof LazyModules>(name: Name): LazyModules[Name] {
+  return process.getBuiltinModule(name) as LazyModules[Name];
+}
+
 /** The addon files of the package at `root`, in the order to try them. A local build comes first, since it fits this machine. */
 export function addonFiles(root: string, platform: string): string[] {
   // An addon for the other C library may load, and crash later.

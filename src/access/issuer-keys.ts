@@ -3,8 +3,7 @@
  * them fits a token. While the issuer is down, the last keys stay in use. Clients cannot cause more than one fetch in `MIN_INTERVAL_MS`.
  */
 // biome-ignore-start lint/style/noRestrictedImports: the issuer is not simulated
-import http from 'node:http';
-import https from 'node:https';
+import type { IncomingMessage } from 'node:http';
 // biome-ignore-end lint/style/noRestrictedImports: the issuer is not simulated
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { type Environment, sleep, type Timer } from '../environment.js';
@@ -13,6 +12,7 @@ import { lookup } from '../host-names.js';
 import { readSettingsFile } from '../input/settings-file.js';
 import { printable } from '../input/terminal-text.js';
 import type { NodeEvent } from '../node-event.js';
+import { builtin } from '../package-files.js';
 import { SerialQueue } from '../serial-queue.js';
 import { shown } from '../shown.js';
 import { obstacleToFetching, type TokenOptions } from './token-options.js';
@@ -167,8 +167,8 @@ export class IssuerKeys {
     signal.addEventListener('abort', abort);
     const timer = environment.after(FETCH_MS, abort);
     try {
-      const { get } = new URL(url).protocol === 'https:' ? https : http;
-      const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+      const { get } = builtin(new URL(url).protocol === 'https:' ? 'https' : 'http');
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
         const options = {
           headers: { 'user-agent': 'varve', accept: '*/*', ...headers },
           lookup,

@@ -9,11 +9,11 @@
  * On Linux without flock(1), an abstract socket excludes portable stores, and the process id in LOCK excludes native ones. Neither
  * reaches into another container.
  */
-import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { VarveError } from '../errors.js';
+import { builtin } from '../package-files.js';
 import { diskError } from './disk-errors.js';
 
 const { O_RDONLY, O_RDWR, O_CREAT, O_NOFOLLOW, O_NONBLOCK, S_IWUSR } = fs.constants;
@@ -91,7 +91,9 @@ function hasOpenForWriting(pid: number, file: fs.Stats): boolean {
 
 /** Locks the file with flock(1). Returns false if that program is missing or cannot lock here, and throws EAGAIN if the lock is taken. */
 function flock(fd: number): boolean {
-  const { status, stderr } = spawnSync('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'pipe', fd] });
+  const { status, stderr } = builtin('child_process').spawnSync('flock', ['-n', '3'], {
+    stdio: ['ignore', 'ignore', 'pipe', fd],
+  });
   // BusyBox's flock exits with 1 on any failure, but prints nothing only if the lock is taken.
   if (status === 1 && stderr.length === 0) throw Object.assign(new Error('the lock is taken'), { code: 'EAGAIN' });
   return status === 0;

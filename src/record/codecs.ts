@@ -8,9 +8,10 @@
  * Errors of decompression: UNSUPPORTED_CODEC (the bytes do not decompress), BATCH_TOO_LARGE (over the limits).
  */
 import { promisify } from 'node:util';
-import * as zlib from 'node:zlib';
+import type { ZlibOptions } from 'node:zlib';
 import { VarveError } from '../errors.js';
-import { checkCodecPackage, loadZstd } from './codec-packages.js';
+import { builtin } from '../package-files.js';
+import { checkCodecPackage, codecPackage, hasBuiltinZstd } from './codec-packages.js';
 import { compressLz4Frame, compressLz4FrameSync, decompressLz4Frame, decompressLz4FrameSync } from './lz4-frame.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 import { decodeInAddon } from './scratch.js';
@@ -42,19 +43,20 @@ const none: Codec = {
   decompressSync: (packed) => packed,
 };
 
-const gzipAsync = promisify<Buffer, Buffer>(zlib.gzip);
-const gunzipAsync = promisify<Buffer, zlib.ZlibOptions, Buffer>(zlib.gunzip);
+const gzipAsync = (plain: Buffer): Promise<Buffer> => promisify(builtin('zlib').gzip)(plain);
+const gunzipAsync = (packed: Buffer, options: ZlibOptions): Promise<Buffer> =>
+  promisify(builtin('zlib').gunzip)(packed, options);
 
 const gzip: Codec = {
   compress: (plain) => gzipAsync(plain),
-  compressSync: (plain) => zlib.gzipSync(plain),
+  compressSync: (plain) => builtin('zlib').gzipSync(plain),
   decompress: (packed, limits) =>
     gunzipAsync(packed, gunzipOptions(packed, limits)).catch((cause) => zlibFailed('gzip', packed, limits, cause)),
   decompressSync: (packed, limits, isBorrowed) => {
     try {
       return (
         decodeInAddon('decodeGzip', packed, limits, isBorrowed) ??
-        zlib.gunzipSync(packed, gunzipOptions(packed, limits))
+        builtin('zlib').gunzipSync(packed, gunzipOptions(packed, limits))
       );
     } catch (cause) {
       return zlibFailed('gzip', packed, limits, cause);
@@ -62,7 +64,7 @@ const gzip: Codec = {
   },
 };
 
-function gunzipOptions(packed: Buffer, limits: DecompressionLimits): zlib.ZlibOptions {
+function gunzipOptions(packed: Buffer, limits: DecompressionLimits): ZlibOptions {
   return { maxOutputLength: outputBoundBytes(limits, packed.length), chunkSize: GUNZIP_CHUNK_BYTES };
 }
 
@@ -125,9 +127,10 @@ function nodeZstd(library: NodeZstd): Codec {
   };
 }
 
-function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
-  const encoder = library && new library.Encoder(ZSTD_LEVEL);
-  const decoder = library && new library.Decoder();
+function addonZstd(): Codec {
+  const library = codecPackage('zstd');
+  const encoder = new library.Encoder(ZSTD_LEVEL);
+  const decoder = new library.Decoder();
   // Check the output size after decompression: the library has no limit, and `checkZstdFrame` allows one block more than our limit.
   const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
@@ -155,9 +158,18 @@ function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
   };
 }
 
-const zstd = 'zstdCompress' in zlib ? nodeZstd(zlib as unknown as NodeZstd) : addonZstd(loadZstd());
+let zstd: Codec | undefined;
 
-const CODECS: { readonly [name in Compression]: Codec } = Object.freeze({ none, gzip, snappy, lz4, zstd });
+const CODECS: { readonly [name in Compression]: Codec } = Object.freeze({
+  none,
+  gzip,
+  snappy,
+  lz4,
+  get zstd(): Codec {
+    zstd ??= hasBuiltinZstd() ? nodeZstd(builtin('zlib') as unknown as NodeZstd) : addonZstd();
+    return zstd;
+  },
+});
 
 /**
  * @throws VarveError INVALID_ARGUMENT for an unknown name, which untyped callers can pass; UNSUPPORTED_PLATFORM if the

@@ -13,7 +13,7 @@
  * The blocks are framed here, since the library's own frame decoder takes no bound for its output. Its block functions
  * put a u32 in front of a block: the size of the output, which on reading is the most it will write.
  */
-import { lz4 } from './codec-packages.js';
+import { codecPackage } from './codec-packages.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 import { joinBlocks } from './scratch.js';
 import { xxhash32 } from './xxhash32.js';
@@ -50,7 +50,7 @@ export async function compressLz4Frame(plain: Buffer): Promise<Buffer> {
   const blocks: Buffer[] = [];
   for (let pos = 0; pos < plain.length; pos += bytes) {
     const block = plain.subarray(pos, pos + bytes);
-    blocks.push(block, await lz4.compress(block));
+    blocks.push(block, await codecPackage('lz4').compress(block));
   }
   return writeFrame(plain.length, code, blocks);
 }
@@ -60,7 +60,7 @@ export function compressLz4FrameSync(plain: Buffer): Buffer {
   const blocks: Buffer[] = [];
   for (let pos = 0; pos < plain.length; pos += bytes) {
     const block = plain.subarray(pos, pos + bytes);
-    blocks.push(block, lz4.compressSync(block));
+    blocks.push(block, codecPackage('lz4').compressSync(block));
   }
   return writeFrame(plain.length, code, blocks);
 }
@@ -70,8 +70,14 @@ export async function decompressLz4Frame(packed: Buffer, limits: DecompressionLi
   const reader = new FrameReader(packed, limits);
   for (let block = reader.next(); block !== undefined; block = reader.next()) {
     if (block.stored) reader.take(block.bytes);
-    else if (block.bytes.length < SYNC_BLOCK_BYTES) reader.take(reader.attempt(() => lz4.uncompressSync(block.bytes)));
-    else reader.take(await lz4.uncompress(block.bytes).catch((cause) => reader.fail(cause)));
+    else if (block.bytes.length < SYNC_BLOCK_BYTES)
+      reader.take(reader.attempt(() => codecPackage('lz4').uncompressSync(block.bytes)));
+    else
+      reader.take(
+        await codecPackage('lz4')
+          .uncompress(block.bytes)
+          .catch((cause) => reader.fail(cause)),
+      );
   }
   return reader.finish();
 }
@@ -81,7 +87,7 @@ export function decompressLz4FrameSync(packed: Buffer, limits: DecompressionLimi
   const reader = new FrameReader(packed, limits);
   for (let block = reader.next(); block !== undefined; block = reader.next()) {
     const { bytes, stored } = block;
-    reader.take(stored ? bytes : reader.attempt(() => lz4.uncompressSync(bytes)));
+    reader.take(stored ? bytes : reader.attempt(() => codecPackage('lz4').uncompressSync(bytes)));
   }
   return reader.finish(isBorrowed);
 }

@@ -9,7 +9,7 @@
  * Some clients send one raw snappy block without the frame; that is read as well. Raw snappy data begins with the size
  * of its output, so everything is known before anything is allocated.
  */
-import { snappy } from './codec-packages.js';
+import { codecPackage } from './codec-packages.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 import { joinBlocks } from './scratch.js';
 
@@ -24,11 +24,11 @@ const MAX_RATIO = 22;
 const SYNC_BLOCK_BYTES = 4096;
 
 export async function compressSnappyStream(plain: Buffer): Promise<Buffer> {
-  return join(await Promise.all(split(plain).map((block) => snappy.compress(block))));
+  return join(await Promise.all(split(plain).map((block) => codecPackage('snappy').compress(block))));
 }
 
 export function compressSnappyStreamSync(plain: Buffer): Buffer {
-  return join(split(plain).map((block) => snappy.compressSync(block)));
+  return join(split(plain).map((block) => codecPackage('snappy').compressSync(block)));
 }
 
 /** @throws VarveError UNSUPPORTED_CODEC, BATCH_TOO_LARGE */
@@ -38,7 +38,7 @@ export async function decompressSnappyStream(packed: Buffer, limits: Decompressi
     plain.push(
       block.length < SYNC_BLOCK_BYTES
         ? uncompressBlock(block)
-        : ((await snappy.uncompress(block).catch(fail)) as Buffer),
+        : ((await codecPackage('snappy').uncompress(block).catch(fail)) as Buffer),
     );
   }
   return Buffer.concat(plain);
@@ -107,7 +107,7 @@ function plainBytesOf(block: Buffer): number {
 
 function uncompressBlock(block: Buffer): Buffer {
   try {
-    return snappy.uncompressSync(block) as Buffer;
+    return codecPackage('snappy').uncompressSync(block) as Buffer;
   } catch (cause) {
     return fail(cause);
   }

@@ -3,9 +3,9 @@
  * file instead of failing a connection later.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
 import { VarveError } from '../errors.js';
 import { readSettingsFile } from '../input/settings-file.js';
+import { builtin } from '../package-files.js';
 import { PeerCertificate } from './peer-certificate.js';
 
 /** Paths of PEM files. */
@@ -67,7 +67,7 @@ export function readTlsCredentials({ certFile, keyFile, caFile }: TlsOptions, kn
   }
   if (!matches) throw invalid(`the private key ${keyFile} does not match the certificate ${certFile}`);
   try {
-    createSecureContext({ cert, key, ca });
+    builtin('tls').createSecureContext({ cert, key, ca });
   } catch (cause) {
     const { message } = cause as Error;
     throw new VarveError('INVALID_CONFIG', `${certFile}, ${keyFile} and ${caFile} cannot be used together: ${message}`);

@@ -8,9 +8,10 @@
  */
 import { constants } from 'node:crypto';
 import { isIP, type Socket } from 'node:net';
-import { connect, createServer, type SecureContextOptions, type Server } from 'node:tls';
+import type { SecureContextOptions, Server } from 'node:tls';
 import { VarveError } from '../errors.js';
 import { lookup } from '../host-names.js';
+import { builtin } from '../package-files.js';
 import {
   listenOn,
   type ByteStream,
@@ -56,12 +57,14 @@ export class TlsTransport implements Transport {
       checkServerIdentity: () => undefined,
     };
     // A TLS server always presents a certificate.
-    const socket = connect(options, () => onConnect(PeerCertificate.from(socket.getPeerX509Certificate()!)));
+    const socket = builtin('tls').connect(options, () =>
+      onConnect(PeerCertificate.from(socket.getPeerX509Certificate()!)),
+    );
     return socket.prependOnceListener('secureConnect', () => readInPlace(socket));
   }
 
   async listen({ host, port, onStream, onRefused }: ListenOptions): Promise<StreamServer> {
-    const server = createServer({
+    const server = builtin('tls').createServer({
       ...contextOf(this.#credentials),
       requestCert: true,
       rejectUnauthorized: false,

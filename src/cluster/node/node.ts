@@ -43,6 +43,7 @@ import { MachineHandles } from '../machine/machine-handles.js';
 import { type Address, type NodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from '../node-options.js';
 import { Cluster } from '../partition/cluster.js';
 import { type RecordsOptions, recordsOf } from '../partition/partition-records.js';
+import { loadCodecPackages } from '../../record/codec-packages.js';
 import type { Record as LogRecord } from '../../record/types.js';
 import type { Partition, PartitionOptions } from '../partition/types.js';
 import { isTiered } from '../partition-settings.js';
@@ -197,6 +198,7 @@ export class Node {
     };
     const resolved = Object.freeze({ ...given, onEvent });
     checkUnknownOptions(options, resolved);
+    loadCodecPackages();
     const { clusterId, nodeId, formatIfMissing } = resolved;
     const security = new NodeSecurity(resolved, runtime.transport, runtime.environment);
     const wallClock = new ClusterClock(runtime.environment, resolved.onEvent);
