@@ -323,7 +323,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'store.journalFileBytes',
     flag: '--journal-file-bytes <size>',
-    help: 'size of one journal file (default: 64MiB)',
+    help: 'size of one journal file (default: 256KiB to 64MiB, following the load)',
     ...size(STORE_RANGES.journalFileBytes),
   },
   {
@@ -401,7 +401,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'store.reserveBytes',
     flag: '--reserve-bytes <size>',
-    help: 'disk space reserved for finishing writes when the disk is full; 0: none (default: one journal file plus 2MiB)',
+    help: 'disk space reserved for finishing writes when the disk is full; 0: none (default: 1MiB to 66MiB, following the load, or --journal-file-bytes plus 2MiB)',
     ...size(STORE_RANGES.reserveBytes),
   },
   ...LISTENERS.flatMap(brokerSettings),

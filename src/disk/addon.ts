@@ -67,6 +67,7 @@ interface Addon {
   /** Fails the store permanently: nothing more is written or synced. */
   failStore(store: NativeStoreHandle, message: string): void;
   allocateFile(store: NativeStoreHandle, path: string, bytes: number): Promise<void>;
+  allocateFileSync(path: string, bytes: number): void;
   /** Rewrites bytes of a file, bypassing the page cache. Not traced. */
   writeAnew(store: NativeStoreHandle, path: string, position: number, bytes: Uint8Array): Promise<void>;
   /** A file's size from the kernel's caches; −1 if it is not cached (cached-files.ts). */
@@ -140,7 +141,11 @@ interface Addon {
       space: number,
       started: boolean,
     ) => void,
+    minFileBytes?: number,
   ): void;
+  journalResize(store: NativeStoreHandle, fileBytes: number): void;
+  journalTrim(store: NativeStoreHandle, keptSpares: number): string[];
+  journalRetry(store: NativeStoreHandle): void;
   registerLog(store: NativeStoreHandle, topicId: Uint8Array, partition: number, awaitsMarks: 0 | 1): number;
   journalAppendStored(
     store: NativeStoreHandle,

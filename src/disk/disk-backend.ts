@@ -34,6 +34,7 @@ export interface DiskBackend {
   /** Runs `remove`, which deletes these files durably. Their disk space may be freed later. */
   freeGradually(targets: readonly string[], remove: () => Promise<void>): Promise<void>;
   allocateFile(target: string, bytes: number): Promise<void>;
+  allocateFileSync(target: string, bytes: number): void;
   reclaim(how: 'at-once' | 'incrementally'): void;
   createSegment(path: string, file: string, options: SegmentOptions, onError: OnError): SegmentFile;
   /** Opens a segment file. `options.size` is required if it is writable. */

@@ -117,11 +117,18 @@ export interface Disk {
   freeSpace(): Promise<FreeSpace>;
   /**
    * Resizes a placeholder file to `bytes` of allocated space. Not synced.
-   * @throws VarveError DISK_FULL: the file is removed
+   * @throws VarveError DISK_FULL: the file keeps the space that it had
    */
   allocateFile(path: string, bytes: number): Promise<void>;
+  /** Like `allocateFile`, but synchronous, for space that an append must have before it is accepted. */
+  allocateFileSync(path: string, bytes: number): void;
   /** Removes a placeholder file if it exists, without a sync. */
   dropFile(path: string): void;
+  /**
+   * Shortens a placeholder file, without a sync. The space is free when the call returns.
+   * @throws VarveError DISK_FULL if there is no file descriptor
+   */
+  shrinkFile(path: string, bytes: number): void;
   /**
    * Runs a garbage collection to unmap deleted files that only unreachable views refer to. The space is freed soon
    * after.
@@ -244,6 +251,11 @@ export interface JournalOptions {
   readonly previousChecksum: number;
   /** The size of one journal file, which is written with zeros once and then recycled. */
   readonly fileBytes: number;
+  /**
+   * If this is less than `fileBytes`, files start at this size and follow `Journal.resize`. One may then be shorter than was asked for,
+   * if the journal is waiting for it or the disk has no room for more.
+   */
+  readonly minFileBytes?: number;
   /** The size limit of a group (one journal write). A single larger record may exceed it. */
   readonly maxGroupBytes: number;
   /** The time bound of flush=async: the oldest unsynced async record is synced after this long, unless `asyncMaxBytes` is reached first. */
@@ -331,6 +343,16 @@ export interface Journal {
   readonly lastTicket: number;
   /** Releases a journal file, never the current one, for reuse. A durable checkpoint must cover its records. */
   recycle(fileNumber: number): void;
+  /** Sets the size of the files that are prepared from now on, from `minFileBytes` to `fileBytes`. */
+  resize(fileBytes: number): void;
+  /**
+   * Takes one step towards a journal without oversized files: it shortens the next file, or else moves on to it. Appends never wait
+   * for that.
+   * @returns the names of recycled files beyond `keptSpares`, which the journal has given up and the caller must delete
+   */
+  trim(keptSpares: number): string[];
+  /** Makes a journal that lacks space try again now, before another program takes what was freed for it. */
+  retry(): void;
   /**
    * The number of the last file that was synced, or of the first file before any sync. Earlier files change only by
    * recycling. Once `started` has resolved, this file's header is on disk.

@@ -71,6 +71,23 @@ export async function writeZeros(file: OpenFile, from: number, to: number): Prom
   for (let at = from; at < to; at += ZEROS.length) await writeAll(file, ZEROS.subarray(0, to - at), at);
 }
 
+/** Resizes a file to `bytes` of written zeros. After a failure it has no more than before. */
+export function resizeWithZerosSync(path: string, bytes: number): void {
+  const fd = fs.openSync(path, OPEN_FLAGS['r+'] | O_CREAT, FILE_MODE);
+  const { size } = fs.fstatSync(fd);
+  let keptBytes = Math.min(size, bytes);
+  try {
+    for (let at = size; at < bytes; ) at += fs.writeSync(fd, ZEROS, 0, Math.min(ZEROS.length, bytes - at), at);
+    keptBytes = bytes;
+  } finally {
+    try {
+      fs.ftruncateSync(fd, keptBytes);
+    } finally {
+      fs.closeSync(fd);
+    }
+  }
+}
+
 /** Makes the entries of a directory durable. */
 export async function syncDirectory(path: string, files: FileCalls = fileCalls): Promise<void> {
   const directory = await files.openDirectory(path);

@@ -4,11 +4,13 @@
  */
 import { VarveError } from '../errors.js';
 import type { JournalSpace } from './disk.js';
-import { isOutOfFiles } from './disk-errors.js';
-import { journalFileName } from './journal-format.js';
+import { isDiskFull, isOutOfFiles } from './disk-errors.js';
+import { JOURNAL_BLOCK_BYTES, journalFileName } from './journal-format.js';
 import type { JournalHandle, JournalHost } from './journal-host.js';
 
 const RETRY_FULL_EVERY_MS = 100;
+/** A resizable journal that is waiting for a file takes it at this length. Shorter files would spend too much on their fsyncs. */
+const URGENT_FILE_BYTES = 8 * 1024 * 1024;
 
 export interface JournalFile {
   readonly number: number;
@@ -21,7 +23,9 @@ export interface JournalFile {
 export class JournalFiles {
   readonly #host: JournalHost;
   readonly #directory: string;
-  readonly #fileBytes: number;
+  readonly #minBytes: number;
+  readonly #maxBytes: number;
+  #wantedBytes: number;
   readonly #spares: Set<string>;
   readonly #onChange: () => void;
   #lacksSpace = false;
@@ -40,13 +44,15 @@ export class JournalFiles {
   constructor(
     host: JournalHost,
     directory: string,
-    fileBytes: number,
+    [minBytes, maxBytes]: readonly [number, number],
     spares: readonly string[],
     onChange: () => void,
   ) {
     this.#host = host;
     this.#directory = directory;
-    this.#fileBytes = fileBytes;
+    this.#minBytes = minBytes;
+    this.#maxBytes = maxBytes;
+    this.#wantedBytes = minBytes;
     this.#spares = new Set(spares);
     this.#onChange = onChange;
   }
@@ -125,12 +131,46 @@ export class JournalFiles {
     this.#spares.add(journalFileName(number));
   }
 
+  /** Retries at once whatever is waiting for disk space. */
+  retry(): void {
+    this.#wake();
+  }
+
+  resize(bytes: number): void {
+    const inBlocks = bytes - (bytes % JOURNAL_BLOCK_BYTES);
+    this.#wantedBytes = Math.min(Math.max(inBlocks, this.#minBytes), this.#maxBytes);
+  }
+
+  isOversized({ bytes }: { readonly bytes: number }): boolean {
+    return this.#minBytes < this.#maxBytes && bytes > this.#wantedBytes;
+  }
+
+  /** Requests the file with this number, and prepares it again if it is oversized. @returns true if `take` would not wait */
+  requestFitting(number: number): boolean {
+    if (this.#state === 'ready' && this.#number === number) {
+      if (!this.isOversized(this.#ready!)) return true;
+      this.#ready!.file.close();
+      this.recycle(number);
+      this.#state = 'idle';
+    }
+    this.request(number);
+    return false;
+  }
+
+  /** Gives up all but `kept` of the spare files that precede `currentNumber`. One more is kept unless the next file is ready. */
+  takeSpares(currentNumber: number, kept: number): string[] {
+    const older = [...this.#spares].filter((name) => name < journalFileName(currentNumber)).sort();
+    const names = older.slice(0, Math.max(0, older.length - (this.#state === 'ready' ? kept : kept + 1)));
+    for (const name of names) this.#spares.delete(name);
+    return names;
+  }
+
   /** On a full disk, retries with pauses until there is space or waiting is stopped. */
   async #prepare(number: number): Promise<void> {
     for (;;) {
       const lackedSpace = this.#lacksSpace;
       try {
-        this.#ready = await this.#make(number);
+        this.#ready = await this.#makeWhatFits(number);
         this.#lacksSpace = false;
         this.#state = 'ready';
       } catch (error) {
@@ -146,15 +186,25 @@ export class JournalFiles {
     }
   }
 
-  async #make(number: number): Promise<JournalFile> {
+  #makeWhatFits(number: number): Promise<JournalFile> {
+    const wanted = this.#make(number, this.#wantedBytes);
+    if (this.#wantedBytes === this.#minBytes) return wanted;
+    return wanted.catch((error: unknown) => {
+      if (!isDiskFull(error)) throw error;
+      return this.#make(number, this.#minBytes);
+    });
+  }
+
+  async #make(number: number, leastBytes: number): Promise<JournalFile> {
     this.#host.health.check();
     const name = journalFileName(number);
     const path = `${this.#directory}/${name}`;
     const recycled = await this.#openSpare(name, path);
     const file = recycled ?? (await this.#create(path));
-    const present = file.size;
     try {
-      if (present < this.#fileBytes) await this.#writeZeros(file, present);
+      if (this.isOversized({ bytes: file.size })) await file.truncate(this.#wantedBytes);
+      const present = file.size;
+      if (present < leastBytes) await this.#writeZeros(file, leastBytes);
       // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.
       else await file.writeZeros(present - 1, present);
       this.#host.health.check();
@@ -175,12 +225,15 @@ export class JournalFiles {
     } catch (error) {
       throw this.#host.health.fail(this.#host.health.finalFailure('fsync', this.#directory, error));
     }
-    return { number, path, file, bytes: Math.max(present, this.#fileBytes) };
+    return { number, path, file, bytes: file.size };
   }
 
-  async #writeZeros(file: JournalHandle, present: number): Promise<void> {
-    await file.writeZeros(present, this.#fileBytes);
-    if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
+  async #writeZeros(file: JournalHandle, bytes: number): Promise<void> {
+    const pieceBytes = Math.max(this.#minBytes, URGENT_FILE_BYTES);
+    do {
+      await file.writeZeros(file.size, Math.min(bytes, file.size + pieceBytes));
+      if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
+    } while (file.size < bytes && !this.#taking);
   }
 
   async #create(path: string): Promise<JournalHandle> {

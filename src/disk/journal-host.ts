@@ -32,6 +32,7 @@ export interface JournalHandle {
   writeZeros(from: number, to: number): Promise<void>;
   /** Makes the file `bytes` long, with space reserved for all of it. */
   allocate(bytes: number): Promise<void>;
+  truncate(bytes: number): Promise<void>;
   sync(): Promise<void>;
   close(): void;
 }

@@ -70,6 +70,7 @@ export class JournalWriter {
   #timerAt = Number.POSITIVE_INFINITY;
   #draining = false;
   #abandoned = false;
+  #trimRequested = false;
 
   // Records that have left the submission queue. Those from `#takenNext` on are not yet written to the journal.
   #taken: PendingRecord[] = [];
@@ -83,6 +84,7 @@ export class JournalWriter {
   #nextRun: DirectRun = NO_RUN;
   /** Records up to this ticket are excluded from further direct flushes. */
   #journalTicket = 0;
+  #trimIsDue = false;
   #file!: JournalFile;
   #filePosition = 0;
   /** True if the current file's header must still be written, with the next group. */
@@ -115,9 +117,13 @@ export class JournalWriter {
 
   constructor(host: JournalHost, path: string, options: JournalOptions, progress: Progress) {
     const fileBytes = Math.floor(options.fileBytes / BLOCK_BYTES) * BLOCK_BYTES;
+    const minFileBytes = Math.min(
+      fileBytes,
+      Math.floor((options.minFileBytes ?? fileBytes) / BLOCK_BYTES) * BLOCK_BYTES,
+    );
     if (options.directoryId.length !== 16)
       throw new VarveError('INVALID_ARGUMENT', 'directoryId must be 16 bytes long');
-    if (fileBytes < 2 * BLOCK_BYTES || fileBytes > MAX_FILE_BYTES) {
+    if (minFileBytes < 2 * BLOCK_BYTES || fileBytes > MAX_FILE_BYTES) {
       throw new VarveError('INVALID_ARGUMENT', 'fileBytes must be from 8192 to 2^40');
     }
     this.#host = host;
@@ -126,7 +132,7 @@ export class JournalWriter {
     this.#progress = progress;
     this.#directoryId = Buffer.from(options.directoryId);
     this.#direct = new DirectFlush(options.directFlushBytes, options.relaxedDirectFlushBytes);
-    this.files = new JournalFiles(host, path, fileBytes, options.spareFiles, () => this.report());
+    this.files = new JournalFiles(host, path, [minFileBytes, fileBytes], options.spareFiles, () => this.report());
     this.#group = new JournalGroup(
       this.#directoryId,
       Math.min(options.maxGroupBytes, MAX_GROUP_BYTES, fileBytes - BESIDE_GROUPS),
@@ -185,6 +191,11 @@ export class JournalWriter {
     this.#syncTicket = this.#requestedTicket = this.#submittedTicket;
     this.#wakeIfDue();
     return this.#submittedTicket;
+  }
+
+  requestTrim(): void {
+    this.#trimRequested = true;
+    this.#wakeIfDue();
   }
 
   /** Asks the writer to write and sync pending records and then stop. */
@@ -267,7 +278,8 @@ export class JournalWriter {
       (this.#draining && this.#direct.oldestMark !== undefined) ||
       this.#syncTicket > this.#durableTicket ||
       this.#takenNext < this.#taken.length ||
-      this.#queueBytes >= WRITE_BYTES
+      this.#queueBytes >= WRITE_BYTES ||
+      this.#trimRequested
     );
   }
 
@@ -312,6 +324,8 @@ export class JournalWriter {
     this.#takenNext = 0;
     this.#queue = [];
     this.#queueBytes = 0;
+    this.#trimIsDue = this.#trimRequested;
+    this.#trimRequested = false;
     this.#collectedTicket = this.#submittedTicket;
     this.#awaitedTicket = this.#requestedTicket;
     if (this.#dueTicket <= this.#durableTicket) this.#dueTicket = this.#syncTicket;
@@ -325,6 +339,7 @@ export class JournalWriter {
 
   /** Performs one step of the writer: a direct flush, or writing and syncing a group. */
   async #commit(): Promise<void> {
+    if (this.#trimIsDue) return this.#trim();
     const isTime = this.#host.now() >= this.#markDeadline() || this.#takenNext === this.#taken.length;
     const marksAreDue = this.#direct.oldestMark !== undefined && isTime;
     if (!marksAreDue && this.#nextRunIsDirect()) await this.#flushDirectly();
@@ -447,6 +462,16 @@ export class JournalWriter {
     this.#filePosition = BLOCK_BYTES;
     this.#fileIsFresh = true;
     this.#fileRolls++;
+  }
+
+  /** Leaves an oversized file, with a group without records. */
+  async #trim(): Promise<void> {
+    const isReady = this.files.requestFitting(this.#file.number + 1);
+    if (!isReady || !this.files.isOversized(this.#file) || this.#direct.oldestMark !== undefined) return;
+    await this.#roll();
+    await this.#writeSealed();
+    this.#group.clear();
+    await this.#sync();
   }
 
   async #writeSealed(): Promise<void> {

@@ -88,6 +88,10 @@ export class NativeBackend implements DiskBackend {
     return this.#native.allocateFile(this.#store, target, bytes);
   }
 
+  allocateFileSync(target: string, bytes: number): void {
+    this.#native.allocateFileSync(target, bytes);
+  }
+
   reclaim(how: 'at-once' | 'incrementally'): void {
     startCollection(how);
   }

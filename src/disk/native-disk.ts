@@ -6,7 +6,7 @@
  * What can go wrong: DIRECTORY_MISSING, DIRECTORY_LOCKED, UNSUPPORTED_PLATFORM at opening; DISK_FULL and DISK_FAILED
  * with path and system call from any call; CLOSED after `close`.
  */
-import { closeSync, fstatSync, lstatSync, openSync, readSync, unlinkSync } from 'node:fs';
+import { closeSync, fstatSync, ftruncateSync, lstatSync, openSync, readSync, unlinkSync } from 'node:fs';
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve, sep } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -308,10 +308,28 @@ class DirectoryDisk implements Disk {
     await this.#backend.allocateFile(this.#locate(path), bytes);
   }
 
+  allocateFileSync(path: string, bytes: number): void {
+    this.#backend.allocateFileSync(this.#locate(path), bytes);
+  }
+
   dropFile(path: string): void {
     const target = this.#locate(path);
     try {
       unlinkSync(target);
+    } catch (error) {
+      if (!isMissing(error)) throw diskError(error, target);
+    }
+  }
+
+  shrinkFile(path: string, bytes: number): void {
+    const target = this.#locate(path);
+    try {
+      const file = openSync(target, OPEN_FLAGS['r+']);
+      try {
+        if (fstatSync(file).size > bytes) ftruncateSync(file, bytes);
+      } finally {
+        closeSync(file);
+      }
     } catch (error) {
       if (!isMissing(error)) throw diskError(error, target);
     }

@@ -56,6 +56,7 @@ export class NativeJournal implements Journal {
       options.spareFiles,
       (durableTicket, error, stopped, directBytes, space, started) =>
         this.#waiters.progress({ durableTicket, error, stopped, directBytes, space: SPACES[space]!, started }),
+      options.minFileBytes,
     );
   }
 
@@ -139,6 +140,20 @@ export class NativeJournal implements Journal {
   recycle(fileNumber: number): void {
     this.#waiters.refuseClosed();
     this.#native.journalRecycle(this.#store, fileNumber);
+  }
+
+  resize(fileBytes: number): void {
+    this.#waiters.refuseClosed();
+    this.#native.journalResize(this.#store, fileBytes);
+  }
+
+  trim(keptSpares: number): string[] {
+    this.#waiters.refuseClosed();
+    return this.#native.journalTrim(this.#store, keptSpares);
+  }
+
+  retry(): void {
+    if (!this.#waiters.isClosing) this.#native.journalRetry(this.#store);
   }
 
   get currentFileNumber(): number {

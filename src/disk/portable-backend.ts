@@ -8,8 +8,15 @@ import { VarveError } from '../errors.js';
 import { lockDirectory } from './directory-lock.js';
 import type { JournalOptions, OpenSegmentOptions, SegmentFile, SegmentOptions, SegmentStats } from './disk.js';
 import type { BackendJournal, DiskBackend, OnError } from './disk-backend.js';
-import { isMissing } from './disk-errors.js';
-import { blockingCalls, type FileCalls, fileCalls, withoutSyncs, writeZeros } from './file-calls.js';
+import { isMissing, isOutOfFiles } from './disk-errors.js';
+import {
+  blockingCalls,
+  type FileCalls,
+  fileCalls,
+  resizeWithZerosSync,
+  withoutSyncs,
+  writeZeros,
+} from './file-calls.js';
 import { PortableJournal } from './portable-journal.js';
 import { PortableJournalHost } from './portable-journal-host.js';
 import { PortableSegment, type SegmentContext } from './portable-segment.js';
@@ -82,6 +89,7 @@ export class PortableBackend implements DiskBackend {
   /** Writes real zeros, since a hole would reserve no space. */
   async allocateFile(target: string, bytes: number): Promise<void> {
     if (this.#isTemporary) return;
+    let isKept = false;
     try {
       const file = await this.files.open(target, 'r+').catch((error: unknown) => {
         if (isMissing(error)) return this.files.open(target, 'wx');
@@ -89,12 +97,24 @@ export class PortableBackend implements DiskBackend {
       });
       try {
         const { size } = await file.stat();
-        await (size > bytes ? file.truncate(bytes) : writeZeros(file, size, bytes));
+        await (size > bytes ? file.truncate(bytes) : writeZeros(file, size, bytes)).catch(async (error: unknown) => {
+          await file.truncate(Math.min(size, bytes));
+          isKept = size > 0;
+          throw error;
+        });
       } finally {
         await file.close();
       }
     } catch (error) {
-      await this.files.unlink(target).catch(() => {});
+      if (!isKept && !isOutOfFiles(error)) await this.files.unlink(target).catch(() => {});
+      throw this.#health.systemFailure('allocation', relative(this.#root, target), error);
+    }
+  }
+
+  allocateFileSync(target: string, bytes: number): void {
+    try {
+      if (!this.#isTemporary) resizeWithZerosSync(target, bytes);
+    } catch (error) {
       throw this.#health.systemFailure('allocation', relative(this.#root, target), error);
     }
   }

@@ -112,6 +112,11 @@ export class PortableJournalHost implements JournalHost {
       write: (position, bytes) => this.#call(() => writeAll(file, bytes, position)),
       writeZeros: (from, to) => this.#call(() => lengthen(from, to)),
       allocate: (bytes) => this.#call(() => lengthen(size, bytes)),
+      truncate: (bytes) =>
+        this.#call(async () => {
+          await file.truncate(bytes);
+          size = bytes;
+        }),
       sync: () => this.#call(() => file.syncData()),
       close: () => {
         this.#open.delete(file);

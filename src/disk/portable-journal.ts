@@ -150,6 +150,24 @@ export class PortableJournal implements Journal {
     this.#writer.files.recycle(fileNumber);
   }
 
+  resize(fileBytes: number): void {
+    this.#waiters.refuseClosed();
+    checkArgument(isNatural(fileBytes), 'fileBytes must be a whole number');
+    this.#writer.files.resize(fileBytes);
+  }
+
+  trim(keptSpares: number): string[] {
+    this.#waiters.refuseClosed();
+    checkArgument(isNatural(keptSpares), 'keptSpares must be a whole number');
+    const names = this.#writer.files.takeSpares(this.#writer.currentFileNumber, keptSpares);
+    this.#writer.requestTrim();
+    return names;
+  }
+
+  retry(): void {
+    if (!this.#waiters.isClosing) this.#writer.files.retry();
+  }
+
   get currentFileNumber(): number {
     return this.#waiters.currentFileNumber;
   }

@@ -153,6 +153,12 @@ export class OverlayDisk implements Disk {
   dropFile(path: string): void {
     this.#changed.set(path, undefined);
   }
+  allocateFileSync(): void {
+    throw recoveryOnly();
+  }
+  shrinkFile(): void {
+    throw recoveryOnly();
+  }
   reclaim(): void {}
 
   async freeSpace(): Promise<FreeSpace> {

@@ -24,7 +24,7 @@ export interface StoreOptions {
    * not a crash of the machine. It runs on the portable backend. Default false.
    */
   readonly temporary?: boolean;
-  /** Bytes of one journal file. Default 64 MiB. */
+  /** Bytes of one journal file. Default: from 256 KiB to 64 MiB, following the load. `Store.options` then has the upper limit. */
   readonly journalFileBytes: number;
   /**
    * Appends wait once this many journal bytes are not covered by a checkpoint. Checkpoints speed up at half of it.
@@ -72,7 +72,8 @@ export interface StoreOptions {
   readonly maxMappedSegments: number;
   /**
    * Disk space reserved for a checkpoint, one journal file and truncations on a full disk. Appends fail with DISK_FULL
-   * before any of it is used. With 0, pending writes on a full disk wait for space. Default journalFileBytes + 2 MiB.
+   * before any of it is used. With 0, pending writes on a full disk wait for space. Default: from 1 to 66 MiB, following the
+   * load; or a given `journalFileBytes` plus 2 MiB.
    */
   readonly reserveBytes: number;
 }

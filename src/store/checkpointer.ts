@@ -132,6 +132,11 @@ export class Checkpointer {
     return this.#parts.journal.lastTicket === this.#coveredTicket;
   }
 
+  /** Whether the journal has moved on from a file that no checkpoint has freed. */
+  get holdsOldFiles(): boolean {
+    return this.#journalFile < this.#parts.journal.currentFileNumber;
+  }
+
   /** Registers a newly opened log. If it still matches its checkpoint row, the next checkpoint skips it. */
   opened(log: PartitionLog, state: LogState): void {
     if (!log.recovery.clean || log.segments.writeback.hasNews) return;

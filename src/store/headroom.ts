@@ -2,24 +2,29 @@
  * Headroom: disk space kept allocated in the file `headroom`, for logs that must write in order to shrink. A queue's
  * log is an example: acknowledgements are records, and old messages are copied forward before a segment can be deleted.
  *
- * When the disk fills, the file is deleted. Until it fits again, only such logs accept records, so that nothing else
- * uses up the space. The store's own reserve (disk-reserve.ts) is separate. No headroom is allocated until `check` is
+ * When the disk fills, the file is released in slices, as their appends need them, so another program cannot take it. Until it is
+ * whole again, only such logs accept records. The store's own reserve (disk-reserve.ts) is separate. No headroom is allocated until `check` is
  * first called.
  */
-import { SHORTAGE_TEXT, shortageOf } from '../disk/disk-errors.js';
+import { SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { Disk } from '../disk/disk.js';
 import { VarveError } from '../errors.js';
 import type { StoreOptions } from '../log/options.js';
+import type { SpaceClaim } from '../log/partition/log-host.js';
 import type { DiskReserve } from './disk-reserve.js';
+import { Placeholder } from './placeholder.js';
 import { HEADROOM_FILE } from './recovery/own-files.js';
+import { isFixed, type SpaceBounds, type SpacePlan } from './space-plan.js';
 
 const MIB = 1024 * 1024;
 /** On a small disk, the headroom and the low-space threshold are each 1/PARTS of its size. */
 const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
+/** While more than this many parts are free, the headroom covers only a share of its logs: enough to shrink them step by step. */
+const ROOMY = { parts: 8, shareOfLogs: 1 / 8, leastBytes: 6 * MIB };
 /** How many journal files are in use in steady state. */
 const JOURNAL_FILES = 3;
-/** The fraction of the disk that the journal may take. A running journal never deletes its files, so checkpoints must keep it smaller. */
+/** The fraction of the disk that the journal may take. Checkpoints keep it smaller. */
 const JOURNAL_SHARE = 1 / 8;
 
 /**
@@ -41,6 +46,7 @@ export interface HeadroomParts {
   readonly path: string;
   readonly options: StoreOptions;
   readonly reserve: DiskReserve;
+  readonly plan: () => Pick<SpacePlan, 'journalFileBytes' | 'reserveBytes'>;
   readonly storesOnDisk: () => number;
   readonly logs: () => Iterable<{ readonly topic: string; readonly sizeBytes: number }>;
 }
@@ -53,17 +59,43 @@ export class Headroom {
   journalMaxBytes: number;
   readonly #parts: HeadroomParts;
   readonly #topics = new Set<string>();
-  /** The size of the headroom file; undefined before the first check. */
-  #heldBytes: number | undefined;
+  readonly #file: Placeholder;
+  /** The size of the file before it came into use; undefined before the first check. */
+  #wholeBytes: number | undefined;
+  #isInUse = false;
   #checking: Promise<DiskRoom> | undefined;
 
   constructor(parts: HeadroomParts) {
     this.#parts = parts;
+    this.#file = new Placeholder(parts.disk, HEADROOM_FILE);
     this.journalMaxBytes = parts.options.journalMaxBytes;
   }
 
+  isFor(topic: string): boolean {
+    return this.#topics.has(topic);
+  }
+
+  /** The error for appends to this topic, if there is one. */
   refusalFor(topic: string): VarveError | undefined {
-    return this.refusal === undefined || this.#topics.has(topic) ? undefined : this.refusal;
+    const { reserve } = this.#parts;
+    const refusal = reserve.refusal ?? this.refusal;
+    if (refusal === undefined || !this.isFor(topic)) return refusal;
+    return this.standsIn(topic) && reserve.shortage === 'space' ? undefined : reserve.refusal;
+  }
+
+  /** Whether the headroom can provide for this topic's appends, and so they need nothing of the reserve. */
+  standsIn(topic: string): boolean {
+    return this.#file.bytes > 0 && this.isFor(topic);
+  }
+
+  /** Frees up to `bytes`. @returns the bytes that it has freed */
+  release(claim: SpaceClaim, bytes: number): number {
+    // Until a check has reported the shortage, the logs' owners still add data, which must not use the headroom up.
+    const isReported = this.level !== 'ample' && this.level !== 'low';
+    const keptShare = claim === 'deletion' ? 0 : !isReported ? 7 / 8 : claim === 'upkeep' ? 1 / 2 : 0;
+    const freedBytes = this.#file.release(bytes, Math.floor(keptShare * (this.#wholeBytes ?? 0)));
+    if (freedBytes > 0) this.#use(true);
+    return freedBytes;
   }
 
   /** Measures the disk, and allocates or releases the headroom accordingly. */
@@ -79,36 +111,38 @@ export class Headroom {
 
   async #check(): Promise<DiskRoom> {
     const { disk, options, reserve } = this.#parts;
-    this.#heldBytes ??= (await disk.fileSize(HEADROOM_FILE)) ?? 0;
+    const file = this.#file;
+    if (this.#wholeBytes === undefined) await file.adopt();
     const { freeBytes, totalBytes } = await disk.freeSpace();
-    const usable = Math.max(0, totalBytes - options.reserveBytes - JOURNAL_FILES * options.journalFileBytes);
+    const { journalFileBytes, reserveBytes } = this.#parts.plan();
+    const usable = Math.max(0, totalBytes - reserveBytes - JOURNAL_FILES * journalFileBytes);
     const part = Math.min(MAX_PART_BYTES, Math.floor(usable / PARTS));
     // The stores of one disk divide the space for headroom and journals. The threshold for 'low' is the same for all.
     const stores = this.#parts.storesOnDisk();
+    this.journalMaxBytes = journalLimit({ ...options, journalFileBytes }, totalBytes / stores);
     // Copying old messages forward never needs more space than the logs hold.
-    const wanted = Math.min(part, Math.floor(usable / PARTS / stores), options.journalFileBytes + this.#logBytes);
-    const floor = wanted / 8;
-    const isFull = reserve.shortage === 'space';
-    this.journalMaxBytes = journalLimit(options, totalBytes / stores);
-    let free = freeBytes;
-    if (this.#heldBytes > 0 && (isFull || free < 2 * floor)) {
-      disk.dropFile(HEADROOM_FILE);
-      free += this.#heldBytes;
-      this.#heldBytes = 0;
-      reserve.noteFreed();
-    } else if (!isFull && wanted > 1.25 * this.#heldBytes && free - wanted + this.#heldBytes >= 4 * floor) {
-      free += this.#heldBytes;
-      this.#heldBytes = await this.#allocate(wanted);
-      free -= this.#heldBytes;
-    } else if (isFull || free < floor) {
-      this.level = 'full';
-      this.#refuse(wanted > 0);
-      return { level: this.level, totalBytes };
+    let logBytes = this.#logBytes;
+    if (freeBytes > ROOMY.parts * part)
+      logBytes = Math.min(logBytes, Math.max(ROOMY.leastBytes, ROOMY.shareOfLogs * logBytes));
+    const wanted = Math.floor(Math.min(part, usable / PARTS / stores, Math.max(MIB, journalFileBytes) + logBytes));
+    const available = freeBytes + file.bytes;
+    const lacksReserve = reserve.refusal !== undefined && reserve.shortage === 'space';
+    const isShort = this.#isInUse || lacksReserve || file.bytes === 0;
+    // The logs have shrunk.
+    if (file.bytes > (isShort ? wanted : 2 * wanted) && file.release(file.bytes - wanted) > 0) reserve.noteFreed();
+    if (!lacksReserve && available >= 1.5 * wanted) {
+      const isDue = wanted > (isShort ? 1 : 1.25) * file.bytes;
+      const shortage = isDue ? await file.resize(wanted) : undefined;
+      if (shortage === undefined) this.#use(false);
+      else if (shortage === 'space' && file.bytes === 0) this.#use(true);
+    } else if (isShort || freeBytes < file.bytes / 4) {
+      this.#use(wanted > 0);
     }
-    const isInUse = wanted > 0 && this.#heldBytes === 0;
-    if (isInUse) this.level = free < wanted / 2 ? 'tight' : 'short';
-    else this.level = free < (this.level === 'ample' ? part : part * 1.125) ? 'low' : 'ample';
-    this.#refuse(isInUse);
+    this.#wholeBytes = this.#isInUse ? Math.min(wanted, this.#wholeBytes || file.bytes || wanted) : file.bytes;
+    const isSpent = available < this.#wholeBytes / 8 || (file.bytes === 0 && reserve.shortage === 'space');
+    if (isSpent) this.level = 'full';
+    else if (this.#isInUse) this.level = available < this.#wholeBytes / 2 ? 'tight' : 'short';
+    else this.level = available - file.bytes < (this.level === 'ample' ? part : part * 1.125) ? 'low' : 'ample';
     return { level: this.level, totalBytes };
   }
 
@@ -118,17 +152,8 @@ export class Headroom {
     return bytes;
   }
 
-  async #allocate(bytes: number): Promise<number> {
-    try {
-      await this.#parts.disk.allocateFile(HEADROOM_FILE, bytes);
-      return bytes;
-    } catch (error) {
-      if (shortageOf(error) === 'space') return 0;
-      throw error;
-    }
-  }
-
-  #refuse(isInUse: boolean): void {
+  #use(isInUse: boolean): void {
+    this.#isInUse = isInUse;
     if (!isInUse) this.refusal = undefined;
     else {
       this.refusal ??= new VarveError(
@@ -143,8 +168,11 @@ export class Headroom {
 export async function surplusJournalFiles(
   disk: Disk,
   options: StoreOptions,
+  bounds: SpaceBounds,
   names: readonly string[],
 ): Promise<string[]> {
+  // The journal starts small again, in a current and a next file.
+  if (!isFixed(bounds.journalFileBytes)) return names.toSorted().slice(0, -2);
   if (names.length <= JOURNAL_FILES) return [];
   const limit = journalLimit(options, (await disk.freeSpace()).totalBytes);
   const kept = Math.floor(limit / options.journalFileBytes) + JOURNAL_FILES - 1;

@@ -5,7 +5,7 @@
  *   store-opening   up to the first checkpoint      log-registry   which logs there are
  *   commit-queue    who waits for the journal       checkpointer   one checkpoint
  *   disk-reserve    space kept for a full disk      compactor      compactions, one at a time
- *   reclaimer       frees deleted, mapped segments
+ *   reclaimer       frees deleted, mapped segments  space-plan     sizes the journal and the reserve
  *
  * Opening may throw DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL or CORRUPT_LOG
  * (missing files). Later, the first failed write or sync fails the store permanently: `failed` is set, appends are refused with
@@ -35,6 +35,7 @@ import { type DiskRoom, Headroom } from './headroom.js';
 import { Reclaimer } from './reclaimer.js';
 import { trimSegments } from './segment-trimming.js';
 import { SideFiles } from './side-files.js';
+import { isFixed, type SpaceBounds, SpacePlan, spaceBoundsOf } from './space-plan.js';
 import { type OpenedDirectory, openDirectory, type ResolvedRuntime, type StoreRuntime } from './store-opening.js';
 import { SerialQueue } from '../serial-queue.js';
 import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
@@ -83,6 +84,8 @@ export class Store {
   onFailure: ((error: Error) => void) | undefined;
   /** The number of stores that share this file system, including this one. A node keeps it current. @internal */
   storesOnDisk = 1;
+  /** Makes appends wait at twice the journal's planned size, for an owner that prefers a small journal to a burst of speed. @internal */
+  keepsJournalSmall = false;
 
   readonly #runtime: ResolvedRuntime;
   readonly #turns = new SerialQueue();
@@ -90,6 +93,7 @@ export class Store {
   readonly #mapped: MappedSegments;
   readonly #reserve: DiskReserve;
   readonly #headroom: Headroom;
+  readonly #plan: SpacePlan;
   readonly #reclaimer: Reclaimer;
   readonly #journal: Journal;
   readonly #compactor: Compactor;
@@ -108,10 +112,17 @@ export class Store {
   #closing: Promise<void> | undefined;
   /** The kind of checkpoint that is queued, if any. */
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
+  /** `#watchJournal` is due when the commit queue's `journalledBytes` reach this. */
+  #watchAtBytes = 0;
   /** Set while the store waits for the journal's first file. */
   #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
 
-  private constructor(runtime: ResolvedRuntime, options: StoreOptions, { meta, found, files }: OpenedDirectory) {
+  private constructor(
+    runtime: ResolvedRuntime,
+    options: StoreOptions,
+    bounds: SpaceBounds,
+    { meta, found, files }: OpenedDirectory,
+  ) {
     const { disk, environment } = runtime;
     this.#runtime = runtime;
     this.options = options;
@@ -126,19 +137,29 @@ export class Store {
       environment,
       disk,
       path: runtime.path,
-      bytes: options.reserveBytes,
+      bytes: bounds.reserveBytes.min,
+      isResizable: !isFixed(bounds.reserveBytes),
+      journalNeeds: () =>
+        Math.max(
+          bounds.journalFileBytes.min,
+          Math.min(this.#journal.stats().pendingBytes, options.journalGroupMaxBytes),
+        ),
+      releaseHeadroom: (claim, bytes) => this.#headroom.release(claim, bytes),
+      onJournalRoom: () => this.#journal.retry(),
       onFailure: (error) => this.#fail(error),
       // A checkpoint may free old journal files.
       onLack: () => this.#queueCheckpoint(),
     });
     const logs = () => this.#registry.logs.values();
+    const storesOnDisk = (): number => this.storesOnDisk;
     this.#headroom = new Headroom({
       disk,
       path: runtime.path,
       options,
       reserve: this.#reserve,
+      plan: () => this.#plan,
       logs,
-      storesOnDisk: () => this.storesOnDisk,
+      storesOnDisk,
     });
     const isUrgent = (): boolean => this.#reserve.isFull || this.#headroom.level !== 'ample';
     this.#reclaimer = new Reclaimer({ environment, disk, mapped: this.#mapped, isUrgent });
@@ -153,7 +174,8 @@ export class Store {
       firstFileNumber: found.nextJournalFile,
       startLsn: found.journalEnd.lsn,
       previousChecksum: found.journalEnd.checksum,
-      fileBytes: options.journalFileBytes,
+      fileBytes: bounds.journalFileBytes.max,
+      minFileBytes: bounds.journalFileBytes.min,
       maxGroupBytes: options.journalGroupMaxBytes,
       // Start syncing at half of the async limits, so that appends need not wait as long as the disk keeps up.
       asyncMaxMs: Math.max(1, Math.floor(options.asyncMaxMs / 2)),
@@ -168,6 +190,16 @@ export class Store {
         if (this.#noSpaceToStart !== undefined && space !== 'enough') this.#noSpaceToStart(space);
         else this.#reserve.journalSpace = space;
       },
+    });
+    this.#plan = new SpacePlan({
+      environment,
+      disk,
+      bounds,
+      journal: this.#journal,
+      queue: this.#queue,
+      reserve: this.#reserve,
+      logs,
+      storesOnDisk,
     });
     this.#compactor = new Compactor({
       environment,
@@ -199,13 +231,13 @@ export class Store {
       bootId: runtime.bootId,
       journalLsn: found.journalEnd.lsn,
       journalChecksum: found.journalEnd.checksum,
-      journalFileBytes: options.journalFileBytes,
+      journalFileBytes: bounds.journalFileBytes.min,
       sequence: found.sequence,
       journalFile: found.nextJournalFile,
       logs: this.#registry.logs,
       states: this.#registry.states,
     });
-    this.#queue.onAlarm = () => this.#watchJournal();
+    this.#queue.onAlarm = () => this.#onJournalAlarm();
     this.#watchJournal();
     this.#timer = environment.every(options.checkpointIntervalMs, () => this.#maintain());
     this.#timer.unref();
@@ -216,10 +248,12 @@ export class Store {
     const runtime = { environment: systemEnvironment, ...standsOn };
     try {
       const options = resolveStoreOptions(given);
-      const opened = await openDirectory(runtime, options);
-      const store = new Store(runtime, options, opened);
+      const bounds = spaceBoundsOf(given, options);
+      const opened = await openDirectory(runtime, options, bounds);
+      const store = new Store(runtime, options, bounds, opened);
       await store.#start(opened.markStarted);
       await store.#reserve.restore();
+      await store.#plan.start(opened.found.journalFiles.length > 1);
       return store;
     } catch (error) {
       await runtime.disk.close().catch(() => undefined);
@@ -231,7 +265,8 @@ export class Store {
   async #start(mark: () => Promise<void>): Promise<void> {
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#noSpaceToStart = (space) => reject(noSpaceToStart(this.#runtime.path, this.options, space));
+        this.#noSpaceToStart = (space) =>
+          reject(noSpaceToStart(this.#runtime.path, this.#plan.journalFileBytes, space));
         this.#journal.started.then(resolve, reject);
       });
       this.#noSpaceToStart = undefined;
@@ -393,7 +428,9 @@ export class Store {
     try {
       for (const log of this.#registry.logs.values()) log.expireProducers();
       this.producerMemory.evict();
-      if (this.#rollOldSegments() || !this.#checkpointer.isIdle) this.#queueCheckpoint();
+      this.#shrink();
+      const hasLeftFile = this.#plan.isAdaptive && this.#checkpointer.holdsOldFiles;
+      if (this.#rollOldSegments() || !this.#checkpointer.isIdle || hasLeftFile) this.#queueCheckpoint();
       else this.#compactor.look();
     } catch (error) {
       this.#fail(error);
@@ -401,6 +438,20 @@ export class Store {
     }
     this.#enforceRetention().catch((error) => {
       if (this.#refusal === undefined) this.#fail(error);
+    });
+  }
+
+  #shrink(): void {
+    const surplus = this.#plan.shrink();
+    this.#setAlarm();
+    if (surplus.length === 0) return;
+    const remove = async (): Promise<void> => {
+      await this.#runtime.disk.removeFiles(surplus);
+      this.#reserve.noteFreed();
+    };
+    this.#turns.run(remove).catch((error: unknown) => {
+      // The next opening deletes what is left.
+      if (!isDiskFull(error)) this.#fail(error);
     });
   }
 
@@ -415,23 +466,42 @@ export class Store {
     for (const log of [...this.#registry.logs.values()]) await log.enforceRetention();
   }
 
-  /** Partial checkpoints are written while the journal is at least half full. When it is full, appends wait. */
+  #onJournalAlarm(): void {
+    const { journalledBytes } = this.#queue;
+    const { checkpointAtBytes } = this.#plan;
+    if (journalledBytes >= this.#plan.growAtBytes) this.#plan.grow();
+    if (journalledBytes >= this.#watchAtBytes || this.#plan.checkpointAtBytes < checkpointAtBytes / 2)
+      this.#watchJournal();
+    else this.#setAlarm();
+  }
+
+  /** Partial checkpoints are written while the journal is half full, or larger than planned. When it is full, appends wait. */
   #watchJournal(): void {
     const queue = this.#queue;
-    const max = this.#headroom.journalMaxBytes;
+    const due = Math.min(this.#headroom.journalMaxBytes / 2, this.#plan.checkpointAtBytes);
+    // On a full disk checkpoints may fail, and deletions must not wait for them.
+    const max = this.keepsJournalSmall && !this.#reserve.isFull ? 2 * due : this.#headroom.journalMaxBytes;
     const uncovered = this.#checkpointer.uncoveredBytes;
     const covered = queue.journalledBytes - uncovered;
-    queue.alarmAtBytes = uncovered < max / 2 ? covered + max / 2 : uncovered < max ? covered + max : Infinity;
-    if (uncovered >= max / 2) this.#queueCheckpoint('in part');
+    this.#watchAtBytes = uncovered < due ? covered + due : uncovered < max ? covered + max : Infinity;
+    this.#setAlarm();
+    if (uncovered >= due) this.#queueCheckpoint('in part');
     queue.journalFull = uncovered >= max;
+  }
+
+  #setAlarm(): void {
+    this.#queue.alarmAtBytes = Math.min(this.#watchAtBytes, this.#plan.growAtBytes);
   }
 
   async #runCheckpoint(inPart: boolean): Promise<void> {
     try {
-      await this.#reserve.lend(() => this.#checkpointer.run({ inPart }));
+      // A checkpoint deletes the segments that a truncation or compaction has set aside.
+      const deletes = [...this.#registry.logs.values()].some((log) => log.segments.writeback.hasSetAside);
+      await this.#reserve.lend(() => this.#checkpointer.run({ inPart }), deletes ? 'deletion' : 'upkeep');
     } catch (error) {
       // On a full disk the old checkpoint stays valid, and the timer retries.
       if (!isDiskFull(error)) this.#fail(error);
+      else this.#queue.journalFull = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
       return;
     }
     this.#mapped.trim();
@@ -455,8 +525,10 @@ export class Store {
       environment: this.#runtime.environment,
       clock: this.clock,
       whyRefusing: () => this.#refusal,
-      whyFull: (topic) => this.#reserve.refusal ?? this.#headroom.refusalFor(topic),
-      giveUpReserve: () => this.#reserve.giveUp(),
+      whyFull: (topic) => this.#headroom.refusalFor(topic),
+      coverAppend: (topic, bytes) => this.#coverAppend(topic, bytes),
+      usesHeadroom: (topic) => this.#headroom.isFor(topic),
+      releaseSpace: (claim, bytes) => this.#reserve.release(claim, bytes),
       spaceFreed: () => {
         this.#reclaimer.check();
         this.#reserve.noteFreed();
@@ -468,6 +540,20 @@ export class Store {
       compact: (log) => this.#compactor.compact(log),
       repaired: (log) => this.#compactor.repaired(log),
     };
+  }
+
+  #coverAppend(topic: string, bytes: number): VarveError | undefined {
+    try {
+      // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.
+      if (this.#plan.cover(bytes) !== 'space' || this.#headroom.standsIn(topic)) return undefined;
+    } catch (error) {
+      throw this.#fail(error);
+    }
+    this.#reserve.noteLack();
+    return new VarveError(
+      'DISK_FULL',
+      `${this.#runtime.path}: ${SHORTAGE_TEXT.space}: the journal would have no room for ${bytes} more bytes. Nothing was appended, and nothing is lost; free some space (delete records, or other files), and appends resume`,
+    );
   }
 
   async #makeDurable(log: PartitionLog): Promise<LogState | undefined> {
@@ -514,8 +600,7 @@ export class Store {
     const accepting = this.#refusal === undefined;
     this.#refusal ??= closed;
     this.#runtime.environment.cancel(this.#timer);
-    // Release the reserve, since the running task may be blocked on a journal that is waiting for space.
-    if (this.#reserve.refusal !== undefined) this.#reserve.giveUp();
+    this.#reserve.beforeClose();
     this.stopWaiting();
     this.#reclaimer.stop();
     await this.#compactor.stop();
@@ -525,10 +610,10 @@ export class Store {
     await this.#turns.run(async () => {
       try {
         if (accepting) {
-          await this.#reserve.lend(() => this.#checkpointer.run({ closing: true }));
+          await this.#reserve.lend(() => this.#checkpointer.run({ closing: true }), 'deletion');
           await this.#journal.close();
           if (this.#failed === undefined) {
-            await writeCleanMark(this.#runtime.disk, this.#checkpointer.sequence);
+            await this.#reserve.lend(() => writeCleanMark(this.#runtime.disk, this.#checkpointer.sequence), 'deletion');
             this.#runtime.disk.volatileFile.remove();
           }
         }
@@ -549,7 +634,7 @@ export class Store {
   }
 }
 
-function noSpaceToStart(path: string, { journalFileBytes }: StoreOptions, space: JournalSpace): VarveError {
+function noSpaceToStart(path: string, journalFileBytes: number, space: JournalSpace): VarveError {
   if (space === 'no-descriptor') {
     return new VarveError(
       'DISK_FULL',

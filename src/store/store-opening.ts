@@ -23,12 +23,13 @@ import {
   writeMeta,
 } from './recovery/data-directory.js';
 import { CheckpointFiles } from './checkpoint-files.js';
-import { checkFits, makeRoomForOpening } from './disk-reserve.js';
+import { checkFits, withRoomForOpening } from './disk-reserve.js';
 import { surplusJournalFiles } from './headroom.js';
 import { removeDeleted } from './log-removal.js';
 import { CLEAN_FILE } from './recovery/own-files.js';
 import type { StoreOptions } from '../log/options.js';
 import { recoverStore, type StoreRecovery } from './recovery/store-recovery.js';
+import type { SpaceBounds } from './space-plan.js';
 
 /** A store's dependencies, supplied by store.ts or by the simulator. */
 export interface StoreRuntime {
@@ -53,11 +54,22 @@ export interface OpenedDirectory {
   readonly markStarted: () => Promise<void>;
 }
 
-export async function openDirectory(runtime: ResolvedRuntime, options: StoreOptions): Promise<OpenedDirectory> {
-  const { disk, path, bootId } = runtime;
-  await checkFits(disk, path, options);
+export async function openDirectory(
+  runtime: ResolvedRuntime,
+  options: StoreOptions,
+  bounds: SpaceBounds,
+): Promise<OpenedDirectory> {
+  await checkFits(runtime.disk, runtime.path, bounds);
   const meta = await readOrFormat(runtime, options);
-  await makeRoomForOpening(disk, options);
+  return withRoomForOpening(runtime.disk, bounds, () => recoverDirectory(runtime, options, bounds, meta));
+}
+
+async function recoverDirectory(
+  { disk, path, bootId }: ResolvedRuntime,
+  options: StoreOptions,
+  bounds: SpaceBounds,
+  meta: DirectoryMeta,
+): Promise<OpenedDirectory> {
   const cleanMark = await readCleanMark(disk);
   const found = await recoverStore(disk, path, meta, cleanMark, bootId);
   crashPoint('recovery');
@@ -70,7 +82,7 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
     journalLsn: found.journalEnd.lsn,
     journalChecksum: found.journalEnd.checksum,
     opening: sequence,
-    journalFileBytes: options.journalFileBytes,
+    journalFileBytes: bounds.journalFileBytes.min,
     logs: [...found.states.values()],
   };
   // Write the checkpoint twice, so that both files are from this opening. An older one would be useless: the files that
@@ -82,7 +94,7 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
   await disk.replaceFile(CHECKPOINT_FILE, first, { keepPrevious: found.checkpointFile === CHECKPOINT_FILE });
   crashPoint('recovery');
   await disk.removeFiles(found.leftOver);
-  const surplus = await surplusJournalFiles(disk, options, found.journalFiles);
+  const surplus = await surplusJournalFiles(disk, options, bounds, found.journalFiles);
   return {
     meta,
     found: { ...found, sequence, journalFiles: found.journalFiles.filter((name) => !surplus.includes(name)) },

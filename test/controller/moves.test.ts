@@ -77,6 +77,7 @@ test.each([256, 1024, 3072, 8192, 2 ** 20])(
       },
       options: { reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB, journalMaxBytes: 16 * MIB },
       reserve: {},
+      plan: () => ({ reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB }),
       logs: () => [{ topic: 'queues', sizeBytes }],
       storesOnDisk: () => 1,
     });

@@ -66,7 +66,16 @@ export async function openFailing(
           return target.openJournal({ ...given, onDurable });
         };
       }
-      const isSync = ['createSegment', 'openSegment', 'readFileSync', 'stats', 'dropFile', 'reclaim'].includes(name);
+      const isSync = [
+        'createSegment',
+        'openSegment',
+        'readFileSync',
+        'stats',
+        'dropFile',
+        'shrinkFile',
+        'allocateFileSync',
+        'reclaim',
+      ].includes(name);
       return (...values: unknown[]) => {
         if (isSync) {
           faults.check(name, values[0]);

@@ -17,6 +17,25 @@ const images = (operation, count = 60) => ({
  */
 export const storeMutants = [
   {
+    name: 'journal-file-in-use-given-up',
+    says: "shrinking deletes the journal's files as soon as it has left them, before a checkpoint covers them",
+    file: 'src/store/space-plan.ts',
+    changes: [
+      [
+        'return journal.trim(',
+        "return [String(journal.currentFileNumber - 1).padStart(20, '0') + '.wal'].map((name) => 'journal/' + name) ?? journal.trim(",
+      ],
+    ],
+    killer: images('resize', 150),
+  },
+  {
+    name: 'append-beyond-reserve',
+    says: 'appends are accepted although the journal could not store them on a full disk',
+    file: 'src/store/space-plan.ts',
+    changes: [['if (min === max || neededBytes <= reserve.heldBytes) return undefined;', 'return undefined;']],
+    killer: { files: ['test/store/space-plan.test.ts'], test: 'holds every append' },
+  },
+  {
     name: 'acknowledged-before-sync',
     says: 'the journal reports its groups durable without syncing them',
     file: 'native/src/journal/journal.cc',

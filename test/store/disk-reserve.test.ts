@@ -10,15 +10,18 @@ const RESERVE_BYTES = 100;
 function smallDisk(free: number, onAllocated: () => void = () => {}) {
   const disk = {
     free,
+    held: 0,
     freeSpace: async () => ({ freeBytes: disk.free, totalBytes: 1000, blockBytes: 1 }),
     fileSize: async () => undefined,
     allocateFile: async (_path: string, bytes: number) => {
-      disk.free -= bytes;
+      disk.shrinkFile(_path, bytes);
       onAllocated();
     },
-    dropFile: () => {
-      disk.free += RESERVE_BYTES;
+    shrinkFile: (_path: string, bytes: number) => {
+      disk.free += disk.held - bytes;
+      disk.held = bytes;
     },
+    dropFile: (path: string) => disk.shrinkFile(path, 0),
     stats: () => ({ pinnedDeletedBytes: 0 }),
   };
   return disk;
@@ -34,6 +37,9 @@ function reserveOn(disk: ReturnType<typeof smallDisk>): DiskReserve {
       throw error;
     },
     onLack: () => {},
+    journalNeeds: () => RESERVE_BYTES,
+    releaseHeadroom: () => 0,
+    onJournalRoom: () => {},
   });
 }
 
@@ -57,6 +63,9 @@ test('the disk reserve is released to a journal that stalls on a full disk, even
     reserve.journalSpace = 'waiting';
   });
   const reserve = reserveOn(disk);
+  await reserve.restore();
+  expect(disk.free).toBe(60);
+  // The last part follows, since the journal stays stalled and no deletion can pass it.
   await reserve.restore();
   expect(disk.free).toBe(110);
   expect(reserve.refusal).toMatchObject({ code: 'DISK_FULL' });

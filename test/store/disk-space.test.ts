@@ -113,7 +113,7 @@ describe('closing a log on a full disk', () => {
     faults.fail('replaceFiles', '.index', 'DISK_FULL');
     let given = false;
     faults.onCall = (method, file) => {
-      if (method !== 'dropFile' || file !== 'reserve') return;
+      if (method !== 'shrinkFile' || file !== 'reserve') return;
       given = true;
       faults.heal();
     };

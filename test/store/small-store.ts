@@ -1,4 +1,4 @@
-/** Opens stores with small journal files. The default fills 64 MiB with zeros, which takes longer than most tests. */
+/** Opens stores whose journal files have one small size, so that tests know where the journal rolls. */
 import { openStore as open } from '../../src/store/store.js';
 
 export const SMALL_STORE = { journalFileBytes: 2 ** 20 };

@@ -4,6 +4,7 @@
  */
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace } from '../../src/disk/trace.js';
+import { type Environment, sleep, systemEnvironment } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import { ControlKind, type Log } from '../../src/log/log.js';
 import type { StoreOptions } from '../../src/log/options.js';
@@ -12,6 +13,7 @@ import { decodeControlBatch, encodeControlBatch } from '../../src/record/control
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';
 import { type OpenLogOptions, Store } from '../../src/store/partition-store.js';
 import type { Action, BatchMark, Note, Shown } from './history.js';
+import { IdleClock } from './idle-clock.js';
 import { producedBatch } from './produced-batch.js';
 import { readBatches } from './stored-batches.js';
 
@@ -46,9 +48,10 @@ export async function openStoreAt(
   bootId: string,
   options: Partial<StoreOptions>,
   trace?: Trace,
+  environment: Environment = systemEnvironment,
 ): Promise<Store> {
   const disk = await openDisk(root, { trace });
-  return Store.open({ disk, path: root, bootId }, options);
+  return Store.open({ disk, path: root, bootId, environment }, options);
 }
 
 export class Workbench {
@@ -58,6 +61,7 @@ export class Workbench {
   readonly closeErrors: Error[] = [];
   readonly #root: string;
   readonly #bootId: string;
+  readonly #clock = new IdleClock();
   #store: Store | undefined;
   #seq = 0;
   #payload = 0;
@@ -69,7 +73,8 @@ export class Workbench {
 
   async open(options: Partial<StoreOptions> = {}): Promise<void> {
     await this.attempt(async () => {
-      this.#store = await openStoreAt(this.#root, this.#bootId, { ...STORE_OPTIONS, ...options }, this.trace);
+      const all = { ...STORE_OPTIONS, ...options };
+      this.#store = await openStoreAt(this.#root, this.#bootId, all, this.trace, this.#clock.environment);
     });
   }
 
@@ -90,6 +95,12 @@ export class Workbench {
       this.note({ note: 'ack', seq });
       for (const [log, offset] of floors) this.note({ note: 'floor', log, offset });
     });
+  }
+
+  /** Lets the store see a quiet spell, and gives its threads a moment to act on it. */
+  async idle(): Promise<void> {
+    this.#clock.pass();
+    await sleep(systemEnvironment, 5);
   }
 
   /** Waits until the store accepts appends again after a full disk. */

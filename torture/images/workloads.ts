@@ -19,6 +19,9 @@ function sizes(random: Random, count: number, limit: number): number[] {
   return Array.from({ length: count }, () => 1 + random.below(limit));
 }
 
+/** Lets the journal and the reserve follow the load. */
+const UNSIZED = { journalFileBytes: undefined, journalMaxBytes: undefined, directFlushBytes: 0 } as object;
+
 const a = logSpec('a');
 const b = logSpec('b');
 const c = logSpec('c');
@@ -181,6 +184,26 @@ export const WORKLOADS: readonly Workload[] = [
       // These appends are larger than a journal file.
       logs[0]!.append(...sizes(random, 2, 100 * KIB));
       await logs[0]!.flush();
+    },
+  },
+  {
+    name: 'resize',
+    logs: [a, b],
+    options: UNSIZED,
+    async run(bench, random) {
+      await bench.open(UNSIZED);
+      const logs = await Promise.all([a, b].map((spec) => bench.log(spec)));
+      for (let burst = 0; burst < 2; burst++) {
+        for (let round = 0; round < 5; round++) {
+          logs[round % 2]!.append(...sizes(random, 2, 100 * KIB));
+          await logs[0]!.flush();
+        }
+        for (let round = 0; round < 6; round++) {
+          await bench.idle();
+          if (random.below(2) === 0) logs[1]!.append(100);
+          await bench.checkpoint(...logs);
+        }
+      }
     },
   },
   {

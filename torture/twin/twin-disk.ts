@@ -293,7 +293,19 @@ export class TwinDisk implements Disk {
         file.truncate(bytes);
       });
     } catch (error) {
-      this.dropFile(path);
+      if (file.size === 0) this.dropFile(path);
+      throw this.#process.health.systemFailure('fallocate', target, error);
+    }
+  }
+
+  allocateFileSync(path: string, bytes: number): void {
+    const target = this.#locate(path);
+    try {
+      this.#process.callNow('allocate', target, bytes);
+      const found = this.#fileSystem.find(target, 'open') as TwinFile | undefined;
+      this.#fileSystem.takeSpace(bytes - (found?.size ?? 0), 'fallocate');
+      (found ?? this.#fileSystem.createFile(target)).truncate(bytes);
+    } catch (error) {
       throw this.#process.health.systemFailure('fallocate', target, error);
     }
   }
@@ -303,6 +315,17 @@ export class TwinDisk implements Disk {
     try {
       this.#process.callNow('unlink', target, 0);
       this.#fileSystem.unlink(target);
+    } catch (error) {
+      if (!isMissing(error)) throw this.#error(error, target);
+    }
+  }
+
+  shrinkFile(path: string, bytes: number): void {
+    const target = this.#locate(path);
+    try {
+      this.#process.callNow('open', target, 0);
+      const file = this.#fileSystem.file(target, 'open');
+      if (file.size > bytes) file.truncate(bytes);
     } catch (error) {
       if (!isMissing(error)) throw this.#error(error, target);
     }

@@ -54,6 +54,7 @@ function handle(process: TwinProcess, path: string, file: TwinFile): JournalHand
         fileSystem.takeSpace(bytes - file.size, 'fallocate');
         file.allocate(bytes);
       }),
+    truncate: (bytes) => process.call('truncate', path, 0, () => file.truncate(bytes)),
     sync: () => process.syncFile(path, file),
     close() {},
   };

@@ -59,7 +59,8 @@ Journal::Journal(JournalConfig config, Background& background, std::shared_ptr<H
     : config_(std::move(config)),
       health_(std::move(health)),
       notify_(std::move(notify)),
-      files_(config_.directory, config_.file_bytes, config_.spare_files, background, health_, notify_),
+      files_(config_.directory, config_.file_bytes, config_.spare_files, background, health_, notify_,
+             config_.min_file_bytes),
       current_file_(config_.first_file_number),
       direct_(config_.direct_flush_bytes, config_.relaxed_direct_flush_bytes),
       group_(config_.directory_id, std::min(config_.max_group_bytes, config_.file_bytes - kBesideGroups)),
@@ -150,6 +151,15 @@ uint64_t Journal::request_flush() {
   return last_ticket_;
 }
 
+void Journal::request_trim() {
+  {
+    const std::lock_guard lock(mutex_);
+    trim_requested_ = true;
+    arrivals_.add();
+  }
+  arrivals_.wake();
+}
+
 JournalProgress Journal::progress() const {
   const JournalSpace space = files_.space();
   const std::lock_guard lock(mutex_);
@@ -238,7 +248,8 @@ bool Journal::work_is_due(Clock::time_point now) {
   if ((deadline && (now >= *deadline || bound_reached)) || draining_) sync_ticket_ = submitted_ticket_;
   const auto mark = mark_deadline();
   const bool mark_is_due = mark && (now >= *mark || draining_);
-  return mark_is_due || sync_ticket_ > durable_ticket_ || taken_next_ < taken_.size() || queue_bytes_ >= kWriteBytes;
+  return mark_is_due || sync_ticket_ > durable_ticket_ || taken_next_ < taken_.size() || queue_bytes_ >= kWriteBytes ||
+         trim_requested_;
 }
 
 // Waits until there is work. Returns false if the journal thread is to exit.
@@ -311,6 +322,7 @@ void Journal::collect() {
     queue_.clear();
   }
   queue_bytes_ = 0;
+  trim_is_due_ = std::exchange(trim_requested_, false);
   collected_ticket_ = submitted_ticket_;
   awaited_ticket_ = requested_ticket_;
   if (due_ticket_ <= durable_ticket_) due_ticket_ = sync_ticket_;
@@ -341,6 +353,7 @@ const uint8_t* Journal::payload_of(const PendingRecord& record) const {
 // Performs one step of the journal thread: a direct flush, or writing and syncing a group.
 std::optional<Failure> Journal::commit() {
   if (health_->failed()) return health_->failure();
+  if (trim_is_due_) return trim();
   const auto mark = mark_deadline();
   const bool marks_are_due = mark && (Clock::now() >= *mark || taken_next_ == taken_.size());
   if (!marks_are_due && next_run_is_direct()) return flush_directly();
@@ -515,6 +528,16 @@ std::optional<Failure> Journal::roll() {
   const std::lock_guard lock(mutex_);
   counters_.file_rolls++;
   return std::nullopt;
+}
+
+// Leaves an oversized file, so that a checkpoint can free it. The next file begins with a group without records: the old file's
+// end block then proves that the new one exists, as after any roll. Pending marks must lead the next group, so they put it off.
+std::optional<Failure> Journal::trim() {
+  if (!files_.request_fitting(file_.number + 1) || !files_.is_oversized(file_) || direct_.oldest_mark()) return std::nullopt;
+  if (auto failure = roll()) return failure;
+  if (auto failure = write_sealed()) return failure;
+  group_.clear();
+  return sync();
 }
 
 std::optional<Failure> Journal::write_sealed() {

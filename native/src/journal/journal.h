@@ -51,6 +51,7 @@ struct JournalConfig {
   uint64_t start_lsn = 0;
   uint32_t previous_checksum = 0;
   uint64_t file_bytes = 0;  // size of a journal file: a multiple of the block size, at least two blocks
+  uint64_t min_file_bytes = UINT64_MAX;  // if less, files start at this size and follow `resize`
   uint64_t max_group_bytes = 0;
   uint64_t async_max_ms = 0;
   uint64_t async_max_bytes = 0;
@@ -109,6 +110,12 @@ class Journal {
   uint64_t current_file_number() const { return current_file_.load(std::memory_order_relaxed); }
   size_t log_count() const { return log_count_; }
   void recycle(uint64_t file_number) { files_.recycle(file_number); }
+  void retry() { files_.retry(); }
+  void resize(uint64_t file_bytes) { files_.resize(file_bytes); }
+  // Asks the journal thread to replace the current and the next file if they are oversized. That takes a few calls, since
+  // the thread never waits for it.
+  void request_trim();
+  std::vector<std::string> take_spares(size_t kept) { return files_.take_spares(current_file_number(), kept); }
   // From now on a full disk fails the journal (disk_full) instead of stalling it. Records that fit are still written.
   void stop_waiting() { files_.stop_waiting(); }
   JournalProgress progress() const;
@@ -149,6 +156,7 @@ class Journal {
   std::optional<Failure> write_group(bool marks_are_due);
   std::optional<Failure> make_room();
   std::optional<Failure> roll();
+  std::optional<Failure> trim();
   std::optional<Failure> write_sealed();
   std::optional<Failure> sync();
   std::optional<Failure> end_left_file();
@@ -174,6 +182,7 @@ class Journal {
   bool waiting_ = false;
   bool draining_ = false;
   bool abandoned_ = false;
+  bool trim_requested_ = false;
   bool started_ = false;
   bool stopped_ = false;
   std::optional<Failure> failure_;
@@ -208,6 +217,7 @@ class Journal {
   AlignedBuffer block_;
   JournalFile file_;
   uint64_t file_position_ = 0;
+  bool trim_is_due_ = false;
   bool may_linger_ = false;
   int linger_credit_ = 0;
   Clock::time_point synced_at_{};

@@ -22,6 +22,11 @@ constexpr auto kRetryFullEvery = std::chrono::milliseconds(100);
 // behind all other writes to the device.
 constexpr int kPauseRatio = 3;
 
+// A resizable journal that is waiting for a file takes it at this length. Shorter files would spend too much on their fsyncs.
+constexpr uint64_t kUrgentFileBytes = uint64_t{8} << 20;
+// Ends the filling of such a file. No errno value is negative.
+constexpr int kLongEnough = -1;
+
 bool is_regular(const std::string& path) {
   struct stat found {};
   return ::lstat(path.c_str(), &found) == 0 && S_ISREG(found.st_mode);
@@ -30,9 +35,12 @@ bool is_regular(const std::string& path) {
 }  // namespace
 
 JournalFiles::JournalFiles(std::string directory, uint64_t file_bytes, const std::vector<std::string>& spares,
-                           Background& background, std::shared_ptr<Health> health, std::function<void()> changed)
+                           Background& background, std::shared_ptr<Health> health, std::function<void()> changed,
+                           uint64_t min_file_bytes)
     : directory_(std::move(directory)),
-      file_bytes_(file_bytes),
+      max_bytes_(file_bytes),
+      min_bytes_(std::min(min_file_bytes, file_bytes)),
+      wanted_bytes_(min_bytes_),
       background_(background),
       health_(std::move(health)),
       on_change_(std::move(changed)),
@@ -86,9 +94,52 @@ std::optional<Failure> JournalFiles::lengthen(const JournalFile& file, uint64_t 
     if (tell) on_change_();
     if (error == 0) return std::nullopt;
     if (!is_full || gives_up) return system_failure("fallocate", file.path, error);
-    lock.lock();
-    changed_.wait_for(lock, kRetryFullEvery, [this] { return stop_waiting_; });
+    wait_for_space();
   }
+}
+
+void JournalFiles::wait_for_space() {
+  std::unique_lock lock(mutex_);
+  changed_.wait_for(lock, kRetryFullEvery, [this] { return stop_waiting_ || may_retry_; });
+  may_retry_ = false;
+}
+
+void JournalFiles::retry() {
+  {
+    const std::lock_guard lock(mutex_);
+    may_retry_ = true;
+  }
+  changed_.notify_all();
+}
+
+void JournalFiles::resize(uint64_t bytes) {
+  wanted_bytes_.store(std::clamp(bytes / kJournalBlockBytes * kJournalBlockBytes, min_bytes_, max_bytes_));
+}
+
+bool JournalFiles::is_oversized(const JournalFile& file) const {
+  return min_bytes_ < max_bytes_ && file.bytes > wanted_bytes_.load();
+}
+
+bool JournalFiles::request_fitting(uint64_t number) {
+  {
+    const std::lock_guard lock(mutex_);
+    if (state_ == State::ready && number_ == number) {
+      if (!is_oversized(ready_)) return true;
+      ready_ = {};
+      spares_.insert(journal_file_name(number));
+      state_ = State::idle;
+    }
+  }
+  request(number);
+  return false;
+}
+
+std::vector<std::string> JournalFiles::take_spares(uint64_t current_number, size_t kept) {
+  const std::lock_guard lock(mutex_);
+  std::vector<std::string> names(spares_.begin(), spares_.lower_bound(journal_file_name(current_number)));
+  names.resize(names.size() - std::min(names.size(), state_ == State::ready ? kept : kept + 1));
+  for (const std::string& name : names) spares_.erase(name);
+  return names;
 }
 
 // Records whether the journal is waiting for a file. Returns true if that changes the result of `space`.
@@ -124,7 +175,12 @@ void JournalFiles::recycle(uint64_t number) {
 void JournalFiles::prepare(uint64_t number) {
   for (;;) {
     JournalFile file;
-    const auto failure = make(number, file);
+    const uint64_t wanted = wanted_bytes_.load();
+    auto failure = make(number, wanted, file);
+    if (failure && failure->code == FailureCode::disk_full && wanted > min_bytes_) {
+      file = {};
+      failure = make(number, min_bytes_, file);
+    }
     bool again = false;
     bool tell = false;
     {
@@ -144,11 +200,11 @@ void JournalFiles::prepare(uint64_t number) {
     changed_.notify_all();
     if (tell) on_change_();
     if (!again || background_.stopping()) return;
-    background_.pause(kRetryFullEvery);
+    wait_for_space();
   }
 }
 
-std::optional<Failure> JournalFiles::make(uint64_t number, JournalFile& out) {
+std::optional<Failure> JournalFiles::make(uint64_t number, uint64_t least_bytes, JournalFile& out) {
   if (health_->failed()) return health_->failure();
   out.number = number;
   out.path = path_of(journal_file_name(number));
@@ -158,7 +214,7 @@ std::optional<Failure> JournalFiles::make(uint64_t number, JournalFile& out) {
     const int error = open_file(out.path, O_RDWR | O_CREAT | O_EXCL, health_->trace(), out.file);
     if (error != 0) return system_failure("creation", out.path, error);
   }
-  if (auto failure = fill(out, !recycled)) return failure;
+  if (auto failure = fill(out, !recycled, least_bytes)) return failure;
   if (!health_->may_sync()) return health_->failure();
   if (const int error = sync_all(directory_file_); error != 0) {
     const Failure failure = final_failure("fsync", directory_, error);
@@ -212,18 +268,27 @@ std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileD
 // Fills a journal file with zeros. It holds no acknowledged data yet, so a full disk only abandons the attempt; space is
 // allocated first to detect that early. A failed sync fails the store, unless a new file lacked space: that file is deleted,
 // whereas a spare one would be synced again.
-std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
+std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created, uint64_t least_bytes) {
   uint64_t present = 0;
   int error = file_size(file.file, present);
+  if (const uint64_t wanted = wanted_bytes_.load(); error == 0 && min_bytes_ < max_bytes_ && present > wanted) {
+    error = truncate_file(file.file, wanted);
+    if (error == 0) present = wanted;
+  }
+  uint64_t bytes = std::max(present, least_bytes);
   // Allocate the existing range too: a copied data directory may have holes.
-  if (error == 0) error = allocate_blocks(file.file, 0, std::max(present, file_bytes_));
+  if (error == 0) error = allocate_blocks(file.file, 0, bytes);
   bool sync_failed = false;
-  if (error == 0 && present < file_bytes_) {
+  if (error == 0 && present < bytes) {
     using Clock = std::chrono::steady_clock;
     auto began = Clock::now();
-    error = write_zeros(file.file, present, file_bytes_, [&](uint64_t from, uint64_t length) {
+    error = write_zeros(file.file, present, bytes, [&](uint64_t from, uint64_t length) {
       if (background_.stopping() || health_->failed()) return ECANCELED;
-      if (urgent_.load(std::memory_order_relaxed)) return 0;
+      if (urgent_.load(std::memory_order_relaxed)) {
+        if (from + length == bytes || from + length < std::max(min_bytes_, kUrgentFileBytes)) return 0;
+        bytes = from + length;
+        return kLongEnough;
+      }
       // The kernel reports a device error only once, to this wait. The sync below would miss it.
       const int paced = write_back(file.file, from, length, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
       if (paced != 0 && !is_no_write_back(paced)) {
@@ -234,6 +299,8 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
       began = Clock::now();
       return 0;
     });
+    // The truncation frees the blocks that were allocated for the rest.
+    if (error == kLongEnough) error = truncate_file(file.file, bytes);
   } else if (error == 0) {
     // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.
     error = write_zeros(file.file, present - 1, present);
@@ -261,7 +328,7 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
     }
     return system_failure("preparation", file.path, error);
   }
-  file.bytes = std::max(present, file_bytes_);
+  file.bytes = bytes;
   write_past_cache(file.file);
   return std::nullopt;
 }

@@ -1,6 +1,9 @@
 // The journal's supply of files. A file is written with zeros once and synced (a sync of a write into written blocks
 // needs no metadata commit, which makes it two to three times cheaper), and recycled by renaming it to the next number.
 // Both happen on the background thread, ahead of need.
+//
+// The files of a resizable journal follow `resize`, but its appends never depend on that size: a file is taken shorter if the
+// journal is waiting for it, or if the disk has no room for more.
 #pragma once
 
 #include <atomic>
@@ -39,9 +42,10 @@ struct JournalFile {
 class JournalFiles {
  public:
   // `spares` names the files that may be recycled. `changed` is called, on any thread, when `space` may have changed or a
-  // sync has failed.
+  // sync has failed. A `min_file_bytes` below `file_bytes` makes the journal resizable, starting at that size.
   JournalFiles(std::string directory, uint64_t file_bytes, const std::vector<std::string>& spares,
-               Background& background, std::shared_ptr<Health> health, std::function<void()> changed);
+               Background& background, std::shared_ptr<Health> health, std::function<void()> changed,
+               uint64_t min_file_bytes = UINT64_MAX);
 
   // Opens the journal directory, so that its entries can be synced.
   std::optional<Failure> open();
@@ -56,6 +60,17 @@ class JournalFiles {
   void stop_waiting();
 
   void recycle(uint64_t number);
+  // Retries at once whatever is waiting for disk space.
+  void retry();
+
+  // Sets the size of the files that are prepared from now on.
+  void resize(uint64_t bytes);
+  bool is_oversized(const JournalFile& file) const;
+  // Requests the file with this number, and prepares it again if it is oversized. Returns true if `take` would not wait.
+  bool request_fitting(uint64_t number);
+  // Gives up all but `kept` of the spare files that precede `current_number`, and returns their names. One more is kept
+  // unless the next file is ready.
+  std::vector<std::string> take_spares(uint64_t current_number, size_t kept);
 
   JournalSpace space() const;
 
@@ -64,13 +79,16 @@ class JournalFiles {
 
   bool set_taking(bool taking);
   void prepare(uint64_t number);
-  std::optional<Failure> make(uint64_t number, JournalFile& out);
+  std::optional<Failure> make(uint64_t number, uint64_t least_bytes, JournalFile& out);
   std::optional<Failure> open_spare(const JournalFile& target, FileDescriptor& out, bool& found);
-  std::optional<Failure> fill(JournalFile& file, bool created);
+  std::optional<Failure> fill(JournalFile& file, bool created, uint64_t least_bytes);
+  void wait_for_space();
   std::string path_of(const std::string& name) const { return directory_ + "/" + name; }
 
   const std::string directory_;
-  const uint64_t file_bytes_;
+  const uint64_t max_bytes_;
+  const uint64_t min_bytes_;
+  std::atomic<uint64_t> wanted_bytes_;
   Background& background_;
   const std::shared_ptr<Health> health_;
   const std::function<void()> on_change_;
@@ -87,6 +105,8 @@ class JournalFiles {
   // The last attempt to prepare a file found no disk space, and is being retried.
   bool lacks_space_ = false;
   bool taking_ = false;
+  // Space may have been freed since the last attempt.
+  bool may_retry_ = false;
   // True while `lengthen` is waiting for disk space.
   bool lengthening_ = false;
   // True while the journal is blocked on the file being prepared, which is then written without pauses.

@@ -29,7 +29,8 @@ uint64_t threshold_argument(Call& call, const char* name) {
 }
 
 // openJournal(store, directory, directoryId, firstFileNumber, startLsn, previousChecksum, fileBytes, maxGroupBytes,
-//             asyncMaxMs, asyncMaxBytes, directFlushBytes, relaxedDirectFlushBytes, directMarkMaxMs, spareFiles, progress)
+//             asyncMaxMs, asyncMaxBytes, directFlushBytes, relaxedDirectFlushBytes, directMarkMaxMs, spareFiles, progress
+//             [, minFileBytes])
 Napi::Value open_journal(Call& call) {
   auto* handle = call.handle<StoreHandle>("store");
   JournalConfig config;
@@ -47,8 +48,10 @@ Napi::Value open_journal(Call& call) {
   config.direct_mark_max_ms = std::min(call.natural("directMarkMaxMs"), kMaxMilliseconds);
   config.spare_files = call.strings("spareFiles");
   const Napi::Function progress = call.function("progress");
+  config.min_file_bytes = config.file_bytes;
+  if (!call.next_is_undefined()) config.min_file_bytes = call.natural("minFileBytes") / kJournalBlockBytes * kJournalBlockBytes;
   if (call.failed()) return {};
-  if (config.file_bytes < 2 * kJournalBlockBytes || config.file_bytes > kMaxFileBytes) {
+  if (std::min(config.file_bytes, config.min_file_bytes) < 2 * kJournalBlockBytes || config.file_bytes > kMaxFileBytes) {
     return call.invalid("fileBytes must be from 8192 to 2^40");
   }
   if (auto failure = handle->store->open_journal(std::move(config), progress)) return call.fail(*failure);
@@ -161,6 +164,29 @@ Napi::Value recycle(Call& call, Store&, Journal& journal) {
   return {};
 }
 
+// journalResize(store, fileBytes)
+Napi::Value resize(Call& call, Store&, Journal& journal) {
+  const uint64_t bytes = call.natural("fileBytes");
+  if (!call.failed()) journal.resize(bytes);
+  return {};
+}
+
+// journalTrim(store, keptSpares) → the names of the other spare files
+Napi::Value trim(Call& call, Store&, Journal& journal) {
+  const uint32_t kept = call.u32("keptSpares");
+  if (call.failed()) return {};
+  const std::vector<std::string> names = journal.take_spares(kept);
+  journal.request_trim();
+  const auto result = Napi::Array::New(call.env, names.size());
+  for (uint32_t i = 0; i < names.size(); i++) result.Set(i, names[i]);
+  return result;
+}
+
+Napi::Value retry(Call&, Store&, Journal& journal) {
+  journal.retry();
+  return {};
+}
+
 Napi::Value current_file_number(Call& call, Store&, Journal& journal) {
   return call.result(journal.current_file_number());
 }
@@ -211,6 +237,9 @@ void export_journal(Napi::Object exports) {
       {"journalFlush", with_journal<flush>},
       {"journalPlug", with_journal<plug>},
       {"journalRecycle", with_journal<recycle>},
+      {"journalResize", with_journal<resize>},
+      {"journalTrim", with_journal<trim>},
+      {"journalRetry", with_journal<retry>},
       {"journalCurrentFileNumber", with_journal<current_file_number>},
       {"journalStats", with_journal<stats>},
       {"journalStopWaiting", with_journal<stop_waiting>},

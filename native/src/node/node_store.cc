@@ -262,7 +262,8 @@ std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes) {
   // Allocate the existing range too: a copied data directory may have holes.
   if (error == 0) error = allocate(file, 0, bytes);
   if (error == 0) return std::nullopt;
-  (void)unlink_file(path, nullptr);
+  // Keep the space that the file had, and free what a partial fallocate has added.
+  if (present == 0 || truncate_file(file, std::min(present, bytes)) != 0) (void)unlink_file(path, nullptr);
   return system_failure("fallocate", path, error);
 }
 
@@ -273,6 +274,15 @@ Napi::Value allocate_file_of(Call& call) {
   const uint64_t bytes = call.natural("bytes");
   if (call.failed()) return {};
   return handle->store->run([path = std::move(path), bytes] { return allocate_file(path, bytes); });
+}
+
+// allocateFileSync(path, bytes)
+Napi::Value allocate_file_now(Call& call) {
+  const std::string path = call.string("path");
+  const uint64_t bytes = call.natural("bytes");
+  if (call.failed()) return {};
+  if (auto failure = allocate_file(path, bytes)) return call.fail(*failure);
+  return {};
 }
 
 // Reloads a small file after an O_DIRECT write has evicted its pages, since recovery reads it next. Doing it here saves a thread
@@ -361,6 +371,7 @@ void export_store(Napi::Object exports) {
       {"storeFailed", store_failed},
       {"failStore", fail_store},
       {"allocateFile", allocate_file_of},
+      {"allocateFileSync", allocate_file_now},
       {"writeAnew", write_anew_of},
       {"cachedSize", cached_size_of},
       {"checkSoleUser", check_sole_user_of},

@@ -57,6 +57,7 @@ export class CommitQueue {
   #tail = 1;
   #syncBytes = 0;
   #asyncBytes = 0;
+  #unsyncedBytes = 0;
   #oldestAsync = 0;
   #lastRecordTicket = 0;
   #journalFull = false;
@@ -76,6 +77,7 @@ export class CommitQueue {
   #acceptedBytes = 0;
   /** The part of `#acceptedBytes` that was synced in the segments instead of being journalled. */
   #directBytes = 0;
+  #pendingMaxBytes: number;
   /** `onAlarm` is called when `journalledBytes` reaches this value; the callback sets the next threshold. */
   alarmAtBytes = Number.POSITIVE_INFINITY;
   onAlarm: () => void = () => {};
@@ -84,6 +86,13 @@ export class CommitQueue {
   constructor(limits: CommitLimits, now: () => number) {
     this.#limits = limits;
     this.#now = now;
+    this.#pendingMaxBytes = limits.pendingMaxBytes;
+  }
+
+  /** The most that the disk reserve should have to cover. Appends wait while more is pending, even below `pendingMaxBytes`. */
+  set roomBytes(bytes: number) {
+    this.#pendingMaxBytes = Math.min(this.#limits.pendingMaxBytes, bytes);
+    this.#admit();
   }
 
   get failed(): Error | undefined {
@@ -108,6 +117,11 @@ export class CommitQueue {
   /** Bytes accepted under 'sync' that are not durable. */
   get pendingBytes(): number {
     return this.#syncBytes;
+  }
+
+  /** Bytes accepted under any flush mode that are not durable. */
+  get unsyncedBytes(): number {
+    return this.#unsyncedBytes;
   }
 
   get pendingTickets(): number {
@@ -146,6 +160,7 @@ export class CommitQueue {
     this.#bytes[at] = bytes;
     this.#modes[at] = MODES[mode];
     this.#acceptedBytes += bytes + RECORD_OVERHEAD_BYTES;
+    this.#unsyncedBytes += bytes;
     if (this.#timedTicket === 0 && mode !== 'none') {
       this.#timedTicket = ticket;
       this.#timedAt = this.#now();
@@ -201,6 +216,7 @@ export class CommitQueue {
     while (this.#head <= ticket) {
       const at = this.#head++ & this.#mask;
       const mode = this.#modes[at]!;
+      this.#unsyncedBytes -= this.#bytes[at]!;
       if (mode === MODES.sync) this.#syncBytes -= this.#bytes[at]!;
       else if (mode === MODES.async) this.#asyncBytes -= this.#bytes[at]!;
       const target = this.#targets[at];
@@ -255,7 +271,7 @@ export class CommitQueue {
   throttledFor(mode: FlushMode): boolean {
     if (this.#encodingBytes >= this.#limits.pendingMaxBytes) return true;
     if (this.#journalFull) return true;
-    if (mode === 'sync') return this.#syncBytes >= this.#limits.pendingMaxBytes;
+    if (mode === 'sync') return this.#syncBytes >= this.#pendingMaxBytes;
     if (mode === 'none' || this.#asyncBytes === 0) return false;
     if (this.#asyncBytes >= this.#limits.asyncMaxBytes) return true;
     return this.#now() - this.#oldestAsync > this.#limits.asyncMaxMs;

@@ -50,6 +50,9 @@ import { type LogGate, type LogHost, withReserve } from './log-host.js';
 import type { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
 
+/** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
+const DELETION_BYTES = 64 * 1024;
+
 interface Stored {
   readonly segment: Segment;
   readonly position: number;
@@ -120,7 +123,7 @@ export class LogAppender {
   /** Appends a locally built batch. Its CRC and keys need no check, and it has already passed throttling. */
   appendBuilt(batch: Buffer, expectedOffset?: number): AppendedRange {
     this.#gate.checkAccepting();
-    this.#gate.checkSpace();
+    this.#gate.checkSpace(batch.length);
     checkStructure(batch, 0, batch.length, this.#parts.options.maxBatchBytes);
     return this.#stampAndStore(batch, 0, batch.length, this.#currentEpoch, expectedOffset);
   }
@@ -183,7 +186,7 @@ export class LogAppender {
     if (hasControl) {
       this.#storeControl(bytes, start, end, endOffset);
     } else {
-      this.#gate.checkSpace();
+      this.#gate.checkSpace(end - start);
       this.#store(bytes, start, end, endOffset, this.#flush, this.#gate.usesReserve, isCatchUp);
       const { list } = this.#segments;
       // A reader may still be in an earlier segment, and each replica of a compacted log reads its own copy.
@@ -240,8 +243,8 @@ export class LogAppender {
   }
 
   #produce(bytes: Buffer, start: number, end: number, epoch: number, expectedOffset?: number): AppendedRange {
-    this.#gate.checkSpace();
     checkRunSize(bytes, start, end, this.#name);
+    this.#gate.checkSpace(end - start);
     this.#checkEpochOrder(epoch);
     if (checkProduced(bytes, start, end, MAX_STORED_BATCH_BYTES)) {
       const duplicate = this.#producers.check(bytes, start, end, this.#name);
@@ -269,7 +272,7 @@ export class LogAppender {
   #storeControl(bytes: Buffer, start: number, end: number, endOffset: number): void {
     const isConfiguration = holdsConfiguration(bytes, start, end);
     // A control batch that deletes all earlier records starts a new segment, or it would keep the old segment on disk.
-    if (deletesAllBefore(bytes, start)) withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
+    if (deletesAllBefore(bytes, start)) this.#rollForDeletion();
     // Recovery reads configurations and hidden-batch counts from the journal, since the segment may be deleted before a checkpoint.
     // To force such a batch into the journal, submit a redundant log start record first: the batch after one is never flushed
     // directly.
@@ -279,6 +282,15 @@ export class LogAppender {
       this.#journal.submit(RecordType.LogStart, encodeLogStart(startSubmitted), () => {});
     this.#store(bytes, start, end, endOffset, 'sync', true);
     if (isConfiguration) configurations.noteBatches(bytes, start, end);
+  }
+
+  #rollForDeletion(): void {
+    try {
+      withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
+    } catch (error) {
+      // Without a descriptor the deletion goes on, and the next one frees the last segment.
+      if (shortageOf(error) !== 'descriptors') throw error;
+    }
   }
 
   /** Stores a run of stamped, checked batches that starts at the log end; all or nothing. */
@@ -293,9 +305,7 @@ export class LogAppender {
   ): void {
     const baseOffset = baseOffsetAt(bytes, start);
     this.#beginAt(baseOffset);
-    const { segment, position } = usesReserve
-      ? withReserve(this.#host, () => this.#storeBytes(bytes, start, end, endOffset))
-      : this.#storeBytes(bytes, start, end, endOffset);
+    const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, usesReserve);
     invariant(position === segment.length, () => `${segment.path}: stored at ${position}, expected ${segment.length}`);
     this.#index(segment, bytes, start, end);
     segment.end = endOffset;
@@ -305,7 +315,18 @@ export class LogAppender {
   }
 
   /** @throws VarveError DISK_FULL (nothing changed) */
-  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number): Stored {
+  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, usesReserve: boolean): Stored {
+    try {
+      return this.#append(bytes, start, end, endOffset);
+    } catch (error) {
+      if (shortageOf(error) !== 'space' || !(usesReserve || this.#gate.usesHeadroom)) throw error;
+      const length = end - start;
+      const claim = !usesReserve ? 'headroom' : length > DELETION_BYTES ? 'upkeep' : 'deletion';
+      return withReserve(this.#host, () => this.#append(bytes, start, end, endOffset), claim, length);
+    }
+  }
+
+  #append(bytes: Buffer, start: number, end: number, endOffset: number): Stored {
     try {
       const segment = this.#segments.roomFor(end - start, endOffset, this.#cursors.generation);
       return { segment, position: segment.file.append(bytes, start, end) };

@@ -10,6 +10,16 @@ import type { CompactibleLog } from '../compaction/compaction-pass.js';
 import type { CompactionReport } from '../compaction-report.js';
 import type { StoreClock } from '../segments/store-clock.js';
 
+/**
+ * What a write on a full disk is for, which decides how much of the reserved space it may take (store/disk-reserve.ts). 'headroom': an
+ * append to a log that must be written to before it can shrink. 'upkeep': work that keeps the store running. 'deletion': a small write
+ * on the way to a deletion, such as an election's.
+ */
+export type SpaceClaim = 'headroom' | 'upkeep' | 'deletion';
+
+/** The first slice of reserved space for a write: a page, and a block for its file's metadata. */
+const SLICE_BYTES = 8 * 1024;
+
 /** It has methods where getters would do, since V8 keeps an object literal with a getter as a hash table. */
 export interface LogHost {
   readonly disk: Disk;
@@ -23,8 +33,12 @@ export interface LogHost {
   whyRefusing(): Error | undefined;
   /** Set while the disk is full for this topic: user records are refused, other writes are not. */
   whyFull(topic: string): VarveError | undefined;
-  /** Frees the disk space reserved for a full disk. Returns false if there was none. */
-  giveUpReserve(): boolean;
+  /** Makes sure that the journal can store this many more bytes even if the disk fills. Returns the refusal if it cannot. */
+  coverAppend(topic: string, bytes: number): VarveError | undefined;
+  /** Whether the topic's appends may use the headroom. */
+  usesHeadroom(topic: string): boolean;
+  /** Frees up to `bytes` of the space that is reserved for a full disk. Returns false if this claim has none left. */
+  releaseSpace(claim: SpaceClaim, bytes: number): boolean;
   spaceFreed(): void;
   /** Reports that an append was refused because its segment could not grow. */
   noteFull(): void;
@@ -46,15 +60,19 @@ export function checkAccepting(host: LogHost): void {
   if (refusal !== undefined) throw refusal;
 }
 
-/** Lets `run` use the reserved disk space. Meant for operations that free space or that others wait for. */
-export function withReserve<T>(host: LogHost, run: () => T): T {
-  try {
-    return run();
-  } catch (error) {
-    if (!(error instanceof VarveError)) throw error;
-    if (error.code === 'DISK_FAILED') throw host.fail(error);
-    if (shortageOf(error) !== 'space' || !host.giveUpReserve()) throw error;
-    return run();
+/**
+ * Lets `run` use reserved disk space, a slice at a time. Meant for operations that free space or that others wait for.
+ * @param bytes what `run` writes
+ */
+export function withReserve<T>(host: LogHost, run: () => T, claim: SpaceClaim = 'deletion', bytes = 0): T {
+  for (let sliceBytes = SLICE_BYTES + bytes; ; sliceBytes *= 2) {
+    try {
+      return run();
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      if (error.code === 'DISK_FAILED') throw host.fail(error);
+      if (shortageOf(error) !== 'space' || !host.releaseSpace(claim, sliceBytes)) throw error;
+    }
   }
 }
 
@@ -96,9 +114,13 @@ export class LogGate {
     checkAccepting(this.#host);
   }
 
-  /** @throws VarveError DISK_FULL */
-  checkSpace(): void {
-    const full = this.#host.whyFull(this.#topic);
+  get usesHeadroom(): boolean {
+    return this.#host.usesHeadroom(this.#topic);
+  }
+
+  /** @param bytes the length of the append @throws VarveError DISK_FULL */
+  checkSpace(bytes: number): void {
+    const full = this.#host.whyFull(this.#topic) ?? this.#host.coverAppend(this.#topic, bytes);
     if (full !== undefined && !this.usesReserve) throw full;
   }
 }

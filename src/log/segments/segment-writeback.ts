@@ -10,6 +10,7 @@
 import { isUndated } from './segment-dates.js';
 import type { Disk } from '../../disk/disk.js';
 import type { Environment } from '../../environment.js';
+import { inParallel } from '../../in-parallel.js';
 import type { SegmentState } from '../../journal/log-state.js';
 import { derivedPaths, logFileName, sameSegment, setAsideName } from '../../segment/file-names.js';
 import type { MappedSegments } from '../../segment/mapped-segments.js';
@@ -18,6 +19,9 @@ import type { Segment } from '../../segment/segment.js';
 import { type IndexSave, type SegmentIndexes, UNMARKED_BYTES } from '../../segment/segment-indexes.js';
 import type { SegmentList } from '../../segment/segment-list.js';
 import { sealSegment } from './segment-sealing.js';
+
+/** Sealing takes many turns of the event loop. One at a time, it would fall behind a busy writer of small segments. */
+const PARALLEL_SEALS = 4;
 
 export interface SegmentWork {
   /** Segments still to be synced. */
@@ -187,13 +191,13 @@ export class SegmentWriteback {
       segment.pins--;
       work.dirty.delete(segment);
     }
-    for (const { segment, length } of work.sealed) {
-      if (segment.isClosed || segment.length !== length) continue;
+    await inParallel(work.sealed, PARALLEL_SEALS, async ({ segment, length }) => {
+      if (segment.isClosed || segment.length !== length) return;
       // Free the preallocated tail first: on a full disk the indexes need the space.
       await segment.releaseTail();
       await sealSegment(disk, segment, identityOf(segment), environment);
       segment.noteIndexesSaved();
-    }
+    });
     if (work.index !== undefined && !work.index.segment.isClosed) {
       const { segment, indexes, save } = work.index;
       await indexes.write(disk, segment.stem, save);

@@ -16,8 +16,6 @@ async function fillFollowers(cluster: SimulatedCluster, acks: 1 | 'all', setting
     node.partition('t', 0, { forward: true }).append(batchOf('x'.repeat(200_000)), options);
   // The followers may commit a batch before the leader's own disk has it.
   for (let i = 0; i < 20; i++) await append().then(() => replica.log.whenWritable());
-  // A journal that still lacks its next file would release the reserve, which the other program below would then take too.
-  await cluster.sleep(2000);
   const disks = [2, 3].map((id) => cluster.sim(id).machine.fileSystem);
   for (const disk of disks) disk.foreignBytes += disk.freeSpace().freeBytes;
   let [acknowledged, refusal] = [0, undefined];

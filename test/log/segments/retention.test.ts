@@ -215,7 +215,7 @@ test('expired records are deleted from a full disk, although that needs a new se
   clock.now += DAY;
   faults.fail('createSegment', 't-0', 'DISK_FULL');
   faults.onCall = (method) => {
-    if (method === 'dropFile') faults.heal();
+    if (method === 'shrinkFile') faults.heal();
   };
   await store.checkpoint();
   expect([log.start, log.end]).toEqual([1, 1]);

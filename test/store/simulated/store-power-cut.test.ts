@@ -7,6 +7,7 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import type { Log } from '../../../src/log/log.js';
 import { Store } from '../../../src/store/partition-store.js';
+import { IdleClock } from '../../../torture/images/idle-clock.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { type Choose, TwinFile } from '../../../torture/twin/twin-file.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
@@ -31,6 +32,7 @@ class Machine {
   readonly #random: Prng;
   #fileSystem = new TwinFileSystem();
   #boots = 0;
+  #clock: IdleClock;
   #now = 1_700_000_000_000;
   /** Every value ever appended, in order. `#acknowledged` has the acknowledged ones by offset. */
   readonly #appended: string[] = [];
@@ -70,8 +72,11 @@ class Machine {
     let store: Store | undefined;
     let log: Log | undefined;
     try {
-      const runtime = { disk, path: '/twin', bootId: `boot ${this.#boots}`, environment: wallClock(() => this.#now++) };
-      const options = { create: true, journalFileBytes: 128 * 1024, journalMaxBytes: 1024 * 1024 };
+      this.#clock = new IdleClock(wallClock(() => this.#now++));
+      const runtime = { disk, path: '/twin', bootId: `boot ${this.#boots}`, environment: this.#clock.environment };
+      // Without sizes, the journal grows and shrinks.
+      const sizes = random.pick([{}, { journalFileBytes: 128 * 1024, journalMaxBytes: 1024 * 1024 }]);
+      const options = { create: true, ...sizes };
       const direct = { directFlushBytes: random.pick([0, 3000]), relaxedDirectFlushBytes: random.pick([0, 3000]) };
       const opening = Store.open(runtime, { ...options, ...direct, checkpointIntervalMs: 3_600_000 });
       store = await drive(opening);
@@ -109,6 +114,8 @@ class Machine {
     let waiting: Promise<void>[] = [];
     for (let i = 0; i < length; i++) {
       if (random.chance(0.05)) await drive(store.checkpoint());
+      // Every fourth stretch of appends is slow.
+      if (Math.floor(i / 15) % 4 === 3) this.#clock.pass();
       const value = `value ${this.#appended.length} ${'x'.repeat(random.below(random.pick([20, 2000, 30_000])))}`;
       this.#appended.push(value);
       waiting.push(

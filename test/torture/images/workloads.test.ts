@@ -28,6 +28,12 @@ test('the reserve workload uses the disk reserve for checkpoints, truncations an
   }
 });
 
+test('the resize workload shortens and deletes journal files', async () => {
+  const events = await record(named('resize'), scratch, 1);
+  const kinds = events.filter(({ path }) => path?.endsWith('.wal')).map(({ kind }) => kind);
+  expect(kinds).toEqual(expect.arrayContaining(['rename', 'truncate', 'unlink']));
+});
+
 test.each(['relaxed-flush', 'mixed-flush'])(
   '%s syncs segments before any checkpoint: it flushes directly',
   async (name) => {
