@@ -19,6 +19,7 @@ const PROGRAMS = {
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',
   reconnect: '12,000 MQTT devices that log in at once over TLS, against a bare TLS server',
   table: 'puts of a table against etcd and classic-level; memory and disk of a million keys',
+  'small-store': 'start and disk of a small store, and of a table under overwrites, against classic-level',
   adapters: 'Socket.IO and Aedes on Varve and on Redis; recovery of 10,000 sockets',
   'amqp-cores': 'the busiest event loop of three hosts with one node each and with four, for AMQP on 100 queues',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",

@@ -5,9 +5,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { readdirSync, statSync } from 'node:fs';
 import { connect } from 'node:http2';
-import { createRequire } from 'node:module';
 import { join, resolve as resolvePath } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument } from 'commander';
@@ -24,12 +22,12 @@ import { inParallel } from '../../src/in-parallel.js';
 import { integerArgument } from '../../src/input/argument.js';
 import { Table, type TableOptions } from '../../src/table/main.js';
 import { startServer } from '../peers/server.js';
+import { CLASSIC_LEVEL, diskBytes, installClassicLevel, shown, verdict } from './level-comparison.js';
 import type { Figures } from './table-million.js';
 
 const MIB = 2 ** 20;
 const WRITERS = 64;
 const IDLE_WATCHES = 10_000;
-const CLASSIC_LEVEL = 'classic-level@3.0.0';
 /** The heap that Node.js gives itself in a container of 512 MiB. The node derives its memory limit from it. */
 const SMALL_HEAP = '--max-old-space-size=256';
 
@@ -65,16 +63,6 @@ const keyOf = (i: number): string => `key-${String(i).padStart(12, '0')}`;
 const bytesOf = (i: number, length: number): Buffer => noise.subarray((i * 4099) % (MIB - length)).subarray(0, length);
 const tableOf = (options: TableOptions<string, Buffer>): Table<string, Buffer> =>
   new Table({ ...options, valueEncoding: 'buffer' });
-
-function verdict(isMet: boolean, target: string): string {
-  if (!isMet) process.exitCode = 1;
-  return `target ${target}: ${isMet ? 'met' : 'MISSED'}`;
-}
-
-function shown(values: readonly number[], digits: number): string {
-  const { median, min, max } = spread(values)!;
-  return `${median.toFixed(digits)} (${min.toFixed(digits)} to ${max.toFixed(digits)})`;
-}
 
 /** Each writer awaits its put before it makes the next. */
 async function putsPerSecond(put: Put, valueBytes: number, writers: number): Promise<number> {
@@ -171,13 +159,6 @@ function etcdClient(url: string): { put: Put; close: () => void } {
   return { put, close: () => session.destroy() };
 }
 
-/** @returns the path of its module */
-function installClassicLevel(cleanup: Cleanup): string {
-  const folder = cleanup.folder();
-  execFileSync('npm', ['install', '--prefix', folder, '--no-audit', '--no-fund', '--silent', CLASSIC_LEVEL]);
-  return createRequire(join(folder, 'package.json')).resolve('classic-level');
-}
-
 async function local(cleanup: Cleanup): Promise<void> {
   const { ClassicLevel } = await import(installClassicLevel(cleanup));
   const level = new ClassicLevel(cleanup.folder(), { valueEncoding: 'buffer' });
@@ -259,12 +240,6 @@ async function cluster(cleanup: Cleanup): Promise<void> {
   await compare(systems, 2);
   client.close();
   await Promise.all(tables.map((table) => table.close()));
-}
-
-/** The allocated bytes of a data directory, with its journal, reserve and headroom. */
-function diskBytes(folder: string): number {
-  const blocksOf = (file: string): number => statSync(join(folder, file), { throwIfNoEntry: false })?.blocks ?? 0;
-  return 512 * (readdirSync(folder, { recursive: true }) as string[]).reduce((sum, file) => sum + blocksOf(file), 0);
 }
 
 async function size(cleanup: Cleanup): Promise<void> {

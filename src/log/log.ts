@@ -387,6 +387,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   mayRemoveMarkers: (() => boolean) | undefined;
   /** Set by the replica that drives this log. @internal */
   compactionLimits?: CompactionLimits | undefined;
+  /** Lets segments roll before `segmentBytes`, at the size that `bytes` gives at each append. @internal */
+  limitSegments?(bytes: () => number): void;
   /** Records durably that the batches just copied come from a log that lacks tombstones below `offset`. @internal */
   noteTombstonesRemoved?(offset: number): void;
   /** Called when a group commit moved `durable` or `written`, or `generation` changed. */

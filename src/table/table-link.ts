@@ -22,6 +22,7 @@ import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../topic-name.js';
 import { MAX_CALL_BYTES, type Replies, type Request } from './machine/table-calls.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from './machine/table-machine.js';
+import { DEFAULT_SEGMENT_BYTES } from './machine/value-reclaimer.js';
 import type { TableOptions } from './table-options.js';
 
 export interface SendOptions {
@@ -51,7 +52,6 @@ export interface LinkOptions extends Omit<TableOptions, 'keyEncoding' | 'valueEn
 export const RESTORING_TABLE = 'varve.restoring-table';
 /** How long closing waits to end a session or release pins, which would otherwise expire. */
 export const GOODBYE_MS = 1000;
-const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 30_000;
 export const LOCAL_TOPIC = 'table';
 /** The timers of a local table do not keep its process alive, since programs for level often leave their database open. */
@@ -127,6 +127,7 @@ export function withSalvageAdvice(cause: unknown, directory: string): unknown {
 async function openLocal(name: string, options: LinkOptions, warn: (error: VarveError) => void): Promise<TableLink> {
   const store = await openStore(name, { ...options.store, create: options.createIfMissing === true });
   try {
+    store.keepsJournalSmall = options.store?.journalMaxBytes === undefined;
     const logs = store.listLogs();
     if (logs.some(({ topic }) => topic !== LOCAL_TOPIC))
       throw new VarveError('DIRECTORY_MISMATCH', `${name} holds logs that are not a table's: choose another folder`);
@@ -138,6 +139,8 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       environment,
       memory: { limitBytes: options.memoryLimitBytes ?? defaultMemoryLimitBytes(), alarm: undefined },
       segmentBytes: log.options.segmentBytes,
+      growsSegments: options.segmentBytes === undefined,
+      log,
       // The only handle ends with the table, so it cannot leave pins behind.
       pinIdleMs: Infinity,
       mayUpgrade: () => true,

@@ -11,7 +11,10 @@ export interface TableOptions<Key = string, Value = string> extends AbstractData
   readonly directory?: string;
   /** The replication factor of a new table. Default: three, or as many as the cluster has nodes. */
   readonly replicas?: number;
-  /** The segment size of a new or local table. Space is freed in segments, and watches reach two segments back. Default 32 MiB. */
+  /**
+   * The segment size of a new or local table. Space is freed in segments, and watches reach twice this size back. Default 32 MiB, with
+   * smaller segments while the table is small.
+   */
   readonly segmentBytes?: number;
   /** With `directory`: the memory that keys may take. Default: as for a node. */
   readonly memoryLimitBytes?: number;

@@ -44,6 +44,18 @@ test.each(sized([1], [1, 2, 3, 4, 5]))(
         else model.delete(key);
         if (i % 3000 === 1500) frozen.push([index.freeze(), new Map(model)]);
       }
+      const [from, isReverse, most] = [random.pick(keys), random.chance(0.5), random.below(600)];
+      const within = [...model.keys()].filter((key) => key >= from).sort();
+      const taken = [];
+      const isComplete = index.deleteWhile([bytesOf(from), null, isReverse, Infinity], (key, { revision }) => {
+        if (taken.length === most || revision !== model.get(key).revision) return false;
+        taken.push(key);
+        return model.delete(key);
+      });
+      expect([taken, isComplete]).toEqual([
+        (isReverse ? within.reverse() : within).slice(0, most),
+        within.length <= most,
+      ]);
       const restored = new KeyIndex();
       for (const part of index.parts()) restored.restore(part);
       expect([restored.memoryBytes, restored.nextExpiry]).toEqual([index.memoryBytes, index.nextExpiry]);

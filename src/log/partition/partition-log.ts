@@ -482,6 +482,10 @@ export class PartitionLog implements Log, CommitTarget {
     await this.#journal.record(RecordType.Remote, Buffer.from(remote ?? ''));
   }
 
+  limitSegments(bytes: () => number): void {
+    this.segments.limitBytes = bytes;
+  }
+
   reconfigure(wanted: LogOptions): void {
     invariant(this.#parts.replicated, `${this.name}: an embedded log keeps its options`);
     const options = liveOptions(this.options, wanted);

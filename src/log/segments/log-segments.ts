@@ -65,6 +65,8 @@ export class LogSegments {
   readonly directory: string;
   readonly writeback: SegmentWriteback;
   readonly dates: SegmentDates;
+  /** @see Log.limitSegments */
+  limitBytes: (() => number) | undefined;
   readonly #clock: StoreClock;
   readonly #log: Omit<SealIdentity, 'base'>;
   readonly #disk: Disk;
@@ -171,13 +173,14 @@ export class LogSegments {
   /** Returns the segment for the next `length` bytes, which end at offset `endOffset`, rolling if necessary. */
   roomFor(length: number, endOffset: number, generation: number): Segment {
     let active = this.list.active;
+    const maxBytes = this.#options.segmentBytes;
+    const segmentBytes = this.limitBytes === undefined ? maxBytes : Math.min(maxBytes, this.limitBytes());
     const isFull =
-      active.length > 0 &&
-      (active.length + length > this.#options.segmentBytes || endOffset - active.base > MAX_SEGMENT_OFFSETS);
+      active.length > 0 && (active.length + length > segmentBytes || endOffset - active.base > MAX_SEGMENT_OFFSETS);
     const reading = this.#clock.read();
     if (isFull || this.#isDueToRoll(active, reading.now)) active = this.#roll(generation);
     this.dates.noteAppend(active, reading);
-    this.#preallocation.beforeAppend(active, length, this.#options.segmentBytes, this.#files.mapped.count);
+    this.#preallocation.beforeAppend(active, length, segmentBytes, this.#files.mapped.count);
     return active;
   }
 

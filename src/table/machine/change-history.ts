@@ -44,6 +44,15 @@ export class ChangeHistory {
     return this.#steps.reduce((first, step) => Math.min(first, step?.[0] ?? Infinity), Infinity);
   }
 
+  /** The offset of the oldest step, which `firstOffset` is never after. */
+  get oldestOffset(): number {
+    return this.#steps[this.#first]?.[0] ?? Infinity;
+  }
+
+  get oldestInput(): number {
+    return this.#steps[this.#first]?.[2] ?? Infinity;
+  }
+
   /** When the oldest step is dropped for its age. */
   get sweepAt(): number {
     return Math.ceil(((this.#steps[this.#first]?.[1] ?? Infinity) + KEEP_MS) / SWEEP_MS) * SWEEP_MS;

@@ -47,14 +47,14 @@ export class KeyView {
 
   /** The index must not change during the iteration. */
   *range(range: Range): Generator<readonly [Buffer, Row]> {
-    for (const { page, first, end, step } of this.#spans(range)) {
+    for (const { page, first, end, step } of this.spans(range)) {
       for (let i = first; i !== end; i += step) yield [page.keyAt(i), this.rowAt(page, i)];
     }
   }
 
   /** Like `range`, without a generator's cost for each key. It stops when a visit returns false. */
   every(range: Range, visit: (key: Buffer, row: Row) => boolean): boolean {
-    for (const { page, first, end, step } of this.#spans(range)) {
+    for (const { page, first, end, step } of this.spans(range)) {
       for (let i = first; i !== end; i += step) if (!visit(page.keyAt(i), this.rowAt(page, i))) return false;
     }
     return true;
@@ -77,7 +77,8 @@ export class KeyView {
   }
 
   /** The indexes that a range has in each page. */
-  *#spans([lower, upper, isReverse, limit]: Range): Generator<{
+  protected *spans([lower, upper, isReverse, limit]: Range): Generator<{
+    lowest: string;
     page: KeyPage;
     first: number;
     end: number;
@@ -95,7 +96,7 @@ export class KeyView {
       const high = to === undefined ? page.count : page.countBelow(to);
       const count = Math.min(Math.max(0, high - low), left);
       const first = isReverse ? high - 1 : low;
-      yield { page, first, end: first + step * count, step };
+      yield { lowest, page, first, end: first + step * count, step };
       left -= count;
     }
   }
@@ -152,6 +153,45 @@ export class KeyIndex extends KeyView {
     page.remove(index);
     if (page.liveBytes < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
     return old;
+  }
+
+  /**
+   * Deletes the keys of a range in its order, a page at a time, until `take` refuses one. It must not use the index.
+   * @returns false if a key was refused
+   */
+  deleteWhile(range: Range, take: (key: string, row: Row) => boolean): boolean {
+    const cuts: { lowest: string; page: KeyPage; from: number; count: number }[] = [];
+    let isComplete = true;
+    for (const { lowest, page, first, end, step } of this.spans(range)) {
+      let i = first;
+      for (; i !== end; i += step) {
+        const key = page.textAt(i);
+        const row = this.rowAt(page, i);
+        if (!take(key, row)) break;
+        this.#forget(key, row);
+      }
+      if (i !== first) cuts.push({ lowest, page, from: step > 0 ? first : i + 1, count: Math.abs(i - first) });
+      isComplete = i === end;
+      if (!isComplete) break;
+    }
+    for (const { lowest, page, from, count } of cuts) this.#writable(lowest, page).remove(from, count);
+    // Merge only now, since it moves keys between the pages.
+    for (const { lowest } of cuts) {
+      const page = this.pages.get(lowest)!;
+      if (page.liveBytes < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
+    }
+    return isComplete;
+  }
+
+  /** The rows of a range whose value, or a piece of it, is before this offset. @returns the last key that was looked at */
+  findBefore(offset: number, range: Range, visit: (key: string, row: Row) => void): string | undefined {
+    let last: string | undefined;
+    for (const { page, first, end } of this.spans(range)) {
+      // A large value has the offset 0 in its page.
+      for (let i = first; i < end; i++) if (page.offsetAt(i) < offset) visit(page.textAt(i), this.rowAt(page, i));
+      if (end > first) last = page.textAt(end - 1);
+    }
+    return last;
   }
 
   /** Takes the parts of a snapshot in order. */

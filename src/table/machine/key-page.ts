@@ -87,6 +87,16 @@ export class KeyPage {
     return key;
   }
 
+  /** The key as a string, which spares a buffer. */
+  textAt(index: number): string {
+    const start = this.#starts[index]! + LENGTH_BYTES;
+    return this.#bytes.toString('latin1', start, start + this.keyLengthAt(index));
+  }
+
+  offsetAt(index: number): number {
+    return readU48(this.#bytes, this.#rowStart(index) + ROW.offset);
+  }
+
   rowAt(index: number): Row<Place> {
     const bytes = this.#bytes;
     const at = this.#rowStart(index);

@@ -6,7 +6,7 @@
  */
 import { buggify } from '../../buggify.js';
 import { crc32c } from '../../disk/addon.js';
-import type { Timer } from '../../environment.js';
+import { sleep, type Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../../machine/running-machine.js';
@@ -66,8 +66,15 @@ export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: 
 const MAX_SESSIONS = 4096;
 /** A handle of 0.4.0 needs each revision in one reply, which may have this size. An item takes up to 32 bytes besides its content. */
 const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
+/** No handle chooses this nonce. */
+const LEADER_NONCE = 0;
 const DUTIES_MS = 1000;
 const DISK_CHECK_MS = 100;
+/**
+ * The history gives way when the disk is low: commands then state this segment size, of which it keeps two. That lasts for `ms` after the
+ * disk was last low. A put that the disk has no room for waits up to `waitMs` for the space that this frees.
+ */
+const SHORT_HISTORY = { segmentBytes: 1024 * 1024, ms: 5 * 60_000, waitMs: 5000 };
 
 export class TableMachine extends TableState {
   readonly pins: Pins;
@@ -81,6 +88,9 @@ export class TableMachine extends TableState {
   #duties: Timer | undefined;
   #disk: DiskLevel = 'ample';
   #diskCheckedAt = -Infinity;
+  #diskLowAt = -Infinity;
+  /** Resolves when the history has given way, and the disk has had time to show it. */
+  #shortening: Promise<void> | undefined;
   #running!: RunningMachine<TableState>;
   #values!: ValueReader;
   #reclaimer!: ValueReclaimer;
@@ -144,7 +154,8 @@ export class TableMachine extends TableState {
       this.#checkDisk();
       this.#checkPins();
       this.#watches.dropIdle();
-      this.#reclaim();
+      if (this.#disk !== 'ample') void this.#shortenHistory();
+      this.#reclaimer.tidy();
     });
     this.#duties.unref();
   }
@@ -237,11 +248,11 @@ export class TableMachine extends TableState {
   async #submit(session: SessionTag, calls: readonly Call[], request: Buffer): Promise<Outcome[] | 'ended'> {
     const [id, nonce, sequence] = session;
     const { memory, environment } = this.#host;
-    if (this.#disk !== 'ample') this.#requireSpace(session, calls);
+    if (!this.#hasSpaceFor(calls)) await this.#awaitSpace(session, calls);
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
     if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
     await this.#reclaimer.backlog;
-    const command: TableCommand = ['calls', [memory.limitBytes, this.#host.segmentBytes, memory.alarm === undefined]];
+    const command: TableCommand = ['calls', [memory.limitBytes, this.#statedSegmentBytes, memory.alarm === undefined]];
     this.#builder.append(0, null, BLANK_REQUEST);
     this.#builder.append(0, request, encodeRecord(MachineRecord.Command, command));
     this.#submitted.add(id);
@@ -374,16 +385,57 @@ export class TableMachine extends TableState {
     this.#diskCheckedAt = now;
     const note = ({ level }: DiskRoom): void => {
       this.#disk = level;
+      if (level !== 'ample') this.#diskLowAt = now;
       this.pins.isDiskLow = level !== 'ample';
-      this.#reclaimer.isDiskLow = level !== 'ample';
+      this.#reclaimer.disk = level;
     };
     // The store reports a failed disk itself.
     this.#host.keepHeadroom().then(note, () => {});
   }
 
-  #requireSpace([id, , sequence]: SessionTag, calls: readonly Call[]): void {
+  get #statedSegmentBytes(): number {
+    const { environment, segmentBytes } = this.#host;
+    const wasLow = environment.monotonic() - this.#diskLowAt < SHORT_HISTORY.ms;
+    return wasLow ? Math.min(segmentBytes, SHORT_HISTORY.segmentBytes) : segmentBytes;
+  }
+
+  /** @returns undefined if the history has nothing to give. Never rejects */
+  #shortenHistory(): Promise<void> | undefined {
+    if (this.historyExceeds(this.#statedSegmentBytes)) {
+      // If this fails, the next round of duties repeats it.
+      this.#shortening ??= this.#stateLimits()
+        .then(() => this.#whenDiskIsAmple())
+        .catch(() => {})
+        .finally(() => (this.#shortening = undefined));
+    }
+    return this.#shortening;
+  }
+
+  /** Only a request carries the leader's limits to the replicas, and handles may have none that is accepted. So this one is empty. */
+  async #stateLimits(): Promise<void> {
+    const key = [await this.#running.openSession([LEADER_NONCE, 0, '']), LEADER_NONCE] as const;
+    const tag = [...key, 0] as const;
+    await this.#submit(tag, [], pack(['calls', tag, []])).finally(() => this.#running.endSession(key));
+  }
+
+  async #whenDiskIsAmple(): Promise<void> {
+    for (let waitedMs = 0; waitedMs < SHORT_HISTORY.waitMs; waitedMs += DISK_CHECK_MS) {
+      if (this.#disk === 'ample' || !this.#running.isLeading) return;
+      await sleep(this.#host.environment, DISK_CHECK_MS);
+      this.#checkDisk();
+    }
+  }
+
+  #hasSpaceFor(calls: readonly Call[]): boolean {
+    if (this.#disk === 'ample') return true;
     const allowed = this.#disk === 'low' ? SMALL_VALUE_BYTES : -1;
-    if (calls.every((call) => largestValue(call) <= allowed)) return;
+    return calls.every((call) => largestValue(call) <= allowed);
+  }
+
+  /** @throws VarveError DISK_FULL */
+  async #awaitSpace([id, , sequence]: SessionTag, calls: readonly Call[]): Promise<void> {
+    await this.#shortenHistory();
+    if (this.#hasSpaceFor(calls)) return;
     // A request that was applied already must get its answer.
     if (this.#running.sessions.rows.some((row) => row.id === id && row.next > sequence)) return;
     const advice = 'Nothing was written; delete keys, or free some space';

@@ -15,7 +15,7 @@ import type { Entry, PartedStateMachine, SessionInfo } from '../../machine/state
 import { unpack } from '../../machine/values.js';
 import { LOSS_GAP } from '../../record/loss-gap.js';
 import { type Change, ChangeHistory, changeOf, type HistoryPart } from './change-history.js';
-import { type IndexPart, KeyIndex, memoryOf } from './key-index.js';
+import { type IndexPart, KeyIndex, memoryOf, type Row } from './key-index.js';
 import { keyOf } from './key-map.js';
 import { type StagedBatch, StagedBatches, type StagedPart, type Write } from './staged-batches.js';
 import {
@@ -97,6 +97,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   /** The memory of the replicated state, which is the same on all replicas. */
   get stateBytes(): number {
     return this.index.memoryBytes + this.history.memoryBytes + this.staged.memoryBytes + this.#heldBytes;
+  }
+
+  /** Whether a command that states this segment size would shorten the history, which no command has done so far. */
+  historyExceeds(segmentBytes: number): boolean {
+    return segmentBytes < this.#limits[1] && this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes;
   }
 
   apply(command: TableCommand, entry: Entry): Outcome[] | null {
@@ -299,11 +304,17 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   *#clearAll([from, to, isReverse, limit]: Range, offset: number, time: number): Generator<void> {
     for (let left = limit; ; ) {
-      const [, isPartial, items] = this.#read(['scan', [from, to, isReverse, left], false]);
-      for (const [key] of items) this.#delete(keyOf(key!));
+      // A slice is what one read would return. Every release cuts there, and the history has a step for each.
+      let work = 0;
+      const isComplete = this.index.deleteWhile([from, to, isReverse, left], (key, row) => {
+        if (work >= WORK) return false;
+        work += workOf(key.length);
+        left--;
+        this.#noteDeleted(key, row);
+        return true;
+      });
       this.#recordSlice(offset, time);
-      if (!isPartial) return;
-      left -= items.length;
+      if (isComplete) return;
       yield;
     }
   }
@@ -344,7 +355,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   #delete(key: string): void {
     const old = this.index.delete(key);
-    if (old === undefined) return;
+    if (old !== undefined) this.#noteDeleted(key, old);
+  }
+
+  #noteDeleted(key: string, old: Row): void {
     this.space.remove(key, old.value);
     this.#changes.push([key, this.revision, 0, -1]);
   }

@@ -3,21 +3,26 @@
  * values are copied to the end once enough after them is dead, as a queue's messages are, and snapshots follow the log's growth.
  */
 import { buggify } from '../../buggify.js';
-import { type Environment, turn } from '../../environment.js';
+import { type Environment, sleep, turn } from '../../environment.js';
 import { VarveError } from '../../errors.js';
+import type { Log } from '../../log/log.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { ValueWriter } from '../../machine/values.js';
 import { shown } from '../../shown.js';
-import { bytesOf, keyOf } from './key-map.js';
+import type { DiskLevel } from '../../store/headroom.js';
+import { bytesOf } from './key-map.js';
 import { type Place, placesOf } from './table-calls.js';
 import type { Copy, TableState } from './table-state.js';
 import type { ValueReader } from './value-reader.js';
 
+/** The `segmentBytes` of a table that was given none. Its segments reach that size only as its data grows. */
+export const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
+const GROWING_SEGMENT = { minBytes: 4 * 1024 * 1024, shareOfLive: 1 / 16 };
 /** The dead bytes per live byte at which copying begins, and at which writers wait for it. */
 const DEAD = { copy: 0.8, copyIfLow: 0.2, wait: 1.1 };
 /** One pass over the index picks the values in this share of the live bytes, up to this many. */
-const PASS = { share: 1 / 16, values: 65_536 };
-const KEYS_PER_TURN = 8192;
+const PASS = { share: 1 / 16, values: 65_536, partIfLow: 1 / 4 };
+const KEYS_PER_TURN = 32_768;
 /** The bytes of one copy command, and the commands in flight. */
 const COPY = { bytes: 128 * 1024, commands: 16 };
 /** Snapshots are this share of the live bytes apart, which a restart replays, or the state's memory if that is more. */
@@ -27,6 +32,11 @@ const CLOSING_SHARE = 1 / 64;
 /** About the size of a snapshot, for each byte of the state's memory. */
 const ENCODED_SHARE = 1 / 2;
 const RETRY_MS = 1000;
+/**
+ * Writers may be this many segments ahead of a snapshot and its trimming, which take many turns of the event loop that the writers keep
+ * busy. Beyond that, each request waits for them, but only this long: a trimming that fails must not stop the table.
+ */
+const AHEAD = { segments: 1, pollMs: 5, maxMs: 250 };
 /** An election, a shutdown or a value that was overwritten and trimmed meanwhile interrupts the work, and is no failure. */
 const INTERRUPTIONS: ReadonlySet<string> = new Set(['NOT_LEADER', 'OUTCOME_UNKNOWN', 'CLOSED', 'OFFSET_OUT_OF_RANGE']);
 
@@ -34,6 +44,9 @@ export interface ReclaimerHost {
   readonly name: string;
   readonly environment: Environment;
   readonly segmentBytes: number;
+  /** Whether segments follow the size of the data, up to `segmentBytes`. */
+  readonly growsSegments: boolean;
+  readonly log: Pick<Log, 'start' | 'sizeBytes' | 'limitSegments'>;
   /** Called when reclaiming begins to fail, or fails for another reason. */
   onFailure?(error: VarveError): void;
 }
@@ -49,7 +62,7 @@ interface Found {
 export class ValueReclaimer {
   /** `ValueSpace.written` at the latest snapshot that this replica has taken or restored. */
   snapshotAt = 0;
-  isDiskLow = false;
+  disk: DiskLevel = 'ample';
   /** Why the last attempt failed. */
   failure: VarveError | undefined;
   readonly #running: RunningMachine<TableState>;
@@ -58,20 +71,72 @@ export class ValueReclaimer {
   readonly #host: ReclaimerHost;
   readonly #writer = new ValueWriter(2 * COPY.bytes);
   #run: Promise<void> | undefined;
+  /** The log's next offset when this replica began its latest snapshot. */
+  #snapshotOffset = 0;
+  /** Set while only the lack of a newer snapshot keeps the log large. */
+  #isLogStale = false;
+  /** The last pass has left no live value before this offset. */
+  #copiedTo = 0;
   #isClosing = false;
+  /** `ValueSpace.written` when that was last found. */
+  #tidiedAt = 0;
   #retryAt = 0;
   #step: Promise<unknown> | undefined;
+  /** The oldest snapshot whose trimming has not been done: the log start that it allows, and `ValueSpace.written` when it began. */
+  #trimming: { readonly logStart: number; readonly written: number } | undefined;
 
   constructor(running: RunningMachine<TableState>, values: ValueReader, host: ReclaimerHost) {
     this.#running = running;
     this.#state = running.machine;
     this.#values = values;
     this.#host = host;
+    if (host.growsSegments) host.log.limitSegments?.(() => this.#segmentBytes);
   }
 
-  /** What a writer must wait for, while writers outrun the copying. Never rejects. */
+  get #isDiskLow(): boolean {
+    return this.disk !== 'ample';
+  }
+
+  get #segmentBytes(): number {
+    const { segmentBytes, growsSegments } = this.#host;
+    const { minBytes, shareOfLive } = GROWING_SEGMENT;
+    return growsSegments
+      ? Math.min(segmentBytes, Math.max(minBytes, shareOfLive * this.#state.space.liveBytes))
+      : segmentBytes;
+  }
+
+  /** Like `start`, and also gives back the log of a table that has shrunk without writing much. Too costly for every command. */
+  tidy(): void {
+    const { space, stateBytes } = this.#state;
+    const neededBytes = space.liveBytes + space.deadBytes + stateBytes + this.#segmentBytes;
+    const isLarge = this.#host.log.sizeBytes > 2 * neededBytes && space.written > this.#tidiedAt;
+    // A snapshot frees nothing while something older than the last one is needed.
+    if (isLarge && this.#run === undefined && (this.#state.releaseTo() ?? Infinity) >= this.#snapshotOffset) {
+      this.#tidiedAt = space.written;
+      this.#isLogStale = true;
+    }
+    if (this.#host.log.start < this.#copiedTo) this.#running.checkRelease();
+    this.start();
+  }
+
+  /** What a writer must wait for, while writers outrun the copying or the trimming. Never rejects. */
   get backlog(): Promise<unknown> | undefined {
+    if (this.#isTrimmingOutrun) return this.#whenTrimmed();
     return this.#step !== undefined && this.#exceeds(DEAD.wait, 2) ? this.#step.catch(() => {}) : undefined;
+  }
+
+  get #isTrimmingOutrun(): boolean {
+    const trimming = this.#trimming;
+    if (trimming === undefined || trimming.logStart <= this.#host.log.start) return false;
+    return this.#state.space.written - trimming.written > AHEAD.segments * this.#segmentBytes;
+  }
+
+  async #whenTrimmed(): Promise<void> {
+    for (let waitedMs = 0; this.#isTrimmingOutrun && waitedMs < AHEAD.maxMs; waitedMs += AHEAD.pollMs) {
+      if (!this.#running.isLeading) return;
+      this.#running.checkRelease();
+      await sleep(this.#host.environment, AHEAD.pollMs);
+    }
   }
 
   /** Does the work that is due, unless it is under way. After a failure, a later call or the next leader repeats it. */
@@ -93,7 +158,7 @@ export class ValueReclaimer {
     await this.#run;
     this.#retryAt = Infinity;
     const { space, stateBytes } = this.#state;
-    if (space.written - this.snapshotAt <= CLOSING_SHARE * stateBytes || this.isDiskLow) return;
+    if (space.written - this.snapshotAt <= CLOSING_SHARE * stateBytes || this.#isDiskLow) return;
     try {
       await this.#running.submit(['tick', Math.ceil(ENCODED_SHARE * stateBytes)]);
       await this.#snapshot();
@@ -126,54 +191,71 @@ export class ValueReclaimer {
 
   #exceeds(share: number, segments: number): boolean {
     const { deadBytes, liveBytes } = this.#state.space;
-    return deadBytes > Math.max(share * liveBytes, segments * this.#host.segmentBytes);
+    return deadBytes > Math.max(share * liveBytes, segments * this.#segmentBytes);
   }
 
   get #needsCopy(): boolean {
+    const { space, history } = this.#state;
+    // The history keeps the oldest values in the log, whether they are copied or not.
+    if (history.oldestOffset <= space.firstOffset) return buggify('table-copy');
     if (this.#isClosing) return this.#exceeds(DEAD.wait, 2);
-    return this.#exceeds(this.isDiskLow ? DEAD.copyIfLow : DEAD.copy, 1) || buggify('table-copy');
+    // On a low disk, each pass must have given its space back before the next takes more.
+    if (this.#isDiskLow && (this.disk === 'full' || this.#host.log.start < this.#copiedTo)) return false;
+    return this.#exceeds(this.#isDiskLow ? DEAD.copyIfLow : DEAD.copy, 1) || buggify('table-copy');
   }
 
   get #needsSnapshot(): boolean {
     const { written, liveBytes } = this.#state.space;
     const least = Math.max(SNAPSHOT_SHARE * liveBytes, this.#state.stateBytes);
-    return written - this.snapshotAt > Math.max(least, this.#host.segmentBytes) || buggify('table-snapshot');
+    const isDue = written - this.snapshotAt > Math.max(least, this.#segmentBytes);
+    const holdsCopied = this.#isDiskLow && this.#snapshotOffset < this.#copiedTo;
+    return isDue || holdsCopied || this.#isLogStale || buggify('table-snapshot');
   }
 
   async #snapshot(): Promise<void> {
     const { written } = this.#state.space;
-    await this.#running.snapshot();
+    const { next } = this.#running;
+    if ((this.#trimming?.logStart ?? 0) <= this.#host.log.start)
+      this.#trimming = { logStart: Math.min(next, this.#state.releaseTo() ?? next), written };
+    await this.#running.snapshot().catch((error: unknown) => {
+      this.#trimming = undefined;
+      throw error;
+    });
     this.snapshotAt = written;
+    this.#snapshotOffset = next;
+    this.#isLogStale = false;
   }
 
   /** @returns false if there was nothing to copy */
   async #copyOldest(): Promise<boolean> {
     const { space, staged } = this.#state;
-    const end = space.endOfOldest(Math.max(PASS.share * space.liveBytes, this.#host.segmentBytes / 2), PASS.values);
+    const passBytes = Math.max(PASS.share * space.liveBytes, this.#segmentBytes / 2);
+    const end = space.endOfOldest(this.#isDiskLow ? PASS.partIfLow * passBytes : passBytes, PASS.values);
     // Staged values cannot be moved, so copying their neighbours would free nothing yet.
     if (staged.firstOffset < end) return false;
-    const groups = grouped(await this.#valuesBefore(end));
+    const finding = this.#valuesBefore(end);
+    this.#step = finding;
+    const groups = grouped(await finding);
     for (let i = 0; i < groups.length; i += COPY.commands) {
       this.#step = Promise.all(groups.slice(i, i + COPY.commands).map((group) => this.#copy(group)));
       await this.#step;
     }
+    if (groups.length > 0) this.#copiedTo = end;
     return groups.length > 0;
   }
 
   async #valuesBefore(end: number): Promise<Found[]> {
     const found: Found[] = [];
     for (let from = ''; ; await turn(this.#host.environment)) {
-      let last: Buffer | undefined;
-      await this.#running.inspect(({ index }) => {
-        for (const [key, { value, revision }] of index.range([bytesOf(from), null, false, KEYS_PER_TURN])) {
+      const last = await this.#running.inspect(({ index }) =>
+        index.findBefore(end, [bytesOf(from), null, false, KEYS_PER_TURN], (key, { value, revision }) => {
           placesOf(value).forEach((place, piece) => {
-            if (place[0] < end) found.push({ key: keyOf(key), revision, piece, place });
+            if (place[0] < end) found.push({ key, revision, piece, place });
           });
-          last = key;
-        }
-      });
+        }),
+      );
       if (last === undefined) return found.sort((a, b) => a.place[0] - b.place[0]);
-      from = `${keyOf(last)}\0`;
+      from = `${last}\0`;
     }
   }
 

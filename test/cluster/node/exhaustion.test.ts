@@ -1,0 +1,191 @@
+// Whatever frees a resource works when that resource is exhausted. Each case exhausts one resource on every node, applies one remedy
+// that an error or the manual advises, and expects writes to resume. EXHAUSTION=all runs every combination, and not one in seven.
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Producer } from '../../../src/main.js';
+import { Table } from '../../../src/table/main.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+const DISK_BYTES = 48 * MIB;
+const LARGE = Buffer.alloc(250 * KIB, 'x');
+/** Enough that its deletion makes room for the reserve and the headroom again. */
+const RECORDS = 56;
+const REFUSALS = ['DISK_FULL', 'OVERLOADED', 'TIMEOUT', 'OUTCOME_UNKNOWN', 'SESSION_EXPIRED'];
+
+/** `open` connects anew at each call, as an operator would. `write(i)` takes disk space, or with `small` mostly memory. */
+const SUBJECTS = {
+  topic: {
+    topic: 't',
+    create: (cluster) => cluster.admin().createTopic('t', { segmentBytes: MIB }),
+    open(cluster) {
+      const producer = new Producer(
+        ...cluster.client({ acks: 'all', deliveryTimeoutMs: 3000, requestTimeoutMs: 3000 }),
+      );
+      const admin = cluster.admin();
+      return { admin, write: () => producer.send({ topic: 't', partition: 0, value: LARGE }) };
+    },
+    remedies: {
+      'deleting its records': async ({ admin }) =>
+        admin.deleteRecords('t', 0, (await admin.listOffsets('t', 0, 'latest')).offset),
+      'lowering its retention': ({ admin }) => admin.alterTopic('t', { retentionMs: 1 }),
+      'deleting it': ({ admin }) => admin.deleteTopic('t'),
+    },
+  },
+  table: {
+    topic: 'kv',
+    takesMemory: true,
+    create: (cluster) => new Table(...cluster.client({ name: 'kv' })).open(),
+    open(cluster) {
+      const table = new Table(...cluster.client({ name: 'kv', valueEncoding: 'buffer', requestTimeoutMs: 3000 }));
+      return {
+        table,
+        write: (i, small) => (small ? table.put(`${i}`.padEnd(4000), LARGE.subarray(0, 1)) : table.put(`${i}`, LARGE)),
+      };
+    },
+    remedies: {
+      'clearing it': ({ table }) => table.clear(),
+      async 'deleting its keys'({ table }) {
+        for (const key of await table.keys().all()) await table.del(key);
+      },
+    },
+  },
+  queue: {
+    topic: '__queue_shards',
+    takesMemory: true,
+    async create(cluster) {
+      cluster.queue = (await cluster.engine(1).declare('q')).queue;
+    },
+    open(cluster) {
+      const [engine, queue] = [cluster.engine(1), cluster.queue];
+      const publishSmall = () =>
+        Promise.all(Array.from({ length: 100 }, () => engine.publish([queue], { body: LARGE.subarray(0, 1) })));
+      const write = async (_i, small) => {
+        // The listeners hold their publishers back meanwhile.
+        if (engine.blocked !== undefined) throw Object.assign(new Error(engine.blocked), { code: 'OVERLOADED' });
+        await (small ? publishSmall() : engine.publish([queue], { body: LARGE }));
+      };
+      return { engine, queue, write };
+    },
+    remedies: {
+      'purging it': ({ engine, queue }) => engine.purge(queue),
+      'deleting it': ({ engine, queue }) => engine.delete(queue),
+      async 'consuming it'({ engine, queue }) {
+        const take = async () => (await engine.get(queue))?.delivery.ack();
+        while ((await Promise.all(Array.from({ length: 50 }, take))).some(Boolean));
+      },
+    },
+  },
+};
+
+const disksOf = (cluster) => cluster.nodes.map(({ machine }) => machine.fileSystem);
+
+function logBytes({ node }, topic) {
+  const logs = node?.replicas.map(({ log }) => log).filter((log) => log.topic === topic);
+  return logs?.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) ?? Infinity;
+}
+
+function useSmallDisks() {
+  const { freeSpace } = TwinFileSystem.prototype;
+  const spy = vi.spyOn(TwinFileSystem.prototype, 'freeSpace').mockImplementation(function () {
+    const { freeBytes, totalBytes, blockBytes } = freeSpace.call(this);
+    return { freeBytes: Math.max(0, freeBytes - totalBytes + DISK_BYTES), totalBytes: DISK_BYTES, blockBytes };
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+function fill(disk) {
+  // A disk without any foreign bytes never runs out.
+  disk.foreignBytes = Math.max(1, disk.foreignBytes + disk.freeSpace().freeBytes);
+}
+
+/** Each makes the resource run out, and may return what ends that for good. */
+const RESOURCES = {
+  'the disk': async (cluster) => {
+    for (const disk of disksOf(cluster)) fill(disk);
+  },
+  /** Another program takes all free space every 10 ms, until the remedy has shrunk the log on that node. */
+  'the disk, beside a competitor,': async (cluster, { topic }) => {
+    for (const sim of cluster.nodes) {
+      const before = logBytes(sim, topic);
+      void (async () => {
+        for (; logBytes(sim, topic) >= before - MIB || !cluster.isRemedied; await cluster.sleep(10))
+          fill(sim.machine.fileSystem);
+      })();
+    }
+  },
+  memory: async () => {},
+  /** No file can be opened until the limit is raised. */
+  descriptors: async (cluster) => {
+    for (const sim of cluster.nodes)
+      sim.faults = ({ operation }) =>
+        ['open', 'create'].includes(operation) && !cluster.isRemedied ? 'EMFILE' : undefined;
+  },
+};
+
+const codeOf = (call) =>
+  call.then(
+    () => 'ok',
+    (error) => error.code ?? error,
+  );
+
+async function run(cluster, { subject, remedy, resource, hasElection }) {
+  const small = resource === 'memory';
+  await subject.create(cluster);
+  const writer = await subject.open(cluster);
+  let count = 0;
+  while (!small && count < RECORDS) await writer.write(count++);
+  await cluster.sleep(small ? 0 : 1500);
+  await RESOURCES[resource](cluster, subject);
+
+  let code = 'ok';
+  while (code === 'ok') code = await codeOf(writer.write(count++, small));
+  expect(REFUSALS).toContain(code);
+  // Writers insist, and the nodes' own work goes on.
+  for (const until = cluster.now + 12_000; cluster.now < until; await cluster.sleep(1000))
+    await codeOf(writer.write(count++, small));
+  if (hasElection) {
+    const leader = cluster.nodes.find(({ node }) =>
+      node.replicas.some(({ log, isLeader }) => log.topic === subject.topic && isLeader),
+    );
+    leader.machine.process.pause();
+    await cluster.sleep(4000);
+    leader.machine.process.resume();
+    await cluster.sleep(4000);
+  }
+
+  const operator = await subject.open(cluster);
+  // A state machine's deletions are appends, which need the journal's next file. So it follows the error's advice first.
+  cluster.isRemedied = resource !== 'descriptors' || subject !== SUBJECTS.topic;
+  await subject.remedies[remedy](operator);
+  cluster.isRemedied = true;
+  if (remedy === 'deleting it') while ((await codeOf(subject.create(cluster))) !== 'ok') await cluster.sleep(1000);
+  const again = await subject.open(cluster);
+  for (let i = 0; i < 8; i++) while ((await codeOf(again.write(count++, small))) !== 'ok') await cluster.sleep(500);
+  await cluster.until(() => cluster.nodes.every(({ node }) => !node.status().full && node.status().diskFailure === ''));
+}
+
+const CASES = Object.entries(SUBJECTS).flatMap(([name, subject]) =>
+  Object.keys(subject.remedies).flatMap((remedy) =>
+    Object.keys(RESOURCES)
+      .filter((resource) => resource !== 'memory' || subject.takesMemory)
+      .flatMap((resource) => [1, 3].map((size) => ({ name, subject, remedy, resource, size, hasElection: size > 1 }))),
+  ),
+);
+const isChosen = (_, i) => process.env.EXHAUSTION === 'all' || i % 7 === 2;
+
+test.each(CASES.filter(isChosen).map((each) => [each.name, each.size, each.resource, each.remedy, each]))(
+  'a %s on %i nodes that has exhausted %s takes writes again after %s',
+  (name, size, resource, _remedy, each) => {
+    const options = {
+      ...(name === 'queue' ? { queueShards: 1 } : NO_QUEUES),
+      ...(resource === 'memory' && { memoryLimitBytes: MIB / 4 }),
+      ...{ topics: [], heartbeatMs: 200, electionMs: 1000 },
+      // Lone nodes have sizes that follow the load, and clusters have fixed ones.
+      store: size === 1 ? {} : { journalFileBytes: MIB },
+    };
+    useSmallDisks();
+    return SimulatedCluster.run(1, (cluster) => run(cluster, each), options, { size, limitMs: 150_000 });
+  },
+);
