@@ -19,7 +19,9 @@ export function initReport(
   if (written.length === 0) {
     // This command cannot know whether the steps of an earlier run were taken, or even read.
     const added = nodes.filter(({ isInitial }) => !isInitial);
-    const steps = [...addStep(added), ...removeStep(planned.filter(({ isRetired }) => isRetired))];
+    const restored = layout.restoredFrom === undefined ? [] : nodes.filter(({ isInitial }) => isInitial);
+    const retired = planned.filter(({ isRetired }) => isRetired);
+    const steps = [...restoreStep(restored), ...addStep(added), ...removeStep(retired)];
     return [
       `${out} is complete; nothing was written`,
       ...(steps.length > 0 ? ['If an earlier change is unfinished, these were its steps:', ...steps] : []),

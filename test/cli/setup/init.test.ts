@@ -315,6 +315,6 @@ test("a restored cluster's folder has a new id, and the CA, users and settings o
   });
   expect(restored.node('a', 4).node).not.toHaveProperty('featureLevel');
   expect(restored.node('a', 4).brokers[0]!.options).toMatchObject({ listen: { port: 5671 }, sharePort: true });
-  expect((await restored.init('c', 'a', '--from', old.out)).stdout).toContain('nothing was written');
+  expect((await restored.init('c', 'a', '--from', old.out)).stdout).toMatch(/nothing was written.*node add 2@a/s);
   expect(old.contents()).toEqual(before);
 });
