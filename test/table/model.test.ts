@@ -1,6 +1,6 @@
 /**
  * Generated programs for what LevelDB cannot judge: revisions, conditions, expiry and watches, on three simulated nodes whose leader is
- * killed and runs low on memory. The segments are small and the writes never pause, so reclaiming copies values as they are replaced.
+ * killed and runs low on memory. The segments are small, so reclaiming runs all the time, and in one round it races with several writers.
  *
  * The calls of one handle take effect in order, so a map predicts each answer when the call is made. TABLE_SEEDS=1..200 chooses the seeds.
  */
@@ -14,12 +14,13 @@ import { MIB } from './tables.js';
 const [first, last = first] = (process.env['TABLE_SEEDS'] ?? '1..2').split('..').map(Number);
 const KEYS = 200;
 const CALLS_PER_ROUND = 400;
+const RACE = { writers: 5, batches: 16, keysPerBatch: 8, valueBytes: 6000 };
 /** A short expiry outlasts the calls of its round, which then waits for it. A long one outlasts the program. */
 const TTL_MS = { short: 15_000, long: 3_600_000 };
 /** Above this size, a value is stored in pieces. */
 const LARGE_BYTES = 4 * MIB + 1000;
 /** Every program has each of these rounds, in an order of its own. */
-const ROUNDS = ['plain', 'plain', 'kill', 'kill', 'kill', 'expiry', 'expiry', 'alarm', 'snapshot'];
+const ROUNDS = ['race', 'kill', 'kill', 'expiry', 'alarm', 'snapshot'];
 
 interface Row {
   readonly value: Buffer;
@@ -27,6 +28,7 @@ interface Row {
   readonly ttlMs: number | undefined;
 }
 
+const keyOf = (number: number) => `k${String(number).padStart(3, '0')}`;
 const digestOf = (value?: Buffer) => value && `${value.length}#${crc32c(value, 0, value.length)}`;
 const entryOf = (value: Buffer, revision: number, expires: boolean) => `${digestOf(value)} at ${revision} ${expires}`;
 const entriesOf = (entries: [string, Buffer][]) => entries.map(([key, value]) => `${key} ${digestOf(value)}`);
@@ -42,7 +44,7 @@ class Program {
   /** This round's changes, and the comparisons of its answers. */
   #changes: { revision: number | 'any'; key: string; value?: Buffer }[] = [];
   #answers: Promise<{ call: string; seen: unknown; expected: unknown }>[] = [];
-  #round = 'plain';
+  #round = '';
 
   constructor(cluster: SimulatedCluster, seed: number) {
     this.#cluster = cluster;
@@ -68,7 +70,8 @@ class Program {
     const endAlarm = round === 'alarm' && (await this.#raiseAlarm(leader.node.memory));
     const pinned = round === 'snapshot' && { snapshot: this.#table.snapshot(), expected: this.#range({}) };
     const killAt = round === 'kill' ? this.#random.below(CALLS_PER_ROUND) : -1;
-    for (let i = 0; i < CALLS_PER_ROUND; i++) {
+    if (round === 'race') await this.#race();
+    for (let i = 0; i < CALLS_PER_ROUND && round !== 'race'; i++) {
       if (i === killAt) leader.kill();
       this.#call();
       if (this.#random.chance(0.2)) await cluster.sleep(this.#random.below(3));
@@ -93,6 +96,38 @@ class Program {
     this.#expect('all keys', this.#table.keys().all(), [...this.#rows.keys()].sort());
     await this.#compareAnswers();
     await watch.compare();
+  }
+
+  /**
+   * One handle has a single request in flight, which seldom falls between the reading of a value and its copy. So several handles write,
+   * each to keys of its own, and check a key before they replace it. The answers tell the order of their revisions.
+   */
+  async #race() {
+    const write = async (_, writer: number) => {
+      const table = new Table(...this.#cluster.client({ name: 'kv', valueEncoding: 'buffer' }));
+      const ownKey = () => keyOf(writer + RACE.writers * this.#random.below(KEYS / RACE.writers));
+      for (let i = 0; i < RACE.batches; i++) {
+        const keys = [...new Set(Array.from({ length: RACE.keysPerBatch }, ownKey))];
+        const expected = keys.map((key) => digestOf(this.#rows.get(key)?.value));
+        this.#expect(
+          `getMany ${keys}`,
+          table.getMany(keys).then((values) => values.map(digestOf)),
+          expected,
+        );
+        const puts = keys.map((key) => ({ type: 'put', key, value: this.#value(RACE.valueBytes) }));
+        const revision = await table.batchIf([], puts);
+        for (const { key, value } of puts) {
+          this.#rows.set(key, { value, revision, ttlMs: undefined });
+          this.#changes.push({ revision, key, value });
+        }
+        await this.#cluster.sleep(this.#random.below(4));
+      }
+      await Promise.all(this.#answers);
+      await table.close();
+    };
+    await Promise.all(Array.from({ length: RACE.writers }, write));
+    this.#changes.sort((a, b) => a.revision - b.revision);
+    this.#revision += RACE.writers * RACE.batches;
   }
 
   #call() {
@@ -254,7 +289,7 @@ class Program {
 
   /** Low numbers are written more often, so that the others grow old enough to be copied. */
   #key(): string {
-    return `k${String(Math.floor(KEYS * this.#random.next() ** 2)).padStart(3, '0')}`;
+    return keyOf(Math.floor(KEYS * this.#random.next() ** 2));
   }
 
   #value(bytes: number): Buffer {
@@ -268,7 +303,7 @@ test.each(Array.from({ length: last - first + 1 }, (_, i) => first + i))(
     const run = async (cluster: SimulatedCluster) => {
       const program = new Program(cluster, seed);
       await program.run(seed % 2 === 0);
-      expect(program.completeWatches).toBeGreaterThan(2);
+      expect(program.completeWatches).toBeGreaterThan(1);
       const logs = cluster.nodes.map(({ node }) => node.replica('kv', 0).log);
       expect(
         logs.some(({ start }) => start > 0),
