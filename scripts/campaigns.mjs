@@ -102,12 +102,12 @@ const CAMPAIGNS = {
   },
   queues: {
     about: 'the queue engine against its model: 1,000 command sequences',
-    commands: [`QUEUE_SEEDS=1000 ${vitest} test/queue/shard test/queue/selector`],
+    commands: [`QUEUE_SEEDS=1000 ANSWER_SEEDS=1..1000 ${vitest} test/queue/{shard,selector,answers}`],
   },
   tables: {
     about: '100 damaged tables are salvaged; 200 random programs and five packages give the results of classic-level',
     commands: [
-      `SALVAGE_SEEDS=100 LEVEL_SEEDS=1..200 ${vitest} test/table/{transfer/salvage,differential}`,
+      `SALVAGE_SEEDS=100 LEVEL_SEEDS=1..200 TABLE_SEEDS=1..200 ${vitest} test/table/{transfer/salvage,differential,model}`,
       'node test/table/packages/run.mjs',
     ],
   },
