@@ -4,6 +4,7 @@
  */
 import { type AbortOptions, unlessAborted } from '../main.js';
 import { check, integer } from '../arguments.js';
+import type { SessionWait } from './lost-connections.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, DrainableConsumer, Message, Queue, QueueConsumer } from './contract/types.js';
@@ -75,8 +76,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     return this.#options.origin;
   }
 
-  /** @param released if given, the consumer gets no messages before it resolves */
-  async start(released?: Promise<void>): Promise<ShardErrorCode | null> {
+  async start(wait?: SessionWait): Promise<ShardErrorCode | null> {
     const session = this.#session;
     const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter, client } = this.#options;
     const settings = {
@@ -87,13 +87,13 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
       isFiltered: filter !== undefined,
       limit: this.#limit,
       ...(client !== undefined && session.supports('shard-version-5') && { client }),
-      ...(released !== undefined && { hasYielded: true }),
+      ...(wait !== undefined && { awaited: wait.sessions }),
     };
     try {
       const refusal = await session.submit<'consume'>(['consume', this.queue.id, this.#id, settings]);
       if (refusal !== null) session.receivers.delete(this.#id);
       else session.lifetime.environment.nextTurn(() => this.#begin());
-      if (refusal === null) void released?.then(() => session.send<'resume'>(['resume', this.#id]));
+      if (refusal === null) void wait?.released.then(() => session.send<'resume'>(['resume', this.#id]));
       return refusal;
     } catch (error) {
       session.receivers.delete(this.#id);

@@ -7,6 +7,7 @@ import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
 import { LocalConsumer } from './consumer.js';
 import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
+import type { SessionWait } from './lost-connections.js';
 import { Owner } from './owner.js';
 import { ReconnectingConsumer } from './reconnecting-consumer.js';
 import type { Candidate } from './redrive.js';
@@ -235,11 +236,11 @@ export class Engine implements QueueEngine {
   async #consumeOnce(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer> {
     const shard = this.shards.of(queue);
     const { absent } = shard;
-    if (options.client === undefined || !absent.mayExist || !(await absent.use(queue.id)))
-      return this.#consume(shard, queue, options);
+    const sessions = options.client !== undefined && absent.mayExist ? await absent.usersOf(queue.id) : [];
+    if (sessions.length === 0) return this.#consume(shard, queue, options);
     // The consumer is added at once, so that an auto-delete queue outlives the lost one. If the wait fails, so has this node's session.
     const released = absent.whenReleased(queue.id).catch(() => {});
-    return this.#consume(shard, queue, options, released).catch(async (error: VarveError) => {
+    return this.#consume(shard, queue, options, { sessions, released }).catch(async (error: VarveError) => {
       if (error.code !== 'QUEUE_IN_USE') throw error;
       await released;
       return this.#consume(shard, queue, options);
@@ -510,17 +511,12 @@ export class Engine implements QueueEngine {
     return answer;
   }
 
-  async #consume(
-    shard: Shard,
-    queue: Queue,
-    options: ConsumeOptions,
-    released?: Promise<void>,
-  ): Promise<DrainableConsumer> {
+  async #consume(shard: Shard, queue: Queue, options: ConsumeOptions, wait?: SessionWait): Promise<DrainableConsumer> {
     const { session, index } = shard;
     this.#checkMemory('the consumer was not started', this.#consumerCount);
     shard.sendQuota();
     const consumer = new LocalConsumer(session, queue, options, (notice) => this.topology.complete([index, notice]));
-    accepted(queue, await consumer.start(released));
+    accepted(queue, await consumer.start(wait));
     return consumer;
   }
 

@@ -20,13 +20,19 @@ const POLL = { totalMs: 1000, stepMs: 200 };
 
 type Request = readonly [queue: number, mayWait: boolean];
 
+/** What a new consumer waits for. The shard starts it when the sessions end, and its node does if they turn out to be alive. */
+export interface SessionWait {
+  readonly sessions: readonly number[];
+  readonly released: Promise<void>;
+}
+
 /** Finds out whether absent sessions use the queues of one shard. */
 export class AbsentSessions {
   readonly #node: Node;
   readonly #index: number;
   readonly #handle: MachineHandle<ShardMachine>;
   readonly #lifetime: Lifetime;
-  readonly #channel: Channel<Request, boolean>;
+  readonly #channel: Channel<Request, number[]>;
 
   constructor(node: Node, index: number, lifetime: Lifetime) {
     this.#node = node;
@@ -48,35 +54,32 @@ export class AbsentSessions {
     return !isCaughtUp || rows.some((session) => running.host?.isAbsent(session));
   }
 
-  /** Whether an absent session uses the queue. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s without a leader */
-  use(queue: number): Promise<boolean> {
+  /** The absent sessions that use the queue. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s without a leader */
+  usersOf(queue: number): Promise<number[]> {
     return this.#ask([queue, false]);
   }
 
-  /** Resolves once no absent session uses the queue. @throws as `use` */
+  /** Resolves once no absent session uses the queue. @throws as `usersOf` */
   async whenReleased(queue: number): Promise<void> {
-    while (this.mayExist && (await this.#ask([queue, true])));
+    while (this.mayExist && (await this.#ask([queue, true])).length > 0);
   }
 
-  #ask(request: Request): Promise<boolean> {
+  #ask(request: Request): Promise<number[]> {
     return this.#lifetime.retry(`${SHARD_TOPIC}-${this.#index}`, () =>
       askLeader(this.#channel, this.#handle, this.#index, request),
     );
   }
 
-  async #serve([queue, mayWait]: Request): Promise<boolean> {
+  async #serve([queue, mayWait]: Request): Promise<number[]> {
     const { environment } = this.#node;
     const deadline = environment.monotonic() + (mayWait ? POLL.totalMs : 0);
     for (;;) {
       this.#lifetime.check();
       const { machine, sessions, host } = leadingMachine(this.#node, this.#handle, this.#index);
       const { queues, ending } = machine.state;
-      const absent = new Set([
-        ...ending.keys(),
-        ...sessions.rows.flatMap((row) => (host?.isAbsent(row) ? row.id : [])),
-      ]);
-      const isUsed = absent.size > 0 && queues.get(queue)?.isUsedBy(absent) === true;
-      if (!isUsed || environment.monotonic() >= deadline) return isUsed;
+      const absent = [...ending.keys(), ...sessions.rows.flatMap((row) => (host?.isAbsent(row) ? row.id : []))];
+      const users = absent.filter((session) => queues.get(queue)?.isUsedBy(session));
+      if (users.length === 0 || environment.monotonic() >= deadline) return users;
       await this.#lifetime.wait(POLL.stepMs);
     }
   }

@@ -27,8 +27,8 @@ export const queueMutants = [
   {
     name: 'queue-newcomer-overtakes',
     says: 'a new consumer gets messages while a lost node still holds earlier ones',
-    file: 'src/queue/consumer.ts',
-    changes: [['{ hasYielded: true }', '{ hasYielded: false }']],
+    file: 'src/queue/shard/queue-state.ts',
+    changes: [['consumer.awaited?.length', 'false']],
     killer: { files: ['test/queue/lost-connections.test.ts'], test: 'marked and not failed' },
   },
   {

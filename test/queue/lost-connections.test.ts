@@ -19,9 +19,9 @@ function simulate(scenario: (cluster: SimulatedCluster) => Promise<unknown>, opt
 async function holdThree(cluster: SimulatedCluster, settings = {}, options = {}) {
   const engine = cluster.engine(1);
   const { queue } = await engine.declare('jobs', settings);
-  await Promise.all(TEN.map((number) => engine.publish([queue], { body: Buffer.from(`${number}`) })));
   const held = [];
   await engine.consume(queue, { prefetch: 3, onDelivery: (delivery) => held.push(delivery), ...options });
+  await Promise.all(TEN.map((number) => engine.publish([queue], { body: Buffer.from(`${number}`) })));
   await cluster.until(() => held.length === 3);
   return queue;
 }
@@ -54,6 +54,14 @@ test.each([
     );
   }),
 );
+
+test('returned messages that exceed the length limit go to the waiting consumer, and are not dropped', () =>
+  simulate(async (cluster) => {
+    const queue = await holdThree(cluster, { maxLength: 7 }, anonymous);
+    cluster.sim(1).kill();
+    await cluster.sleep(20);
+    expect(numbersOf(await drain(cluster, 2, queue, anonymous))).toEqual(TEN);
+  }));
 
 test('a client that fetches single messages gets the returned ones first, also from a frozen node', () =>
   simulate(async (cluster) => {

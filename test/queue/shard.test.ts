@@ -203,7 +203,7 @@ test('random commands have the effect that the model says, also after snapshots'
               isSingle: random.chance(0.2),
               isFiltered: random.chance(0.4),
               limit: 9,
-              ...(isRemote() && { client: client(), hasYielded: random.chance(0.2) }),
+              ...(isRemote() && { client: client(), awaited: random.chance(0.3) ? [firstSession] : [] }),
             },
           ]),
         ],

@@ -63,6 +63,7 @@ export interface ModelConsumer extends ConsumerSettings {
   limit: number;
   spent: number;
   hasYielded?: boolean;
+  awaited?: readonly number[];
 }
 
 export class ModelQueue {
@@ -233,7 +234,7 @@ export class ModelQueue {
     for (const consumer of order) {
       const held = this.held.filter(({ holder }) => holder === consumer.holder).length;
       if (isSingle && held < this.held.filter(({ isHandedOver }) => !isHandedOver).length) return false;
-      if (consumer.hasYielded) continue;
+      if (consumer.hasYielded || consumer.awaited?.length) continue;
       if (held >= (consumer.prefetch || Infinity) || (held > 0 && consumer.spent >= consumer.limit)) continue;
       const message = this.take(consumer.holder, now);
       if (message === undefined) continue;

@@ -68,6 +68,7 @@ export class ShardModel {
           queue.settle(message, message.client === undefined ? 'release' : 'interrupted', this.#now);
       }
       this.#cancel(id, (holder) => holder.startsWith(`${session}/`));
+      for (const consumer of queue.consumers) consumer.awaited &&= consumer.awaited.filter((each) => each !== session);
       if (queue.ownerSession === session) this.queues.delete(id);
     }
     this.#deliver();
@@ -181,7 +182,7 @@ export class ShardModel {
         continue;
       }
       if (command[0] === 'resume') {
-        consumer.hasYielded = false;
+        Object.assign(consumer, { hasYielded: false, awaited: [] });
         continue;
       }
       if (command[0] === 'select') {

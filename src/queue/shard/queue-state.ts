@@ -71,6 +71,8 @@ export interface Consumer extends Holder {
   held: number;
   /** True between the `yield` and `resume` commands, while the consumer gets no messages. */
   hasYielded?: boolean;
+  /** The sessions whose end the consumer waits for. It gets no messages meanwhile. */
+  awaited?: readonly number[];
 }
 
 /** An unsettled delivery. Like `MessageRef`, it is a class so that V8 does not allocate it in the old generation. */
@@ -324,11 +326,10 @@ export class QueueState implements HeapItem {
     for (const hold of this.holds.values()) if (isSame(hold, holder)) this.#markHandedOver(hold);
   }
 
-  /** Whether one of these sessions owns the queue, consumes from it or holds one of its messages. */
-  isUsedBy(sessions: ReadonlySet<number>): boolean {
-    const { ownerSession = -1 } = this.counters;
-    if (sessions.has(ownerSession) || this.consumers.some(({ session }) => sessions.has(session))) return true;
-    for (const { session } of this.holds.values()) if (sessions.has(session)) return true;
+  /** Whether a session owns the queue, consumes from it or holds one of its messages. */
+  isUsedBy(id: number): boolean {
+    if (this.counters.ownerSession === id || this.consumers.some(({ session }) => session === id)) return true;
+    for (const { session } of this.holds.values()) if (session === id) return true;
     return false;
   }
 
@@ -521,7 +522,12 @@ export class QueueState implements HeapItem {
     for (let at = Math.max(single, 0); at < (isSingle ? single + 1 : consumers.length); at++) {
       const consumer = consumers[at]!;
       const { held, prefetch, spent, limit, priority } = consumer;
-      if (consumer.hasYielded || (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch)))) continue;
+      if (
+        consumer.hasYielded ||
+        consumer.awaited?.length ||
+        (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch)))
+      )
+        continue;
       if (!this.#host.isWithinQuota(consumer)) {
         this.#retryAt = now - (now % QUOTA_RETRY_MS) + QUOTA_RETRY_MS;
         continue;

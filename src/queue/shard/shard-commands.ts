@@ -62,8 +62,8 @@ export interface ConsumerSettings {
   readonly limit: number;
   /** Set if the messages go to another process. The end of the session then interrupts their deliveries, instead of failing them. */
   readonly client?: RemoteClient;
-  /** If true, the consumer gets nothing until `resume`. */
-  readonly hasYielded?: boolean;
+  /** The consumer gets nothing until these sessions have ended, or until `resume`. */
+  readonly awaited?: readonly number[];
 }
 
 /** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */

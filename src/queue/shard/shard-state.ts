@@ -335,10 +335,13 @@ export class ShardState implements QueueHost {
     for (const state of this.queues.values()) {
       const consumers = state.consumers.filter((each) => each.session === session);
       const isOwned = state.counters.ownerSession === session;
-      if (consumers.length === 0 && !isOwned) continue;
+      const waiting = state.consumers.filter(({ awaited }) => awaited?.includes(session));
+      if (consumers.length === 0 && waiting.length === 0 && !isOwned) continue;
       if (this.#isSpent) return false;
       this.work += WAKE_WORK.queue + consumers.length;
       for (const consumer of consumers) this.#removeConsumer(state, consumer);
+      // The wait ends in this very entry, so that the returned messages find a consumer before the queue's limits drop them.
+      for (const consumer of waiting) consumer.awaited = consumer.awaited!.filter((id) => id !== session);
       if (isOwned) this.#delete(state);
       changed.add(state);
     }
@@ -570,7 +573,7 @@ export class ShardState implements QueueHost {
   #consume(state: QueueState, session: Session, id: number, settings: ConsumerSettings): ShardErrorCode | null {
     const [first] = state.consumers;
     if (first !== undefined && (first.isExclusive || settings.isExclusive)) return 'QUEUE_IN_USE';
-    const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit, client, hasYielded } = settings;
+    const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit, client, awaited } = settings;
     const selection = isFiltered ? [] : undefined;
     const queue = state.queue.id;
     const consumer = {
@@ -586,7 +589,7 @@ export class ShardState implements QueueHost {
       spent: 0,
       held: 0,
       ...(client !== undefined && { client }),
-      ...(hasYielded === true && { hasYielded }),
+      ...(awaited !== undefined && { awaited }),
     };
     session.consumers.set(id, consumer);
     state.addConsumer(consumer);
@@ -625,6 +628,7 @@ export class ShardState implements QueueHost {
   #resume(consumer: Consumer | undefined): number {
     if (consumer !== undefined) {
       consumer.hasYielded = false;
+      if (consumer.awaited !== undefined) consumer.awaited = [];
       this.#changed(this.queues.get(consumer.queue)!);
     }
     return this.last.delivery;
