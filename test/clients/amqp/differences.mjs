@@ -106,6 +106,31 @@ export default [
     },
   },
   {
+    difference: 'Requeued messages return to their places in a quorum queue too',
+    notice:
+      'RabbitMQ delivers them in the order in which they were returned, and its consumers may take turns in another order',
+    /** Leaves a quorum queue one reader at a time, which returns all its messages together. */
+    avoid(steps) {
+      const quorum = queuesWith(steps, isQuorum);
+      const readers = new Map();
+      return steps.flatMap((step) => {
+        if (step.op === 'kill') readers.clear();
+        if (step.op === 'settle' && step.how === 'requeue' && quorum.size > 0) return { ...step, rank: 'all' };
+        if (!/^basic.(get|consume)/.test(step.op) || !quorum.has(step.queue) || step.consumerTag?.startsWith('end'))
+          return step;
+        const reader = step.consumerTag ?? `get ${step.channel}`;
+        if (!readers.has(step.queue)) readers.set(step.queue, reader);
+        return readers.get(step.queue) === reader ? step : [];
+      });
+    },
+  },
+  {
+    difference: 'A transaction settles its messages before it publishes',
+    notice: 'A message that it requeues comes before those that it publishes, where RabbitMQ can deliver it last',
+    avoid: (steps) =>
+      steps.some(({ op }) => op === 'tx.select') ? steps.map((step) => ({ ...step, how: step.how && 'ack' })) : steps,
+  },
+  {
     difference: 'A queue with `x-expires` stays while a delivery is unacknowledged',
     notice: 'The message can still be requeued. RabbitMQ deletes a classic queue with it',
   },

@@ -62,6 +62,16 @@ const SECTIONS = {
   ],
   'Producing and fetching': [
     {
+      difference: '`ListOffsets` by time',
+      notice: 'Finds only records. Kafka can answer with the offset and time of a transaction marker',
+      avoid(steps) {
+        const marker = steps.findIndex(({ op }) => op === 'end transaction');
+        return steps.map((step, at) =>
+          marker >= 0 && at > marker && /max|time/.test(step.what) ? { ...step, what: 'latest' } : step,
+        );
+      },
+    },
+    {
       difference: 'Malformed batches',
       notice:
         'Bytes after the batch and repeated offsets are refused with `INVALID_RECORD`. Where Kafka answers `UNKNOWN_SERVER_ERROR`, the error names the cause',

@@ -46,6 +46,8 @@ public class Programs implements Driver.Program {
     producer.start();
     puller = configured(new DefaultMQPullConsumer("pullers"), "shared");
     puller.start();
+    // The members of all programs share two client instances, each of which would stop with its last user.
+    for (int member = 0; member < 2; member++) configured(new DefaultMQProducer("keepers"), "member" + member).start();
     instance = producer.getDefaultMQProducerImpl().getMqClientFactory();
     api = instance.getMQClientAPIImpl();
     brokerName = retried(() -> new TreeSet<>(api.getBrokerClusterInfo(TIMEOUT_MS).getBrokerAddrTable().keySet()).first());
@@ -98,8 +100,7 @@ public class Programs implements Driver.Program {
         return send(queue, step);
       }
       case "pull" -> {
-        var result = puller.pull(queue, step.text("tags"), step.number("offset"), step.number("max"), TIMEOUT_MS);
-        return result.getPullStatus() + " " + numbersOf(result) + " next " + result.getNextBeginOffset();
+        return pull(queue, step.text("tags"), step.number("offset"), step.number("max"));
       }
       case "select" -> {
         return select(queue, MessageSelector.bySql(step.text("sql")));
@@ -146,6 +147,18 @@ public class Programs implements Driver.Program {
     long last = result.getQueueOffset() + messages.size() - 1;
     retried(() -> puller.pull(queue, "*", last, 1, TIMEOUT_MS).getMsgFoundList().get(0));
     return result.getSendStatus() + " " + result.getQueueOffset();
+  }
+
+  /** Pulls until there are `max` messages or the queue ends, since a broker may answer with less than it has. */
+  String pull(MessageQueue queue, String tags, long offset, int max) throws Exception {
+    var numbers = new ArrayList<Integer>();
+    for (;;) {
+      var result = puller.pull(queue, tags, offset, max - numbers.size(), TIMEOUT_MS);
+      numbers.addAll(numbersOf(result));
+      offset = result.getNextBeginOffset();
+      if (result.getPullStatus() == PullStatus.OFFSET_ILLEGAL) return "illegal, next " + offset;
+      if (numbers.size() == max || offset >= result.getMaxOffset()) return numbers.toString();
+    }
   }
 
   List<Integer> select(MessageQueue queue, MessageSelector selector) throws Exception {
