@@ -12,7 +12,7 @@ import { addReplicas, type Candidate, reachableReplicas } from '../../controller
 import { supports } from '../../features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
 import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
 import { candidatesOf } from './candidates.js';
@@ -185,8 +185,10 @@ export class ReplicaGrowth {
       if (lack !== '') continue;
       for (const { id } of added) load.set(id, (load.get(id) ?? 0) + 1);
       // The first voter is the preferred leader. When growing from one voter, rotate the order, or that node would lead every partition.
+      // The controller stays where it is: that node has admitted all others, and a new one may not reach those that come after it.
       const all = [...voters, ...added];
-      await this.#mover.want(replica, voters.length > 1 ? all : inTurn(all, log.topicId, log.partition), 'growth');
+      const keepsLeader = voters.length > 1 || log.topic === CONTROLLER_TOPIC;
+      await this.#mover.want(replica, keepsLeader ? all : inTurn(all, log.topicId, log.partition), 'growth');
       return;
     }
     if (lack === '') return;
