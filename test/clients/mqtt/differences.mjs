@@ -43,6 +43,16 @@ export default [
       }),
   },
   {
+    difference: "A will reaches its own client's session like any other message",
+    notice: 'Mosquitto marks it with `DUP`, or drops it at QoS 0',
+    avoid: (steps) =>
+      steps.map((step) => {
+        const isOwn = ({ op, client, topic }) =>
+          op === 'subscribe' && client === step.client && overlap(topic.split('/'), step.will.topic.split('/'));
+        return step.will !== undefined && steps.some(isOwn) ? { ...step, will: undefined } : step;
+      }),
+  },
+  {
     difference: 'A persistent session also keeps messages of QoS 0',
     notice: 'They arrive when it resumes, as with `queue_qos0_messages` in Mosquitto',
   },

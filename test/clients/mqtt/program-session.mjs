@@ -2,6 +2,7 @@
  * Performs the steps of a generated program, and writes down what its clients see. MQTT orders only the messages of one topic and QoS, so
  * each such stream is compared by itself.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { RawMqtt } from './raw-mqtt.mjs';
 
 export class ProgramSession {
@@ -15,7 +16,7 @@ export class ProgramSession {
     this.#name = name;
   }
 
-  async perform({ op, client: number, ...fields }) {
+  async perform({ op, client: number, ...fields }, { waitMs }) {
     if (op === 'kill') return this.close();
     if (op === 'connect') return this.#connect(number, fields);
     const { client, unacknowledged } = this.#clients[number];
@@ -24,7 +25,11 @@ export class ProgramSession {
       const { cmd, granted = [] } = await client.ask(packet);
       this.#add(`${number}`, [cmd, ...granted].join(' '));
     };
-    if (op === 'drop') return void client.socket.destroy();
+    // Nothing tells when the broker has noticed a broken connection, and has published its will.
+    if (op === 'drop') {
+      client.socket.destroy();
+      return sleep(waitMs);
+    }
     if (op === 'disconnect') return client.disconnect();
     if (op === 'subscribe') return answer({ cmd: op, subscriptions: [{ ...fields, topic }] });
     if (op === 'unsubscribe') return answer({ cmd: op, unsubscriptions: [topic] });
