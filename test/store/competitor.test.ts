@@ -1,9 +1,11 @@
-// A log and a local table on a real full disk, with and without another program that takes whatever is free.
+// A log, a local table and an adapter on a real full disk, with and without another program that takes whatever is free.
 import { appendFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { createPersistence } from '../../src/exports/aedes.js';
 import { openStore } from '../../src/store/store.js';
 import { Table } from '../../src/table/main.js';
+import { startCluster } from '../cluster/harness.js';
 import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
 
 const MIB = 2 ** 20;
@@ -29,6 +31,18 @@ const SUBJECTS = {
     const table = new Table({ directory, valueEncoding: 'buffer', store: { checkpointIntervalMs: 50 } });
     onTestFinished(() => table.close());
     return { write: (i) => table.put(`${i}`, value), free: () => table.clear() };
+  },
+  "Aedes' persistence whose retained messages are cleared": async (dataDirectory) => {
+    const cluster = await startCluster(1, { dataDirectory, topics: [], store: {} });
+    const persistence = createPersistence({ node: cluster.node(1) });
+    onTestFinished(() => persistence.destroy());
+    await persistence.setup({ id: 'broker' });
+    const retain = (topic, payload) => persistence.storeRetained({ cmd: 'publish', topic, payload, retain: true });
+    const free = async () => {
+      const retained = await persistence.createRetainedStream('#').toArray();
+      await Promise.all(retained.map(({ topic }) => retain(topic, Buffer.alloc(0))));
+    };
+    return { write: (i) => retain(`${i}`, value), free };
   },
 };
 
