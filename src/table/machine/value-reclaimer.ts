@@ -77,6 +77,7 @@ export class ValueReclaimer {
   #isLogStale = false;
   /** The last pass has left no live value before this offset. */
   #copiedTo = 0;
+  #isSnapshotting = false;
   #isClosing = false;
   /** `ValueSpace.written` when that was last found. */
   #tidiedAt = 0;
@@ -121,18 +122,20 @@ export class ValueReclaimer {
 
   /** What a writer must wait for, while writers outrun the copying or the trimming. Never rejects. */
   get backlog(): Promise<unknown> | undefined {
-    if (this.#isTrimmingOutrun) return this.#whenTrimmed();
+    if (this.#isOutrun) return this.#whenCaughtUp();
     return this.#step !== undefined && this.#exceeds(DEAD.wait, 2) ? this.#step.catch(() => {}) : undefined;
   }
 
-  get #isTrimmingOutrun(): boolean {
+  get #isOutrun(): boolean {
+    // Otherwise the next snapshot would be due when this one ends, and the copying would never get its turn.
+    if (this.#isSnapshotting && this.#exceeds(DEAD.wait, 2) && this.#needsCopy) return true;
     const trimming = this.#trimming;
     if (trimming === undefined || trimming.logStart <= this.#host.log.start) return false;
     return this.#state.space.written - trimming.written > AHEAD.segments * this.#segmentBytes;
   }
 
-  async #whenTrimmed(): Promise<void> {
-    for (let waitedMs = 0; this.#isTrimmingOutrun && waitedMs < AHEAD.maxMs; waitedMs += AHEAD.pollMs) {
+  async #whenCaughtUp(): Promise<void> {
+    for (let waitedMs = 0; this.#isOutrun && waitedMs < AHEAD.maxMs; waitedMs += AHEAD.pollMs) {
       if (!this.#running.isLeading) return;
       this.#running.checkRelease();
       await sleep(this.#host.environment, AHEAD.pollMs);
@@ -217,10 +220,15 @@ export class ValueReclaimer {
     const { next } = this.#running;
     if ((this.#trimming?.logStart ?? 0) <= this.#host.log.start)
       this.#trimming = { logStart: Math.min(next, this.#state.releaseTo() ?? next), written };
-    await this.#running.snapshot().catch((error: unknown) => {
+    this.#isSnapshotting = true;
+    try {
+      await this.#running.snapshot();
+    } catch (error) {
       this.#trimming = undefined;
       throw error;
-    });
+    } finally {
+      this.#isSnapshotting = false;
+    }
     this.snapshotAt = written;
     this.#snapshotOffset = next;
     this.#isLogStale = false;
