@@ -2,6 +2,11 @@
 
 export default [
   {
+    difference: 'A group needs no creation before it commits an offset',
+    notice: 'The commit is stored, where RocketMQ refuses it for a group that has never consumed',
+    avoid: (steps) => steps.filter(({ op }) => op !== 'commit'),
+  },
+  {
     difference: 'Messages are kept until you set a retention',
     notice: 'The disks fill, where RocketMQ deletes messages after 72 hours',
   },
