@@ -36,6 +36,7 @@ import {
   type TopicRecord,
   type TopicSettings,
 } from './records.js';
+import { checkReplicaSet } from './replica-set.js';
 import { adopted, altered, hasTier, isCompacted, merged, withoutCleanup } from './topic-changes.js';
 
 /** The number of producer ids in a block, which one node reserves and gives out. */
@@ -432,7 +433,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#nodes.delete(node);
     this.#domains = new FailureDomains(this.nodes);
     this.#listeners.delete(node);
-    this.#moves.newcomers.delete(node);
+    this.#moves.forgetNode(node);
     return null;
   }
 
@@ -466,12 +467,22 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     // The internal logs are not among the topics. Only their leaders request moves of them, always with details.
     const isInternal = !this.#names.has(topicId);
     if (isInternal && (details === undefined || this.isDeleted(topicId))) return unknownTopic(topicId);
-    if (isByOperator(details) && to !== null && supports(this.#begunLevel, 'spread-replicas')) {
-      // Replicas that could not be spread better now were not crowded by choice.
-      const isDeliberate = isInternal || this.#domains.improvements(to).length > 0;
-      this.#moves.noteChoice(command, isDeliberate ? to : undefined);
-    }
+    if (isByOperator(details) && to !== null && supports(this.#begunLevel, 'spread-replicas'))
+      this.#noteChoice(command, to);
     return this.#moves.apply(command);
+  }
+
+  /** Remembers an operator's voters, if the cluster would otherwise change them again. */
+  #noteChoice({ topicId, partition, from }: ControllerCommand & { type: 'reassign' }, to: readonly number[]): void {
+    const place = { topicId, partition };
+    const domains = this.#domains;
+    const declined = [...new Set(domains.improvements(to).map((improvement) => improvement.to))];
+    // A balance or a replacement may leave a partition as crowded as it found it, which is nobody's choice.
+    const isAsBefore = to.length === from.length && !checkReplicaSet(from, to, { domains, links: () => true });
+    const isDeliberate = declined.length > 0 && (!isAsBefore || this.#moves.isChosen(place, from));
+    if (!this.#names.has(topicId)) this.#moves.choose({ ...place, to, declined: [] });
+    else if (isDeliberate) this.#moves.choose({ ...place, to, declined });
+    else this.#moves.forgetChoice(place);
   }
 
   #fence(command: FenceCommand): ControllerAnswer {

@@ -65,6 +65,11 @@ export interface HealingMove extends Place {
 
 type Target = Place & Pick<Move, 'to'>;
 
+/** An operator's choice of voters. It lapses once all the nodes that would have spread them better are removed, as after a drain. */
+interface Choice extends Target {
+  readonly declined: readonly number[];
+}
+
 export type MoveCommand =
   /** States a request, or replaces one. A null target returns to the original replicas. */
   | (Place &
@@ -83,7 +88,7 @@ export type MoveCommand =
   | { readonly type: 'end-share'; readonly node: number };
 
 export interface MovesSnapshot {
-  readonly chosen?: readonly Target[];
+  readonly chosen?: readonly Choice[];
   readonly reassignments?: readonly (Target & Pick<Move, 'from'> & Partial<Move>)[];
   readonly healing?: {
     readonly isPaused: boolean;
@@ -99,7 +104,7 @@ export class Moves {
   readonly #requests: Map<string, Move>;
   readonly #healing: Map<string, Move>;
   /** The voters that an operator has last asked for, where the cluster would change them by itself. */
-  readonly #chosen: Map<string, Target>;
+  readonly #chosen: Map<string, Choice>;
 
   constructor({ reassignments = [], healing, chosen = [] }: MovesSnapshot = {}) {
     this.#chosen = new Map(chosen.map((row) => [partitionKey(row), row]));
@@ -140,11 +145,22 @@ export class Moves {
     return to?.length === voters.length && voters.every((id) => to.includes(id));
   }
 
-  /** @param to undefined if the partition needs no such record */
-  noteChoice({ topicId, partition }: Place, to: readonly number[] | undefined): void {
-    const key = partitionKey({ topicId, partition });
-    if (to === undefined) this.#chosen.delete(key);
-    else this.#chosen.set(key, { topicId, partition, to });
+  choose(choice: Choice): void {
+    this.#chosen.set(partitionKey(choice), choice);
+  }
+
+  forgetChoice(place: Place): void {
+    this.#chosen.delete(partitionKey(place));
+  }
+
+  forgetNode(node: number): void {
+    this.newcomers.delete(node);
+    for (const [key, choice] of this.#chosen) {
+      if (!choice.declined.includes(node)) continue;
+      const declined = choice.declined.filter((id) => id !== node);
+      if (declined.length === 0) this.#chosen.delete(key);
+      else this.#chosen.set(key, { ...choice, declined });
+    }
   }
 
   forgetChoices(isForgotten: (place: Place) => boolean): void {

@@ -43,8 +43,8 @@ export function placeReplicas(
   const best = addReplicas([], nodes, replicas, partition, racksFirst);
   const hasMissingLink = best.some((node) => best.some(({ id }) => node.isCutOffFrom?.(id)));
   const choices = hasMissingLink ? alternativesTo(best, nodes, partition, racksFirst) : [best];
-  const chosen = choices.find((choice) => electsAmong(choice, (node) => node.isUp) > ELECTS.never);
-  if (chosen !== undefined) return chosen.map(({ id }) => id);
+  for (const choice of choices)
+    if (electsAmong(choice, (node) => node.isUp) > ELECTS.never) return choice.map(({ id }) => id);
   return racksFirst ? placeReplicas(nodes, replicas, partition) : undefined;
 }
 
@@ -52,20 +52,26 @@ export function placeReplicas(
  * Replica sets to try if the best one lacks a link, in order: those that are spread as well and outlast a failure, then the others that are
  * spread as well, and last those that a single node holds together, however crowded. Self-healing spreads those later.
  */
-function alternativesTo(
+function* alternativesTo(
   best: readonly Candidate[],
   nodes: readonly Candidate[],
   partition: number,
   racksFirst: boolean,
-): (readonly Candidate[])[] {
+): Generator<readonly Candidate[]> {
+  const isSturdy = (choice: readonly Candidate[]): boolean =>
+    electsAmong(choice, () => true) === ELECTS.afterAnyFailure;
+  if (isSturdy(best)) yield best;
   const starts = rankCandidates([], nodes, partition).slice(0, STARTS_MAX);
-  const spread = [best, ...starts.map((first) => addReplicas([first], nodes, best.length, partition, racksFirst))];
-  const aroundOne = starts.flatMap((first) => {
+  const spread = [best];
+  for (const first of starts) {
+    spread.push(addReplicas([first], nodes, best.length, partition, racksFirst));
+    if (isSturdy(spread.at(-1)!)) yield spread.at(-1)!;
+  }
+  yield* spread;
+  for (const first of starts) {
     const heard = nodes.filter(({ id }) => !first.isCutOffFrom?.(id));
-    return heard.length < best.length ? [] : [addReplicas([first], heard, best.length, partition, racksFirst)];
-  });
-  const sturdy = spread.filter((choice) => electsAmong(choice, () => true) === ELECTS.afterAnyFailure);
-  return [...sturdy, ...spread, ...aroundOne];
+    if (heard.length >= best.length) yield addReplicas([first], heard, best.length, partition, racksFirst);
+  }
 }
 
 /** One of `ELECTS`, if only the nodes that pass this test run. */

@@ -18,6 +18,8 @@ export type Links = (a: number, b: number) => boolean | undefined;
 export interface Surroundings {
   readonly domains: FailureDomains;
   readonly links: Links;
+  /** True if an operator has decided to go on without a rack. Machines and disks still count. */
+  readonly mayLoseRacks?: boolean;
 }
 
 export type Objection =
@@ -33,11 +35,11 @@ export const ELECTS = { never: 0, now: 1, afterAnyFailure: 2 } as const;
 export function checkReplicaSet(
   before: readonly number[],
   after: readonly number[],
-  { domains, links }: Surroundings,
+  { domains, links, mayLoseRacks }: Surroundings,
 ): Objection | undefined {
   for (const kind of DOMAIN_KINDS) {
-    const groups = domains.groups(kind, after);
-    if (isMoreCrowded(domains, kind, before, after)) return { kind, nodes: groups[0]! };
+    if (kind === 'rack' && mayLoseRacks) continue;
+    if (isMoreCrowded(domains, kind, before, after)) return { kind, nodes: domains.groups(kind, after)[0]! };
   }
   // A link that is not known counts for the old set and against the new one.
   const had = electsOf(before, (a, b) => links(a, b) !== false);

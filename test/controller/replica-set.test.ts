@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { ControllerState } from '../../src/controller/controller-state.js';
 import { FailureDomains } from '../../src/controller/failure-domains.js';
 import { placeReplicas } from '../../src/controller/placement.js';
 import { checkReplicaSet, describeObjection, ELECTS, electsOf } from '../../src/controller/replica-set.js';
@@ -113,4 +114,32 @@ test.each([
   const replicas = elects === ELECTS.now ? 2 : 3;
   for (let partition = 0; partition < 6; partition++)
     expect(electsOf(placeReplicas(nodes, replicas, partition, true), (a, b) => !isCut(a, b))).toBe(elects);
+});
+
+test("a drain's crowding is an operator's choice only until the drained node is removed", () => {
+  const state = new ControllerState();
+  state.apply({ type: 'begin-level-10' });
+  for (const [i, rack] of [...'abca'].entries())
+    state.apply({ type: 'register-node', node: { id: i + 1, directory: `d${i + 1}`, host: `n${i}`, port: 1, rack } });
+  const place = { topicId: 't', partition: 0 };
+  const nodes = { all: [1, 2, 3, 4], up: [1, 2, 3, 4] };
+  state.apply({ type: 'create-topic', name: 't', topicId: 't', partitions: 1, replicas: 3, settings: {}, nodes });
+  const move = (from, to) => {
+    state.apply({ type: 'reassign', ...place, from, to });
+    state.apply({ type: 'end-reassignment', ...place, to });
+    return state.moves.isChosen(place, to);
+  };
+  expect(move([1, 2, 4], [4, 2, 1])).toBe(false);
+  expect([move([1, 2, 3], [1, 2, 4]), move([1, 2, 4], [4, 2, 1])]).toEqual([true, true]);
+  state.apply({
+    type: 'place-replicas',
+    ...place,
+    term: 1,
+    offset: 5,
+    replicas: [1, 2, 4].map((id) => [id, `d${id}`]),
+  });
+  state.restore(state.snapshot());
+  expect(state.moves.isChosen(place, [1, 2, 4])).toBe(true);
+  expect(state.apply({ type: 'remove-node', node: 3 })).toBeNull();
+  expect(state.moves.isChosen(place, [1, 2, 4])).toBe(false);
 });

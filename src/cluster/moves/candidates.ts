@@ -4,19 +4,16 @@ import type { Candidate } from '../../controller/placement.js';
 import type { Links } from '../../controller/replica-set.js';
 import type { NodeId } from '../../raft/types.js';
 
-/** @param load the number of replicas on each node */
+/**
+ * @param load the number of replicas on each node
+ * @param missingLinks see `countMissingLinks`. A recovery does without, since it chooses again in every round
+ */
 export function candidatesOf(
   state: ControllerState,
   links: Links,
   load: ReadonlyMap<NodeId, number> = state.replicaCounts(),
+  missingLinks: ReadonlyMap<NodeId, number> = new Map(),
 ): (id: NodeId) => Candidate {
-  const { nodes } = state;
-  const missingLinks = new Map<NodeId, number>();
-  const missingLinksOf = (id: NodeId): number => {
-    if (!missingLinks.has(id))
-      missingLinks.set(id, nodes.filter((other) => other.id !== id && links(id, other.id) === false).length);
-    return missingLinks.get(id)!;
-  };
   return (id) => ({
     id,
     ...state.domains.siteOf(id),
@@ -24,6 +21,13 @@ export function candidatesOf(
     isUp: true,
     partners: state.partnersOf(id),
     isCutOffFrom: (other) => links(id, other) === false,
-    missingLinks: missingLinksOf(id),
+    missingLinks: missingLinks.get(id) ?? 0,
   });
+}
+
+/** How many running nodes each node does not hear. This asks about every pair, so one answer should serve many partitions. */
+export function countMissingLinks({ nodes }: ControllerState, links: Links): Map<NodeId, number> {
+  const missingOf = (id: NodeId): number =>
+    nodes.filter((other) => other.id !== id && links(id, other.id) === false).length;
+  return new Map(nodes.map(({ id }) => [id, missingOf(id)]));
 }

@@ -59,6 +59,7 @@ export async function takeOverDirectly(
       replicas,
       preferred,
       links: parts.areLinked,
+      mayLoseRacks: true,
       isAble: host.isConnected,
     };
     const chosen = chooseSuccessors(controller.state, choice).members.map(({ id }) => id);

@@ -11,7 +11,7 @@ import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { Replica } from '../replica/replica.js';
-import { candidatesOf } from './candidates.js';
+import { candidatesOf, countMissingLinks } from './candidates.js';
 
 /** Whether this is an internal log with more voters than it needs, which no operator has asked for. */
 export function hasSpareVoters(state: ControllerState, { log, membership }: Replica): boolean {
@@ -60,10 +60,10 @@ export function votersToGrowTo(
   able: readonly Member[],
 ): Member[] | undefined {
   const counts = state.replicaCounts();
-  const { nodes, moves } = state;
+  const missingLinks = countMissingLinks(state, links);
   const spare = able.filter(({ id }) => {
-    const isInUse = counts.has(id) || moves.newcomers.has(id);
-    return isInUse && nodes.every((other) => other.id === id || links(id, other.id) !== false);
+    const isInUse = counts.has(id) || state.moves.newcomers.has(id);
+    return isInUse && missingLinks.get(id) === 0;
   });
   if (voters.length + spare.length < MAX_INTERNAL_VOTERS) return undefined;
   return chooseFive(state, links, { voters, staying: voters, spare });
@@ -75,7 +75,7 @@ function chooseFive(
   { voters, staying, spare }: Record<'voters' | 'staying' | 'spare', readonly Member[]>,
 ): Member[] | undefined {
   // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
-  const candidateOf = candidatesOf(state, links, new Map());
+  const candidateOf = candidatesOf(state, links, new Map(), countMissingLinks(state, links));
   const describe = (members: readonly Member[]) => members.map(({ id }) => candidateOf(id));
   const five = addReplicas(describe(staying), describe(spare), MAX_INTERNAL_VOTERS, 0).map(({ id }) => id);
   const before = voters.map(({ id }) => id);

@@ -8,7 +8,7 @@ import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
-import { checkReplicaSet } from '../../controller/replica-set.js';
+import { checkReplicaSet, type Objection } from '../../controller/replica-set.js';
 import { supports } from '../../features.js';
 import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors.js';
@@ -108,11 +108,25 @@ export class Mover {
       voters,
       registered: state.nodes,
       target: isInternalTopic(log.topic) && target > 1 ? MAX_INTERNAL_VOTERS : target,
-      objectionTo: (wanted) =>
-        checkReplicaSet(idsOf(voters), idsOf(wanted), { domains: state.domains, links: this.parts.areLinked }),
+      objectionTo: (wanted) => this.#objectionTo(replica, idsOf(wanted)),
       isConnected: (member) => sameMember(member, host.self) || host.isConnected(member),
       isSound: ({ id }) => replica.inSyncReplicas.includes(id) && host.canServe(id),
     };
+  }
+
+  /** A pair is an awkward baseline: it commits on two racks, which no three replicas in those racks do. So two changes have another. */
+  #objectionTo({ log, membership }: Replica, wanted: readonly number[]): Objection | undefined {
+    const { controller, areLinked } = this.parts;
+    const { domains, moves } = controller.state;
+    const voters = idsOf(membership.configuration.voters);
+    const check = (before: readonly number[]): Objection | undefined =>
+      checkReplicaSet(before, wanted, { domains, links: areLinked });
+    // An internal log with two voters stops the whole cluster whenever either is down, which is worse than any third voter.
+    if (isInternalTopic(log.topic) && voters.length === 2 && wanted.length > 2) return check([]);
+    // A recovery may end as the partition was before. After a direct takeover, its move names only the survivor.
+    const { reason, from = [] } = moves.requestOf(log) ?? {};
+    const objection = check(voters);
+    return objection && reason === 'recovery' && from.length > 1 ? check(from) : objection;
   }
 
   /**
@@ -356,8 +370,9 @@ export class Mover {
     const isAble = (member: Member): boolean => includes(roomy, member);
     const { members: chosen } = chooseSuccessors(controller.state, {
       partition,
-      // Writes that wait for copies were promised as many disks as the stated replicas have.
-      former: replica.awaitsCopies ? move.to : idsOf(membership.configuration.voters),
+      // Any second copy is better than the one that an operator has chosen to go on with.
+      former: membership.configuration.voters.length === 1 && !replica.awaitsCopies ? [host.self.id] : move.to,
+      mayLoseRacks: true,
       present,
       links: areLinked,
       replicas: move.to.length,

@@ -53,6 +53,8 @@ export interface RecoveryProgress {
 /** What the first attempt may do beyond what the stored state allows. */
 export interface Consent {
   readonly mayLose: boolean;
+  /** @see RecoveryReceivers.mayLoseRacks */
+  readonly mayLoseRacks?: boolean;
   /** The receivers that self-healing proposes. */
   readonly proposed: readonly NodeId[];
   /** @throws VarveError if the recovery is no longer called for. It is called after each wait. */
@@ -111,8 +113,9 @@ export class Recoverer {
   /** Stores an attempt from this replica, which the rounds then carry out. @throws VarveError as `Controller.submit` */
   async begin(replica: Replica, consent: Consent): Promise<void> {
     while (this.#memories.get(replica)?.work !== undefined) await this.#memories.get(replica)!.work;
-    if (this.attemptOf(replica) !== undefined) return;
     const memory = this.#memoryOf(replica);
+    if (consent.mayLoseRacks) memory.receivers.mayLoseRacks = true;
+    if (this.attemptOf(replica) !== undefined) return;
     await this.#occupy(memory, this.#plan(replica, memory, consent));
   }
 

@@ -17,6 +17,8 @@ const RECEIVER_ELECTIONS = 20;
 export type RecoveryGoal = Pick<RecoveryPlan, 'former' | 'replicas'>;
 
 export class RecoveryReceivers {
+  /** Set once an operator has asked this process for the recovery: the lost rack may be the reason. */
+  mayLoseRacks = false;
   readonly #parts: MoveParts;
   readonly #room: CopyRoom;
   readonly #replica: Replica;
@@ -62,6 +64,7 @@ export class RecoveryReceivers {
       former: former.map(({ id }) => id),
       present: [self.id],
       links: areLinked,
+      mayLoseRacks: this.mayLoseRacks,
       replicas,
       preferred: [...holders.map(({ id }) => id), ...proposed, ...former.map(({ id }) => id)],
       // A receiver keeps its place while it restarts.

@@ -15,7 +15,7 @@ import type { Member, NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
 import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
-import { candidatesOf } from './candidates.js';
+import { candidatesOf, countMissingLinks } from './candidates.js';
 import { hasSpareVoters, lacksVoters, votersToGrowTo, votersToKeep } from './internal-voters.js';
 import { judge, targetOf } from './move-rules.js';
 import type { Mover } from './mover.js';
@@ -83,7 +83,7 @@ export class ReplicaGrowth {
   }
 
   async #round(): Promise<void> {
-    const { controller, internal } = this.#parts;
+    const { controller, internal, areLinked } = this.#parts;
     for (const replica of internal) await this.#bringToFive(replica);
     for (const replica of this.#candidates)
       if (!replica.isLeader || this.#lackOf(replica, this.#available(replica)) <= 0) this.#candidates.delete(replica);
@@ -95,7 +95,8 @@ export class ReplicaGrowth {
     const load = await controller.query((state) => state.replicaCounts());
     for (const id of this.#mover.moves.flatMap(({ receivers }) => receivers)) load.set(id, (load.get(id) ?? 0) + 1);
     const rank = ({ log }: Replica): number => (isInternalTopic(log.topic) ? 0 : 1);
-    for (const replica of due.sort((a, b) => rank(a) - rank(b))) await this.#grow(replica, load);
+    const candidateOf = candidatesOf(controller.state, areLinked, load, countMissingLinks(controller.state, areLinked));
+    for (const replica of due.sort((a, b) => rank(a) - rank(b))) await this.#grow(replica, load, candidateOf);
   }
 
   /** Neither change is urgent, and fewer voters outlast fewer faults, so this waits until no voter has one. */
@@ -160,14 +161,14 @@ export class ReplicaGrowth {
     });
   }
 
-  async #grow(replica: Replica, load: Map<NodeId, number>): Promise<void> {
+  async #grow(replica: Replica, load: Map<NodeId, number>, candidateOf: (id: NodeId) => Candidate): Promise<void> {
     const { environment, event } = this.#parts;
     const { log, name, membership } = replica;
     const { voters } = membership.configuration;
     let lack = '';
     // Choose again without the nodes that lack room or fail the check, for as long as the others can still add voters.
     for (let others = this.#available(replica); this.#lackOf(replica, others) > 0; ) {
-      const added = this.#choose(replica, others, voters.length + this.#lackOf(replica, others), load);
+      const added = this.#choose(replica, others, voters.length + this.#lackOf(replica, others), candidateOf);
       const objection = this.#mover.factsOf(replica).objectionTo([...voters, ...added]);
       if (objection !== undefined) {
         const obstacle = unsafe(
@@ -175,6 +176,9 @@ export class ReplicaGrowth {
           added.map(({ id }) => id),
         );
         lack = `${describeObstacle(obstacle)}: choose the replicas with "varve partition move"`;
+        // The choice is already the best spread, unless it has kept a learner of an earlier step.
+        const isLearner = membership.configuration.learners.some(({ id }) => id === nodeOf(obstacle));
+        if (objection.kind !== 'link' && !isLearner) break;
         others = others.filter(({ id }) => id !== nodeOf(obstacle));
         continue;
       }
@@ -197,10 +201,13 @@ export class ReplicaGrowth {
   }
 
   /** Chooses the members that bring a partition to `count` voters. */
-  #choose(replica: Replica, others: readonly Member[], count: number, load: ReadonlyMap<NodeId, number>): Member[] {
-    const { controller, areLinked } = this.#parts;
+  #choose(
+    replica: Replica,
+    others: readonly Member[],
+    count: number,
+    candidateOf: (id: NodeId) => Candidate,
+  ): Member[] {
     const { voters, learners } = replica.membership.configuration;
-    const candidateOf = candidatesOf(controller.state, areLinked, load);
     const candidate = ({ id }: Member): Candidate => candidateOf(id);
     // Keep the learners that an earlier step chose. If there are more than needed (as in the controller's log), choose among them.
     const learning = others.filter((member) => includes(learners, member));

@@ -28,6 +28,7 @@ export async function recoverFromSurvivor(
   }
   await recoverer.begin(replica, {
     mayLose: request.by === 'operator' && request.mayLose,
+    mayLoseRacks: request.by === 'operator',
     proposed: request.by === 'healing' ? [request.receiver] : [],
     check: () => checkIsCalledFor(parts, replica, request.lost),
   });

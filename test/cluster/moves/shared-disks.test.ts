@@ -1,7 +1,7 @@
 // Hosts whose nodes share a disk, on simulated time. The referee fails a run that acknowledges or discards a record on too few disks.
 import { expect, test } from 'vitest';
 import { Producer } from '../../../src/main.js';
-import { leaderOf, votersOf } from '../large-cluster.js';
+import { INTERNAL, leaderOf, votersOf } from '../large-cluster.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const AFTER_MS = 6000;
@@ -89,4 +89,53 @@ test('replicas that an operator has put on one disk stay there, and the former o
       expect([votersOf(cluster, 't'), votersOf(cluster, 'assigned'), holds(2)]).toEqual([[1, 4], [1, 4, 2], false]);
     },
     { healAfterMs: AFTER_MS },
+  ));
+
+/** Nodes on machines of their own, in these racks. */
+const inRacks = (racks, scenario, size = racks.length) =>
+  SimulatedCluster.run(
+    1,
+    scenario,
+    (id) => ({ ...NO_QUEUES, topics: [], heartbeatMs: 200, electionMs: 1000, rack: racks[id - 1] }),
+    { size },
+  );
+
+test("an operator's recovery goes on without the lost rack, on two disks", () =>
+  inRacks('aaab', async (cluster) => {
+    const admin = cluster.admin();
+    await admin.createTopic('t', { assignments: [[1, 4]] });
+    await new Producer(...cluster.client()).send({ topic: 't', value: 'v' });
+    cluster.sim(4).kill();
+    await cluster.sleep(5000);
+    await admin.recoverPartitions({ topic: 't', allow: 'no-loss', without: [4] });
+    await cluster.until(() => votersOf(cluster, 't'));
+    expect(votersOf(cluster, 't')).toEqual([1, expect.toBeOneOf([2, 3])]);
+  }));
+
+test('a recovery in two racks that had one receiver at first regains its third replica', () =>
+  inRacks('aabbb', async (cluster) => {
+    const admin = cluster.admin();
+    await admin.createTopic('t', { assignments: [[1, 2, 3]] });
+    await new Producer(...cluster.client()).send({ topic: 't', value: Buffer.alloc(400_000) });
+    await cluster.sleep(2000);
+    const { fileSystem } = cluster.sim(5).machine;
+    fileSystem.foreignBytes = fileSystem.freeSpace().freeBytes - 2 ** 31;
+    for (const id of [2, 3]) cluster.sim(id).kill();
+    await cluster.sleep(5000);
+    await admin.recoverPartitions({ topic: 't', allow: 'longest-log', without: [2, 3] });
+    await cluster.until(() => votersOf(cluster, 't'));
+    expect(votersOf(cluster, 't')).toEqual([1, 4]);
+    fileSystem.foreignBytes = 0;
+    await cluster.until(() => votersOf(cluster, 't')?.length === 3);
+  }));
+
+test('the internal logs of two racks grow from two voters to three', () =>
+  inRacks(
+    'aba',
+    async (cluster) => {
+      await cluster.grow(cluster.admin());
+      await cluster.until(() => INTERNAL.every((log) => votersOf(cluster, log)?.length === 3));
+      await cluster.until(() => cluster.sim(3).node.status().health.reasons.length === 0);
+    },
+    2,
   ));
