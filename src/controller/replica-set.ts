@@ -5,7 +5,7 @@
  * The rule is that the new set is no worse than the old one, so a cluster on one machine passes it like any other:
  *
  *   1. It spans as many racks, machines and disks, as far as its size allows.
- *   2. Each of its majorities spans as many. Otherwise a record could be acknowledged on one disk.
+ *   2. If no rack, machine or disk had a majority, none gets one. Otherwise a record could be acknowledged on one disk.
  *   3. A replacement puts no more of it together, and a smaller set gives no other rack, machine or disk a majority.
  *   4. Its members hear each other well enough to elect a leader, and to do so after any one of them fails if the old set could.
  */
@@ -79,18 +79,10 @@ function isMoreCrowded(
   const old = domains.groups(kind, before);
   const groups = domains.groups(kind, after);
   if (groups.length < Math.min(old.length, after.length)) return true;
-  const quorum = majority(after.length);
-  if (domainsToReach(groups, quorum) < Math.min(domainsToReach(old, majority(before.length)), quorum)) return true;
-  if (after.length === before.length) return pairsIn(groups) > pairsIn(old);
-  if (after.length > before.length) return false;
-  const [largest] = groups;
-  const isOldMajority = domains.siteOf(largest![0]!)[kind] === domains.siteOf(old[0]![0]!)[kind];
-  return largest!.length > 1 && largest!.length >= quorum && !isOldMajority;
-}
-
-/** The fewest domains that hold this many of the voters. @param groups the largest first */
-function domainsToReach(groups: readonly (readonly number[])[], voters: number): number {
-  let count = 0;
-  for (let held = 0; held < voters && count < groups.length; count++) held += groups[count]!.length;
-  return count;
+  if (after.length === before.length && pairsIn(groups) > pairsIn(old)) return true;
+  const [largest = []] = groups;
+  if (before.length === 0 || largest.length < 2 || largest.length < majority(after.length)) return false;
+  const [oldLargest = []] = old;
+  if (oldLargest.length < majority(before.length)) return true;
+  return after.length < before.length && domains.siteOf(largest[0]!)[kind] !== domains.siteOf(oldLargest[0]!)[kind];
 }

@@ -158,6 +158,9 @@ export class CopyReferee {
     if (!replica?.isLeader || replica.term < partition.committed.epoch) return;
     const { committed, configuration } = replica.membership;
     if (!committed || configuration.outgoing.length > 0) return;
+    // A leader that gives up voters promises fewer copies, and so fewer disks. It still may not come to commit on one.
+    if (configuration.voters.length < partition.committed.voters && partition.owedVoters === 0)
+      partition.majorityDisks = Math.min(partition.majorityDisks, 2);
     partition.committed = { voters: configuration.voters.length, epoch: replica.term };
     if (partition.committed.voters >= partition.owedVoters) partition.owedVoters = 0;
     const voters = configuration.voters.map(({ id }) => id);

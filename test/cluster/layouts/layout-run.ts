@@ -133,13 +133,13 @@ class LayoutRun {
     }
   }
 
-  /** A cluster is founded only once all founders have met, so a link between two of them fails just after that. */
+  /** A cluster is founded only once all founders have met, so a link between two of them fails just after they have registered. */
   async #cut({ from, to, how }: MissingLink): Promise<void> {
     const cluster = this.#cluster;
     const founders = this.#layout.nodes.filter(({ isFounder }) => isFounder);
     if (Math.max(from, to) <= founders.length)
       await cluster.until(() =>
-        founders.every(({ id }) => cluster.sim(id).node?.replicas[0].membership.configuration.voters.length > 0),
+        founders.every(({ id }) => cluster.sim(id).node?.cluster.view.nodes.every(({ rack }) => rack)),
       );
     const [there, back] = [cluster.link(from, to), cluster.link(to, from)];
     if (how === 'refused') there.isRefusing = back.isRefusing = true;
@@ -268,16 +268,24 @@ class LayoutRun {
       (name) => !this.#destroyed.has(name) && !leaders.some((leader) => leader.name === name),
     );
     if (offline !== undefined) return `${offline} has no leader`;
+    // Five voters need five nodes that hold replicas, of which at most two are on a host.
+    const holders = nodes.filter(({ id }) =>
+      leaders.some(({ membership }) => membership.configuration.voters.some((voter) => voter.id === id)),
+    );
+    const canHaveFive =
+      holders.filter((node, i) => holders.slice(0, i).filter(({ host }) => host === node.host).length < 2).length >= 5;
     for (const { name, log, membership, inSyncReplicas } of leaders) {
       const voters = membership.configuration.voters.map(({ id }) => id);
       const { options } = topics.find((topic) => topic.name === log.topic) ?? {};
       const isInternal = ['__controller', '__positions'].includes(log.topic);
-      const replicas = isInternal && nodes.length >= 5 ? 5 : (options?.replicas ?? 3);
       const counts = new Map();
       for (const id of voters) counts.set(nodes[id - 1].host, (counts.get(nodes[id - 1].host) ?? 0) + 1);
       const isSpread = counts.size === Math.min(hosts, voters.length) && Math.max(...counts.values()) <= 2;
-      const isWhole = voters.length === replicas || (isInternal && voters.length === nodes.length);
-      if (!isWhole || !isSpread || inSyncReplicas.length < voters.length)
+      const isWhole = isInternal
+        ? voters.length >= (canHaveFive ? 5 : 3) && voters.length <= 5
+        : voters.length === (options?.replicas ?? 3);
+      const isEverywhere = voters.length === nodes.length;
+      if (!isWhole || !(isSpread || isEverywhere) || inSyncReplicas.length < voters.length)
         return `${name} has the voters ${voters}, and ${inSyncReplicas} are in sync`;
     }
     return '';

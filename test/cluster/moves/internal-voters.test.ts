@@ -56,6 +56,7 @@ test('the voters that an operator adds stay', () =>
 
 test.each([
   ['aaaabbbbcccc', 'abcab'],
+  ['aaabbbcccddd', 'abcda'],
   ['aaaaaaaa', 'aaaaa'],
   ['aaaaabbb', 'ababa'],
   // All eight outlast host a, and three of five there would not.
