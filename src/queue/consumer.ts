@@ -93,7 +93,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
       const refusal = await session.submit<'consume'>(['consume', this.queue.id, this.#id, settings]);
       if (refusal !== null) session.receivers.delete(this.#id);
       else session.lifetime.environment.nextTurn(() => this.#begin());
-      if (refusal === null) void wait?.released.then(() => session.send<'resume'>(['resume', this.#id]));
+      if (refusal === null) void wait?.released.then(() => this.#endWait());
       return refusal;
     } catch (error) {
       session.receivers.delete(this.#id);
@@ -203,6 +203,11 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     if (this.#options.filter) void this.#session.scan(this.#id, this.queue, (message) => this.#wants(message));
     if (ended === 'deleted' || ended === 'lost') this.#call(() => this.#options.onCancel?.(ended));
     this.#handOn();
+  }
+
+  /** A consumer that has yielded meanwhile would discard what it is assigned. Its `reclaim` ends the wait instead. */
+  #endWait(): void {
+    if (this.#yieldedUpTo !== Infinity) this.#session.send<'resume'>(['resume', this.#id]);
   }
 
   #stop(reason: 'cancelled' | 'deleted' | 'lost'): void {

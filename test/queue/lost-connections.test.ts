@@ -63,6 +63,24 @@ test('returned messages that exceed the length limit go to the waiting consumer,
     expect(numbersOf(await drain(cluster, 2, queue, anonymous))).toEqual(TEN);
   }));
 
+test('a waiting consumer that yields as soon as the lost session ends holds nothing, and gets every message later', () =>
+  simulate(async (cluster) => {
+    const queue = await holdThree(cluster, {}, anonymous);
+    cluster.sim(1).kill();
+    await cluster.sleep(20);
+    const seen = [];
+    const consumer = await cluster.engine(2).consume(queue, { ...anonymous, onDelivery: (each) => seen.push(each) });
+    let reclaim: (() => Promise<void>) | undefined;
+    consumer.pause((given) => (reclaim = given));
+    await cluster.until(() => reclaim !== undefined);
+    await cluster.sleep(2000);
+    expect(await cluster.engine(2).stats(queue)).toMatchObject({ ready: 10, unacknowledged: 0 });
+    consumer.resume();
+    await reclaim();
+    await cluster.until(() => seen.length === 10);
+    expect(numbersOf(seen)).toEqual(TEN);
+  }));
+
 test('a client that fetches single messages gets the returned ones first, also from a frozen node', () =>
   simulate(async (cluster) => {
     const queue = await holdThree(cluster, {}, anonymous);
