@@ -155,6 +155,40 @@ test("a failover client keeps the replies in its temporary queue, and its old so
   await expect(server.send(destination, 'late')).rejects.toThrow('DestinationDoesNotExist');
 });
 
+test.each([
+  ['connection', (id) => ({ type: 'ConnectionId', value: id })],
+  ['session', (id) => ({ type: 'SessionId', connectionId: id, value: 1 })],
+])(
+  'closing a %s counts an attempt only for messages that the application is known to have seen',
+  async (what, idOf) => {
+    const client = await connect();
+    const [idle, busy] = [`idle-${what}`, `busy-${what}`];
+    const [first, second] = [await client.consume(queue(idle)), await client.consume(queue(busy))];
+    await fill(client, idle, 'ab');
+    await first.ack((await first.take(2)).slice(0, 1), { ackType: AckType.Delivered });
+    await fill(client, busy, 'cde');
+    const [, last] = await second.take(3);
+    await fill(client, idle, 'f');
+    await first.take(1);
+    const lastDeliveredSequenceId = last.message.messageId.brokerSequenceId;
+    await client.request({ type: 'RemoveInfo', objectId: idOf(client.id), lastDeliveredSequenceId });
+
+    const next = await connect();
+    const returned = async (name: string) =>
+      (await (await next.consume(queue(name))).take(3)).map((each) => ({
+        [textOf(each)]: { isMarked: each.message.redeliveryCounter > 0, attempts: each.redeliveryCounter },
+      }));
+    expect([...(await returned(idle)), ...(await returned(busy))]).toEqual([
+      { a: { isMarked: true, attempts: 1 } },
+      { b: { isMarked: true, attempts: 0 } },
+      { f: { isMarked: false, attempts: 0 } },
+      { c: { isMarked: true, attempts: 1 } },
+      { d: { isMarked: true, attempts: 1 } },
+      { e: { isMarked: false, attempts: 0 } },
+    ]);
+  },
+);
+
 test("a virtual topic's dead letter names the consumer's queue, whether it was rejected or has expired", async () => {
   const client = await connect();
   const [mail, idle] = ['mail', 'idle'].map((name) => queue(`Consumer.${name}.VirtualTopic.orders`));

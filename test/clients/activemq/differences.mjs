@@ -24,7 +24,7 @@ export default [
   {
     difference: 'A message that the application has seen is always marked when its consumer closes',
     notice:
-      '`JMSRedelivered` is also set after a rollback or an individual acknowledgement, where ActiveMQ can miss it',
+      '`JMSRedelivered` is also set after a rollback or an individual acknowledgement, where ActiveMQ can miss it. If a session or connection closes after one consumer saw a message, it is set on what the others had prefetched before, which uses no attempt',
     mask(line, { earlier }) {
       const first = earlier.findIndex(({ op, mode }) => op === 'undo' || mode === 'individual');
       const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');

@@ -223,11 +223,16 @@ export class Consumer {
     // Detach first, or the consumer would be reassigned messages that it returns. An exclusive consumer detaches last,
     // or its successor would get later messages before the returned ones.
     const work: Promise<unknown>[] = this.#setup.options.single ? [] : detach();
+    // A closing session or connection reports one sequence for all its consumers, so the others' earlier messages may never have been seen.
+    // Like ActiveMQ, count no attempt for them. They are marked all the same, since they may also have been seen.
+    const isLastSeenOwn = lastSeen === Infinity || this.find(lastSeen) !== undefined;
     for (const { sequence, delivery, isEnlisted } of this.pending()) {
       invariant(!isEnlisted || this.#seen.has(sequence), 'a dispatch that a transaction has acknowledged is unseen');
       if (isEnlisted || delivery === undefined) continue;
-      if (isInterrupted) work.push(delivery.interrupt?.() ?? delivery.release());
-      else work.push(sequence <= lastSeen || this.#seen.has(sequence) ? delivery.release() : delivery.requeue());
+      const mayBeSeen = sequence <= lastSeen || this.#seen.has(sequence);
+      const isInDoubt = mayBeSeen && !isLastSeenOwn && !this.#seen.has(sequence);
+      if (isInterrupted || isInDoubt) work.push(delivery.interrupt?.() ?? delivery.release());
+      else work.push(mayBeSeen ? delivery.release() : delivery.requeue());
       this.#seen.delete(sequence);
     }
     for (const delivery of this.#parked.splice(0)) work.push(delivery.requeue());
