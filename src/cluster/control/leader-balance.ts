@@ -5,7 +5,8 @@
  *
  * For each partition and connection, this stops once the preferred node has led it, or after a few attempts. So leadership cannot
  * oscillate: if it later moves for another reason (an operator, a full disk, an election), it stays until the preferred node
- * reconnects. A flapping node gets nothing.
+ * reconnects. A flapping node gets nothing, and neither does one that misses a link: the node at its other end, which may be the
+ * controller's leader, could not reach the partition any more.
  */
 import type { Environment, Timer } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -18,6 +19,8 @@ export interface LeaderBalanceParts {
   /** How long a peer must be connected before it gets its preferred leaderships back; 0 means never. */
   readonly afterMs: number;
   readonly partitions: { readonly replicas: readonly Replica[] };
+  /** Whether a peer is cut off from a node that this one hears. */
+  missesLink?(node: NodeId): boolean;
   /** Called with the number of leaderships that were transferred to a node. */
   onBalanced(node: NodeId, count: number): void;
 }
@@ -68,7 +71,8 @@ export class LeaderBalance {
 
   async #giveBack(id: NodeId, presence: Presence): Promise<void> {
     let count = 0;
-    for (const replica of [...this.#parts.partitions.replicas]) {
+    const replicas = this.#parts.missesLink?.(id) ? [] : [...this.#parts.partitions.replicas];
+    for (const replica of replicas) {
       if (this.#present.get(id) !== presence) break;
       if (presence.settled.has(replica)) continue;
       if (replica.leader === id) presence.settled.add(replica);

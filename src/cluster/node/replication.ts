@@ -162,6 +162,10 @@ export class Replication {
       environment,
       afterMs: options.balanceAfterMs,
       partitions: this.partitions,
+      missesLink: (peer) => {
+        const { nodes } = this.health;
+        return nodes.where((_, other) => other !== peer && nodes.areLinked(peer, other) === false).length > 0;
+      },
       onBalanced: (peer, count) => event('info', 'leaders-handed-back', { peer, count }),
     });
     const { self, links, partitions } = this;

@@ -3,6 +3,7 @@ import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { type Environment, systemEnvironment } from '../../../src/environment.js';
 import { VarveError } from '../../../src/errors.js';
+import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const PEER = 2;
 
@@ -94,3 +95,23 @@ test('leadership that an operator moves away from the preferred node is not move
   await lookAgain();
   expect([there.leader, there.attempts]).toEqual([1, 0]);
 });
+
+test('a node gets its leaderships back only once it hears every node that their leader hears', () =>
+  SimulatedCluster.run(
+    1,
+    async (cluster) => {
+      await cluster.admin().createTopic('t', { assignments: [[3, 2, 4]] });
+      await cluster.sleep(3000);
+      await cluster.sim(3).stop();
+      cluster.link(3, 1).isRefusing = cluster.link(1, 3).isRefusing = true;
+      await cluster.sleep(3000);
+      cluster.sim(3).start();
+      await cluster.sleep(10_000);
+      const leader = () => cluster.sim(2).node.replica('t', 0).leader;
+      expect([2, 4]).toContain(leader());
+      cluster.heal();
+      await cluster.until(() => leader() === 3);
+    },
+    { ...NO_QUEUES, topics: [], balanceAfterMs: 2000 },
+    { size: 4 },
+  ));
