@@ -190,7 +190,8 @@ export class SpacePlan {
   #wanted(): { readonly journalFileBytes: number; readonly reserveBytes: number } {
     const { queue, bounds, logs } = this.#parts;
     const window = this.#window;
-    window.journalledBytes = queue.journalledBytes - this.#windowBegan.atBytes;
+    // The queue's count falls when pending bytes turn out to be flushed directly.
+    window.journalledBytes = Math.max(0, queue.journalledBytes - this.#windowBegan.atBytes);
     window.peakPendingBytes = Math.max(window.peakPendingBytes, queue.unsyncedBytes);
     let count = 0;
     let dataBytes = 0;

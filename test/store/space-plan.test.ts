@@ -58,6 +58,19 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
     expect([recovered.log.end, recovered.log.recovery.damaged]).toEqual([log.end, []]);
   });
 
+  test('a store goes on when its backlog of direct flushes falls from one window to the next', async () => {
+    const { store, log, clock, write } = await open({ directFlushBytes: 64 * KIB });
+    await write(MIB);
+    for (const count of [64, 32]) {
+      const appends = Array.from({ length: count }, () => log.append([{ value }]));
+      clock.pass();
+      await Promise.all(appends);
+    }
+    clock.pass(1000);
+    expect(store.stats().journal.directBytes).toBeGreaterThan(10 * MIB);
+    expect(store.failed).toBeUndefined();
+  });
+
   test('the reserve holds every append that is pending, from the moment that it is accepted', async () => {
     const { path, store, log } = await open();
     const appends = Array.from({ length: 80 }, () => log.append([{ value }]));

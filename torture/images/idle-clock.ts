@@ -24,9 +24,9 @@ export class IdleClock {
     };
   }
 
-  /** Skips a quiet spell, and runs each periodic task once. */
-  pass(): void {
-    this.#skippedMs += QUIET_MS;
+  /** Skips some time, by default a quiet spell, and runs each periodic task once. */
+  pass(ms: number = QUIET_MS): void {
+    this.#skippedMs += ms;
     for (const task of [...this.#tasks.values()]) task();
   }
 }
