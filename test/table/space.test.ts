@@ -26,6 +26,14 @@ test('a small table has small segments and its whole history, and gives the spac
     expect(await table.values().all()).toEqual(['', LARGE]);
   }));
 
+test('segments grow with the live bytes, beyond their least size', () =>
+  simulate({}, async (_, table, log) => {
+    // With its key, each value has an odd size, so a sixteenth of the live bytes is seldom a whole number.
+    const value = 'x'.repeat(MIB - 2);
+    for (let i = 0; i < 90; i++) await table.put(String(i).padStart(3, '0'), value);
+    expect(longestSegment(log)).toBeGreaterThan(4.5 * MIB);
+  }));
+
 test('a segment size that is given holds from the start', () =>
   simulate({ segmentBytes: 8 * MIB }, async (_, table, log) => {
     for (let i = 0; i < 40; i++) await table.put('key', LARGE);
@@ -40,4 +48,19 @@ test('a writer waits while the log is not trimmed, but is not stopped', () =>
     const usualMs = await cluster.time(overwrite);
     log.deleteBefore = () => new Promise(() => {});
     expect(await cluster.time(overwrite)).toBeGreaterThan(usualMs + 2000);
+  }));
+
+test('old values are copied and trimmed under a writer that would make the next snapshot due during each one', () =>
+  simulate({ segmentBytes: MIB }, async (cluster, table, log) => {
+    // A large index takes this long to encode.
+    const running = cluster.sim(1).node.machine('kv', 0).local;
+    const snapshot = running.snapshot.bind(running);
+    running.snapshot = () => cluster.sleep(200).then(() => snapshot());
+    let peakBytes = 0;
+    for (let i = 0; i < 160; i++) {
+      await table.put('key', LARGE);
+      peakBytes = Math.max(peakBytes, log.sizeBytes);
+    }
+    expect(peakBytes).toBeLessThan(10 * MIB);
+    expect(await table.values().all()).toEqual(['', LARGE]);
   }));

@@ -102,7 +102,7 @@ export class ValueReclaimer {
     const { segmentBytes, growsSegments } = this.#host;
     const { minBytes, shareOfLive } = GROWING_SEGMENT;
     return growsSegments
-      ? Math.min(segmentBytes, Math.max(minBytes, shareOfLive * this.#state.space.liveBytes))
+      ? Math.min(segmentBytes, Math.max(minBytes, Math.floor(shareOfLive * this.#state.space.liveBytes)))
       : segmentBytes;
   }
 
