@@ -57,11 +57,23 @@ volume_of() {
   if [ -e "$1" ]; then findmnt --noheadings --output TARGET --target "$1" | tail -n 1; else volume_of "$(dirname "$1")"; fi
 }
 
-# Moves the contents of a data directory that is a mount point into a folder there, and renames any other.
+# Whether a path is a symbolic link that root has not made. The service can put one in the place of its data directory.
+is_foreign_link() {
+  [ -n "$(find "$(realpath --no-symlinks --canonicalize-missing "$1")" -maxdepth 0 -type l ! -user "$(id -u)" 2>/dev/null)" ]
+}
+
+# Creates a data directory, or gives an empty one to the service. One with files keeps its owner, since the path may be mistyped.
+create_data() {
+  ! is_foreign_link "$1" || fail "$1 is a symbolic link that root does not own. If it is yours, run: sudo chown -h root $1"
+  [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name 'before-*' ! -name lost+found 2>/dev/null)" ] ||
+    install -d -m 700 -o varve -g varve "$1"
+}
+
+# Renames a directory. A mount point or root's link to another disk must stay, so its contents are moved into a folder there.
 move_aside() {
-  if mountpoint -q "$1"; then
+  if ! is_foreign_link "$1" && { [ -L "$1" ] || mountpoint -q "$1"; }; then
     mkdir "$1/$2"
-    find "$1" -mindepth 1 -maxdepth 1 ! -name 'before-*' ! -name lost+found -exec mv -t "$1/$2" {} +
+    find "$1/" -mindepth 1 -maxdepth 1 ! -name 'before-*' ! -name lost+found -exec mv -t "$1/$2" {} +
     echo "moved the contents of $1 to $1/$2"
   else
     mv -T "$1" "$1.$2"
@@ -111,7 +123,7 @@ restore() {
   done
   "$needs_backup" || return 0
   data=$(data_of node-1.yaml)
-  install -d -m 700 -o varve -g varve "$data"
+  create_data "$data"
   varve backup restore "$backup" --data "$data" --cluster-id "$cluster" --json >/dev/null
   echo "restored node 1 in $data"
 }
@@ -239,9 +251,7 @@ for id in $wanted; do
   set -- "$@" "$unit"
   data=$(data_of "$config/node-$id.yaml")
   [ -n "$data" ] || data=$(data_of "node-$id.yaml")
-  if [ ! -e "$units/$unit.d/data.conf" ] && [ ! -e "$units/$unit.d/volume.conf" ]; then
-    install -d -m 700 -o varve -g varve "$data"
-  fi
+  if [ ! -e "$units/$unit.d/data.conf" ] && [ ! -e "$units/$unit.d/volume.conf" ]; then create_data "$data"; fi
   # Earlier releases wrote data.conf, with five lines. One with more has been edited.
   if [ -e "$units/$unit.d/data.conf" ] && [ "$(wc -l <"$units/$unit.d/data.conf")" = 5 ] &&
     ! grep -q '^ReadWritePaths=.* ' "$units/$unit.d/data.conf"; then

@@ -2,7 +2,9 @@
 # Runs as root before each start of a node, and creates its data directory on a new disk.
 #   prepare-data.sh CONFIGURATION DATA-DIRECTORY MOUNT-POINT
 set -eu
-config=$1 data=$2 volume=$3
+config=$1 volume=$3
+# A path that ends in a slash would lead through a symbolic link.
+data=$(realpath --no-symlinks --canonicalize-missing "$2")
 
 # The prefix makes the line an error in the journal.
 fail() {
@@ -18,8 +20,14 @@ if [ ! -d "$data" ]; then
   grep -q '^manualFounding: *true' "$config" ||
     fail "$data is missing, and empty nodes could found a second cluster. Mount its volume, or for a new disk add \"manualFounding: true\" to $config"
   umask 022
-  mkdir -p "$data"
-  chmod 700 "$data"
+  mkdir -p "$(dirname "$data")"
+  mkdir -m 700 "$data"
 fi
 # As with StateDirectory=. No symbolic link is followed, since the service may have made it.
-[ "$(stat -c %U "$data")" = varve ] || chown -hR varve:varve "$data"
+if [ -L "$data" ] || [ "$(stat -c %U "$data")" = varve ]; then exit 0; fi
+# A mistyped path may name a directory of something else, which keeps its owner.
+if [ -e "$data/meta.json" ]; then
+  chown -hR varve:varve "$data"
+elif [ -z "$(find "$data" -mindepth 1 -maxdepth 1 ! -name 'before-*' ! -name lost+found)" ]; then
+  chown -h varve:varve "$data"
+fi

@@ -1,6 +1,19 @@
 // deploy/systemd/install.sh, and the script that prepares each start.
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  cpSync,
+  existsSync,
+  lchownSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { readConfigFile } from '../../src/cli/config-file.js';
@@ -120,4 +133,40 @@ test('a start creates a missing data directory, unless its volume is absent or i
   ]);
   expect(prepare('# manualFounding: true', '/')).toEqual([false, expect.stringContaining('second cluster')]);
   expect(prepare('manualFounding: true', '/')).toEqual([true, '']);
+});
+
+test('a start gives the service only a data directory or an empty one, and nothing behind a link', () => {
+  const folder = temporaryDirectory();
+  const script = join(import.meta.dirname, '../../deploy/systemd/prepare-data.sh');
+  const chownOf = (name: string) =>
+    `${spawnSync('sh', ['-c', 'chown() { echo "$1"; }; . "$0"', script, 'node-1.yaml', `${folder}/${name}`, '/']).stdout}`.trim();
+  for (const path of ['empty/lost+found', 'node/meta.json', 'other/postgresql'])
+    mkdirSync(join(folder, path), { recursive: true });
+  symlinkSync('node', join(folder, 'link'));
+  expect(['empty', 'node', 'other', 'link', 'link/'].map(chownOf)).toEqual(['-h', '-hR', '', '', '']);
+});
+
+test("an install does not follow the service's link in the place of a data directory", async ({ skip }) => {
+  skip(process.getuid?.() !== 0, 'needs root');
+  const { init, install, data } = await installed();
+  const target = temporaryDirectory();
+  chmodSync(target, 0o755);
+  symlinkSync(target, join(data, 'node-2'));
+  lchownSync(join(data, 'node-2'), 65_534, 65_534);
+  await init('--cores', '2');
+  expect(await install(withMembers())).toMatchObject({ code: 1, output: expect.stringContaining('symbolic link') });
+  expect(statSync(target).mode & 0o777).toBe(0o755);
+});
+
+test("a restore keeps root's link to another disk", async ({ skip }) => {
+  skip(process.getuid?.() !== 0, 'needs root');
+  const { out, etc, data } = await installed('--cluster-id', 'old');
+  const [disk, restored] = [temporaryDirectory(), temporaryDirectory()];
+  rmdirSync(join(data, 'node-1'));
+  symlinkSync(disk, join(data, 'node-1'));
+  writeFileSync(join(disk, 'meta.json'), '{"clusterId":"old"}');
+  await varve('cluster', 'init', '--from', out, '--out', restored, '--cluster-id', 'new');
+  const { install } = folderHost(join(restored, 'hosts/a'), { etc });
+  expect(await install('[ "$2" != restore ] || : >"$5/restored"', '--restore', '/backup')).toMatchObject({ code: 0 });
+  expect(readdirSync(disk).sort()).toEqual([expect.stringMatching(/^before-/), 'restored']);
 });
