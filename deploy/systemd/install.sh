@@ -98,6 +98,10 @@ restore() {
   [ -f restored-from ] || fail "--restore needs a folder of \"varve cluster init --from\""
   needs_backup=false
   if [ -f node-1.yaml ] && ! is_founded "$(data_of node-1.yaml)"; then needs_backup=true; fi
+  # After a lost disk, the backup would make node 1 a second cluster with the id of the running one.
+  if "$needs_backup" && [ -e "$config/restored" ] && ! is_of_other_cluster; then
+    fail "this cluster has been restored before. For a new disk, omit --restore. To restore again, write a new folder with \"varve cluster init --from\". Nothing was changed"
+  fi
   if "$needs_backup" || is_of_other_cluster; then
     [ -z "$(systemctl list-units --plain --no-legend --state=active,activating 'varve@*')" ] ||
       fail "nodes run on this host. First run: sudo systemctl stop varve.target. Nothing was changed"
@@ -192,6 +196,7 @@ for id in $leaving; do
 done
 
 install -d -m 750 -g varve "$config"
+[ -z "$backup" ] || echo "$cluster" >"$config/restored"
 must_restart=false
 for id in $wanted; do
   file=node-$id.yaml

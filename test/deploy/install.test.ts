@@ -10,6 +10,7 @@ import {
   readdirSync,
   readFileSync,
   rmdirSync,
+  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -115,6 +116,10 @@ test('a restore moves the former cluster aside once the backup is verified, and 
   const [, aside, ...others] = readdirSync(data).sort();
   expect([readFileSync(join(data, aside!, 'meta.json'), 'utf8'), others]).toEqual(['{"clusterId":"old"}', []]);
   expect(readConfigFile(config(1)).get('clusterId')).toBe('new');
+
+  rmSync(join(data, 'node-1'), { recursive: true });
+  expect(await restore(restoring)).toMatchObject({ code: 1, output: expect.stringContaining('restored before') });
+  expect(existsSync(meta)).toBe(false);
 });
 
 test('a start creates a missing data directory, unless its volume is absent or it could found a cluster', () => {
