@@ -8,6 +8,8 @@ import type { Address } from '../../cluster/node-options.js';
 export interface Probe {
   /** Why the connection failed. */
   readonly error?: string;
+  /** If it failed: the IP addresses that this machine has for the host's name. */
+  readonly resolved?: readonly string[];
   /** The server's certificate, if it speaks TLS. */
   readonly certificate?: X509Certificate | undefined;
 }
@@ -20,6 +22,8 @@ export async function probe(
 ): Promise<Probe> {
   const signal = AbortSignal.timeout(timeoutMs);
   const socket = connect({ host, port }).on('error', () => {});
+  const resolved: string[] = [];
+  socket.on('lookup', (error, ip) => error || resolved.push(ip));
   try {
     await once(socket, 'connect', { signal });
     if (tls === undefined) return {};
@@ -34,7 +38,7 @@ export async function probe(
       )
       .finally(() => secured.destroy());
   } catch (error) {
-    return { error: signal.aborted ? 'no answer in time' : String((error as NodeJS.ErrnoException).code) };
+    return { error: signal.aborted ? 'no answer in time' : String((error as NodeJS.ErrnoException).code), resolved };
   } finally {
     socket.destroy();
   }

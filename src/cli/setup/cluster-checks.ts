@@ -182,7 +182,12 @@ function judgeNodes({ cluster: { clusterId, controller, nodes }, statuses, absen
   });
   for (const { nodeId, peers } of statuses) {
     for (const peer of peers.filter((each) => !(each.control && each.data) && !down.includes(each.nodeId))) {
-      const message = `node ${nodeId} is not connected to node ${peer.nodeId} at ${peer.address}`;
+      // The node with the higher id dials, so the port that matters is the other's.
+      const dialed = peer.nodeId > nodeId ? nodes.find(({ id }) => id === nodeId) : undefined;
+      const message =
+        dialed === undefined
+          ? `node ${nodeId} is not connected to node ${peer.nodeId} at ${peer.address}`
+          : `node ${peer.nodeId} is not connected to node ${nodeId} at ${formatAddress(dialed)}`;
       findings.push(failure('nodes', message, 'Open that port between the two hosts, and read their logs.'));
     }
   }
@@ -246,9 +251,28 @@ function judgeListeners(nodes: readonly NodeDescription[]): readonly Finding[] {
   return orOk('listeners', `the nodes have the same listeners: ${[NATIVE_LISTENER, ...names].join(', ')}`, findings);
 }
 
+/** Finds the hosts of running nodes on which no port answers. The name or the path is then wrong, rather than a node's setting. */
+function judgeSilentHosts(endpoints: readonly Endpoint[]): Map<string, Finding> {
+  const findings = new Map<string, Finding>();
+  for (const { listener, address, error, resolved = [] } of endpoints) {
+    const { host } = address;
+    if (listener !== NATIVE_LISTENER || error === undefined || isLoopback(host)) continue;
+    const there = endpoints.filter((each) => each.address.host === host);
+    if (there.some((each) => each.error === undefined)) continue;
+    const name = resolved.length > 0 ? `${host}, which it resolves to ${resolved.join(', ')}` : host;
+    const ids = [...new Set(there.map(({ node }) => node))].join(', ');
+    const message = `this machine reaches no port of ${name} (${error}), although node ${ids} is connected`;
+    const advice = `Check this machine's address for ${host} in /etc/hosts or DNS, then firewalls, and what those nodes advertise.`;
+    if (!findings.has(host)) findings.set(host, failure('addresses', message, advice));
+  }
+  return findings;
+}
+
 function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
+  const silent = judgeSilentHosts(endpoints);
   const isLocal = endpoints.every(({ listener, address }) => listener !== NATIVE_LISTENER || isLoopback(address.host));
   const findings = endpoints.flatMap(({ node, listener, address, error }) => {
+    if (silent.has(address.host)) return [];
     const text = formatAddress(address);
     const claim = `node ${node} advertises ${text} for ${listener}`;
     const [protocol, name] = listener.split('.');
@@ -271,7 +295,7 @@ function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
   });
   const unreached = [...new Set(endpoints.flatMap(({ listener, error }) => (error === undefined ? [] : listener)))];
   const except = unreached.length === 0 ? '' : `, except those of ${unreached.join(', ')}: try them from their network`;
-  return orOk('addresses', `this machine reaches every advertised address${except}`, findings);
+  return orOk('addresses', `this machine reaches every advertised address${except}`, [...silent.values(), ...findings]);
 }
 
 function judgeCertificates(endpoints: readonly Endpoint[]): readonly Finding[] {

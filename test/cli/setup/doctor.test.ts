@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../../harness/free-ports.js';
 import { accessDigestsOf } from '../../../src/access/access-digests.js';
+import { probe } from '../../../src/cli/setup/address-probe.js';
 import { checkCluster, judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
 import { doctorCommand } from '../../../src/cli/setup/doctor-command.js';
 import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
@@ -196,6 +197,33 @@ test('doctor gives its own cause for an absent node that no peer dials', () => {
   const cluster = { controller: 1, nodes: [node(1, 'a', {}), node(2, 'b', {}, false)] };
   const findings = judgeCluster({ cluster, endpoints: [], statuses: [], absences: new Map([[2, 'refused']]) });
   expect(problems(findings, 'nodes')).toEqual(['failure: node 2 is not connected: refused']);
+});
+
+test('doctor gives the address to which this machine resolves a host that it cannot reach, once', async () => {
+  const [port] = await freePorts(1);
+  expect((await probe(at('localhost', port), undefined, 60_000)).resolved).toContain('127.0.0.1');
+  const refused = { error: 'ECONNREFUSED', resolved: ['10.0.0.4'] };
+  const endpoints = [
+    { node: 1, listener: 'varve', address: at('a'), ...refused },
+    { node: 1, listener: 'kafka', address: at('a', 9093), ...refused },
+    { node: 2, listener: 'varve', address: at('b') },
+    { node: 2, listener: 'kafka', address: at('b', 9093), ...refused },
+  ];
+  expect(problems(judgeCluster({ cluster: { controller: 1, nodes: [] }, endpoints, statuses: [] }))).toEqual([
+    'failure: this machine reaches no port of a, which it resolves to 10.0.0.4 (ECONNREFUSED), although node 1 is connected',
+    'failure: node 2 advertises b:9093 for kafka, which this machine cannot reach (ECONNREFUSED)',
+  ]);
+});
+
+test('doctor names the port that is dialed, whichever end of a missing connection reports it', () => {
+  const cluster = { controller: 1, nodes: [node(1, 'a', {}), node(2, 'b', {})] };
+  for (const reporter of [
+    status(1, { peers: [{ nodeId: 2, address: 'b:9102' }] }),
+    status(2, { peers: [{ nodeId: 1, address: 'a:9101' }] }),
+  ])
+    expect(problems(judgeCluster({ cluster, endpoints: [], statuses: [reporter] }), 'nodes')).toEqual([
+      'failure: node 2 is not connected to node 1 at a:9101',
+    ]);
 });
 
 test("doctor reports each of a node's faults once, under the check that scripts know", () => {
