@@ -15,6 +15,8 @@ const [first, last = first] = (process.env['TABLE_SEEDS'] ?? '1..2').split('..')
 const KEYS = 200;
 const CALLS_PER_ROUND = 400;
 const RACE = { writers: 5, batches: 16, keysPerBatch: 8, valueBytes: 6000 };
+/** `lag` writes are fewer bytes than the two segments that the history keeps. */
+const CHURN = { writes: 360, keys: 3, valueBytes: 12_000, lag: 120, watchEvery: 60 };
 /** A short expiry outlasts the calls of its round, which then waits for it. A long one outlasts the program. */
 const TTL_MS = { short: 15_000, long: 3_600_000 };
 /** Above this size, a value is stored in pieces. */
@@ -54,10 +56,31 @@ class Program {
 
   async run(hasLargeValue: boolean) {
     this.#revision = await this.#table.revision();
-    if (hasLargeValue) this.#write([{ type: 'put', key: 'a large one', value: this.#value(LARGE_BYTES) }]);
+    // A batch of this size is staged. Its condition holds only the first time.
+    for (let i = 0; i < 2 && hasLargeValue; i++) {
+      const key = 'a large one';
+      this.#writeIf([{ key, revision: 0 }], [{ type: 'put', key, value: this.#value(LARGE_BYTES) }]);
+    }
     const order = ROUNDS.map((round) => [this.#random.next(), round] as const).sort(([a], [b]) => a - b);
     for (const [, round] of order) await this.#runRound(round);
+    await this.#churn();
     await this.#table.close();
+  }
+
+  /** Overwrites a few keys of an emptied table, so that only the history needs the old values. Watches begin in the past. */
+  async #churn() {
+    this.#round = 'churn';
+    this.#clear({});
+    this.#changes = [];
+    for (let i = 1; i <= CHURN.writes; i++) {
+      this.#write([{ type: 'put', key: keyOf(i % CHURN.keys), value: this.#value(CHURN.valueBytes) }]);
+      await this.#compareAnswers();
+      if (i < CHURN.lag || i % CHURN.watchEvery !== 0) continue;
+      this.#changes = this.#changes.slice(-CHURN.lag);
+      // The log is trimmed meanwhile.
+      await this.#cluster.sleep(2000);
+      expect(await this.#watch('k', this.#revision - CHURN.lag).compare(), 'a late watch is complete').toBe(true);
+    }
   }
 
   async #runRound(round: string) {
@@ -95,7 +118,7 @@ class Program {
     for (const key of this.#rows.keys()) this.#getEntry(key);
     this.#expect('all keys', this.#table.keys().all(), [...this.#rows.keys()].sort());
     await this.#compareAnswers();
-    await watch.compare();
+    if (await watch.compare()) this.completeWatches++;
   }
 
   /**
@@ -136,7 +159,7 @@ class Program {
     const choice = random.below(100);
     if (choice < 55) return this.#write([this.#operation()]);
     if (choice < 65) return this.#write(this.#batch());
-    if (choice < 77) return this.#writeIf();
+    if (choice < 77) return this.#writeIf(this.#conditions(), this.#batch());
     if (choice < 90) return this.#getEntry(this.#key());
     if (choice < 95) {
       const keys = Array.from({ length: 5 }, () => this.#key());
@@ -162,19 +185,24 @@ class Program {
     this.#expect(call, this.#table.batch(operations), isRefused ? 'OVERLOADED' : undefined);
   }
 
-  #writeIf() {
+  #revisionOf(key: string): number {
+    return this.#rows.get(key)?.revision ?? 0;
+  }
+
+  #conditions() {
     const random = this.#random;
-    const revisionOf = (key: string) => this.#rows.get(key)?.revision ?? 0;
-    const conditions = Array.from({ length: random.below(4) }, () => {
+    return Array.from({ length: random.below(4) }, () => {
       const key = this.#key();
-      const revision = revisionOf(key);
+      const revision = this.#revisionOf(key);
       return {
         key,
         revision: random.chance(0.8) ? revision : random.pick([0, Math.max(0, revision - 1), revision + 1]),
       };
     });
-    const operations = this.#batch();
-    const holds = conditions.every(({ key, revision }) => revisionOf(key) === revision);
+  }
+
+  #writeIf(conditions, operations) {
+    const holds = conditions.every(({ key, revision }) => this.#revisionOf(key) === revision);
     const expected = holds && (this.#isRefused(operations) ? 'OVERLOADED' : this.#apply(operations));
     this.#expect(`batchIf ${JSON.stringify(conditions)}`, this.#table.batchIf(conditions, operations), expected);
   }
@@ -229,15 +257,11 @@ class Program {
     this.#revision = revision;
   }
 
-  #watch(prefix: string) {
+  #watch(prefix: string, after = this.#revision) {
     const stop = new AbortController();
     const seen: { revision: number; key: string; value?: Buffer }[] = [];
     const follow = async () => {
-      for await (const { revision, changes } of this.#table.watch({
-        prefix,
-        after: this.#revision,
-        signal: stop.signal,
-      }))
+      for await (const { revision, changes } of this.#table.watch({ prefix, after, signal: stop.signal }))
         seen.push(...changes.map(({ key, value }) => ({ revision, key, value })));
     };
     const ended = follow().catch((error) => (stop.signal.aborted ? undefined : (error.code ?? error)));
@@ -252,7 +276,7 @@ class Program {
       const expiries = seen.slice(written).sort((a, b) => (a.key < b.key ? -1 : 1));
       const show = ({ revision, key, value }, i: number) => `${i < written && revision} ${key} ${digestOf(value)}`;
       expect([...seen.slice(0, written), ...expiries].map(show), `the watch of ${prefix}`).toEqual(expected.map(show));
-      if (failure === undefined) this.completeWatches++;
+      return failure === undefined;
     };
     return { compare };
   }

@@ -86,6 +86,16 @@ export function generate(random, layout) {
     ...fromBrokers(12, 24),
     ...comeBack,
   ];
+  /** A session replaces or ends its subscriptions before it leaves, so only the new ones may fill its backlog. */
+  const changeOfMind = (index) => [
+    resume(index),
+    subscribeAll(index),
+    subscribeAll(index, random.pick([0, 0, 1, 2])),
+    ...random.several(0, 1, () => unsubscribe(index)),
+    leave(index),
+    ...fromBrokers(3, 5),
+    resume(index),
+  ];
   /** During the memory alarm, a client can still connect and work off its backlog. */
   const inAlarm = (index) => [{ step: 'raiseAlarm' }, resume(index), leave(index), resume(index), { step: 'endAlarm' }];
   /** The connection ends while messages are unacknowledged, or released and not completed. */
@@ -137,6 +147,7 @@ export function generate(random, layout) {
       interruption(other, random.pick(WITHHELD), leave(other)),
       random.chance(0.25) ? manyRetained(client()) : [],
       repeat(stored()),
+      changeOfMind(stored()),
       bridge < 0 ? [] : echo(bridge),
     ];
   };

@@ -110,7 +110,8 @@ export function generate(random, layout) {
       except: random.several(0, 2, () => random.pick([index, ...ROOMS])),
       ...event(),
     });
-    return random.several(1, 2, () => onServer(random.several(2, 6, aimed)));
+    const volatile = onServer([{ ...aimed(), to: [index], except: [], isVolatile: true }]);
+    return [...random.several(1, 2, () => onServer(random.several(2, 6, aimed))), volatile];
   };
   const moveRooms = (index) => ({ step: 'move', client: index, join: rooms(), leave: random.pick(ROOMS) });
   const absence = (index, ...meanwhile) => [
@@ -122,8 +123,20 @@ export function generate(random, layout) {
     connect(index),
   ];
   const expire = (alsoConnected) => ({ step: 'expire', alsoConnected });
-  /** The connection is dead, and its server has not noticed when the client returns. */
-  const vanish = (index) => [connect(index), { step: 'vanish', client: index }, ...missedBy(index), connect(index)];
+  /** The connection is dead, and its server has not noticed when the client returns. The socket changes rooms meanwhile. */
+  const vanish = (index) => [
+    connect(index),
+    { step: 'vanish', client: index },
+    ...missedBy(index),
+    ...random.several(0, 4, () => moveRooms(index)),
+    connect(index),
+  ];
+  /** A client presents a session that was ended on purpose. It is a new one, since the in-memory adapter keeps any that it has restored. */
+  const insist = (index) => {
+    const [quit, fresh] = [{ step: 'quit', client: index }, connect(index)];
+    const kick = { step: 'calls', server: fresh.server, calls: [{ call: 'disconnect', client: index }] };
+    return [connect(index), quit, fresh, random.pick([quit, kick]), { ...connect(index), insists: true }];
+  };
   const forge = (index) => [
     { step: 'drop', client: index },
     { ...connect(index), forgedOffset: 'no offset' },
@@ -158,7 +171,7 @@ export function generate(random, layout) {
     );
   const outage = (index) => [connect(index), expire(true), ...absence(index)];
   const middle = random.several(15, 25, step);
-  for (const story of isRedis ? [] : hasRecovery ? [kill, vanish, outage] : [kill])
+  for (const story of isRedis ? [] : hasRecovery ? [kill, vanish, vanish, outage, insist] : [kill])
     middle.splice(random.below(middle.length), 0, story(client()));
   return { servers, options, clients, steps: [...connectAll(), ...middle.flat(), ...connectAll()] };
 }

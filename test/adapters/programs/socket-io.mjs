@@ -96,10 +96,9 @@ export class Run {
     if (step.step === 'calls')
       this.#see('results', await Promise.all(step.calls.map((call) => this.#call(step.server, call))));
     if (step.step === 'drop' && client.socket.connected) await this.#drop(client);
-    if (step.step === 'move' && client.remote?.connected) {
-      client.remote.join(step.join);
-      client.remote.leave(step.leave);
-    }
+    if (step.step === 'move' && client.remote?.connected) move(client.remote, step);
+    // The reference has no socket for a client that has vanished, so it moves once the missed packets are chosen.
+    else if (step.step === 'move') client.vanished?.moves.push(step);
     if (step.step === 'vanish' && client.socket.connected) await this.#vanish(client);
     if (step.step === 'kill') await this.#kill(client.server);
     if (step.step === 'expire') await this.#expire(step);
@@ -151,8 +150,14 @@ export class Run {
   }
 
   #serve(nsp) {
+    /** A recovered socket may skip the middleware. */
+    const moveLate = (socket) => {
+      const moves = this.#clients[socket.handshake.auth.client].lateMoves.splice(0);
+      if (socket.recovered) for (const step of moves) move(socket, step);
+    };
     nsp.use((socket, next) => {
       const { middleware } = socket.handshake.auth;
+      moveLate(socket);
       if (middleware === 'join') socket.join('green');
       if (middleware === 'slow') setTimeout(next, 5);
       else next(middleware === 'refuse' ? new Error('refused') : undefined);
@@ -163,6 +168,7 @@ export class Run {
       socket.on('marker', (ack) => ack());
       socket.onAnyOutgoing((name) => this.#see(`sent to ${client}`, name));
       if (!socket.recovered) socket.join(rooms);
+      moveLate(socket);
       socket.emit('welcome', { recovered: socket.recovered, ...describe(socket) });
       socket.broadcast.emit('arrival', { client });
     });
@@ -171,7 +177,7 @@ export class Run {
   async #connect(client, step) {
     const { vanished } = client;
     if (client.socket?.connected && !vanished) return;
-    const own = vanished?.ticket ?? (client.isDropped && ticketOf(client.socket));
+    const own = vanished?.ticket ?? ((client.isDropped || step.insists) && ticketOf(client.socket));
     const ticket = own && { ...own, offset: step.forgedOffset ?? own.offset };
     const url = `http://127.0.0.1:${this.#serverOf(step.server).http.address().port}${client.nsp}`;
     if (!vanished) client.socket?.disconnect();
@@ -181,6 +187,7 @@ export class Run {
       reconnection: false,
       auth: { ...step, ...ticket },
     });
+    client.lateMoves = vanished?.moves ?? [];
     Object.assign(client, { socket, server: step.server, isDropped: false, isUnstored: false, vanished: undefined });
     const see = (...what) => this.#see(`client ${step.client}`, what.join(' '));
     socket.onAny((name, ...args) => {
@@ -205,7 +212,7 @@ export class Run {
     await once(socket, 'last');
     socket.offAny().off('disconnect');
     remote.offAnyOutgoing();
-    client.vanished = { remote, ticket: ticketOf(socket) };
+    client.vanished = { remote, ticket: ticketOf(socket), moves: [] };
     if (this.#servers[0].isLasting) return;
     socket.io.engine.close();
     await until('the server has noticed', () => !remote.connected);
@@ -272,7 +279,7 @@ export class Run {
 
   #socketOn(server, index) {
     const client = this.#clients[index];
-    return client?.server === server && client.remote?.connected ? client.remote : undefined;
+    return client?.server === server && client.remote?.connected && !client.vanished ? client.remote : undefined;
   }
 
   #serverOf(index) {
@@ -310,6 +317,11 @@ async function stop({ io, http, close }) {
   http.closeAllConnections();
   await Promise.all([io.close(), ...adapters.map((adapter) => adapter.close())]);
   await close?.();
+}
+
+function move(socket, { join, leave }) {
+  socket.join(join);
+  socket.leave(leave);
 }
 
 /** A change of rooms stores the session, as its next renewal would. */
