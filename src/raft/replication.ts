@@ -129,9 +129,7 @@ export class Replication {
       // A busy follower needs no heartbeat to learn the high watermark, since the next append will carry it.
       const isBusy = peer.inflight.messages > 0 || peer.nextAtBeat !== peer.next;
       peer.nextAtBeat = peer.next;
-      // One that has learnt it from a probe still gets a heartbeat, since the group is quiet only once both marks are current.
-      const told = Math.min(peer.knownHighWatermark, peer.sentHighWatermark);
-      const isTold = isBusy || told >= Math.min(this.#host.highWatermark(), peer.match);
+      const isTold = isBusy || peer.knownHighWatermark >= Math.min(this.#host.highWatermark(), peer.match);
       if (isAsking || !this.#isSilenceFine(peer) || !isTold) this.#heartbeat(peer);
       else if (peer.next < this.#host.log.end) this.#fill(peer);
     }
@@ -244,6 +242,8 @@ export class Replication {
     peer.abstaining ||= reply.abstaining;
     peer.readRound = Math.max(peer.readRound, reply.round);
     peer.knownHighWatermark = reply.highWatermark;
+    // A probe also carries the high watermark, without recording that. The group is quiet only once both marks are current.
+    peer.sentHighWatermark = Math.max(peer.sentHighWatermark, reply.highWatermark);
     const quiet = !peer.acknowledged;
     peer.acknowledged = false;
     if (peer.state !== 'replicate') {

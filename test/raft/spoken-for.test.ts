@@ -91,6 +91,10 @@ test('followers covered by node heartbeats get no group heartbeat while no reply
   expect([replication.quorumActive(), replication.quorumActive()]).toEqual([true, true]);
 });
 
+test('followers that have learnt the high watermark from a probe let the group rest', () => {
+  expect(replication.levelFollowers(() => false)).toHaveLength(2);
+});
+
 test('a new high watermark is sent with the next append, or after a heartbeat interval without one', () => {
   append();
   for (const id of [2, 3]) acknowledge(id);
