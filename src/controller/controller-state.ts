@@ -338,10 +338,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'register-node':
         return this.#register(command.node);
       case 'add-node':
-        if (supports(this.#begunLevel, 'self-healing') && !this.#nodes.has(command.node))
-          this.#moves.newcomers.add(command.node);
-        this.#members.set(command.node, { host: command.host, port: command.port });
-        return null;
+        return this.#addNode(command);
       case 'remove-node':
         return this.#removeNode(command.node);
       case 'advertise':
@@ -405,6 +402,18 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       if (topic.isConfigured && !topic.isAltered) continue;
       this.#set({ ...topic, settings: merged(impliedSettings(topic.properties), topic.settings) as TopicSettings });
     }
+  }
+
+  #addNode({ node, host, port }: ControllerCommand & { type: 'add-node' }): null {
+    // A node that the others' configuration already lists may register before an operator adds it. It is as new as any other.
+    // A node that announces another address also sends this command.
+    const known = this.#nodes.get(node);
+    const isEarly =
+      known?.host === host && known.port === port && !this.#members.has(node) && !this.#replicaCounts.has(node);
+    const isNew = known === undefined || (isEarly && supports(this.#begunLevel, 'spread-replicas'));
+    if (isNew && supports(this.#begunLevel, 'self-healing')) this.#moves.newcomers.add(node);
+    this.#members.set(node, { host, port });
+    return null;
   }
 
   #register(node: NodeRecord): ControllerAnswer {
