@@ -12,7 +12,7 @@ const limitMs = 1_000_000;
 
 function overviewOf(node) {
   const data = new ClusterData(node, node.cluster.closing, undefined);
-  return clusterRoutes['GET /v1/overview'].handle({}, { caller: { require() {}, requireMonitor() {} }, data });
+  return clusterRoutes['GET /v1/overview'].handle({}, { caller: { requireMonitor() {}, monitors: () => true }, data });
 }
 
 async function stalledSeries(node) {
