@@ -54,7 +54,7 @@ export const MUTANTS = {
   'amqp-hides-redelivery': {
     about: 'the AMQP listener does not flag redeliveries',
     file: 'src/brokers/amqp/server/consumers.js',
-    right: 'deliveryTag, delivery.redeliveries > 0, envelope',
+    right: 'deliveryTag, redelivered, envelope',
     wrong: 'deliveryTag, false, envelope',
   },
   'amqp-confirms-early': {
