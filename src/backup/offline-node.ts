@@ -114,7 +114,7 @@ export class OfflineNode {
     const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
     const running = runMachine(log, machine);
     await running.whenLeading();
-    // The new state needs feature level FEATURES['rewritten-state']. Later levels are enabled when the node runs, unless an operator holds them back.
+    // The new state needs the level of 'rewritten-state'. Later levels are enabled when the node runs, unless an operator holds them back.
     await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, FEATURES['rewritten-state'])));
     change(machine);
     const start = running.next;
