@@ -23,7 +23,9 @@ test.each([
   ['on a lost disk', (node) => node.loseDisk()],
   ['that is corrupted', corrupt(false)],
 ])('a copy %s does not justify a discard', (_, fault) =>
-  expect(discardAfter(fault)).rejects.toThrow(/node 1 discards .* on 2 copies and 2 disks, and stays intact on nodes \[3\]/),
+  expect(discardAfter(fault)).rejects.toThrow(
+    /node 1 discards .* on 2 copies and 2 disks, and stays intact on nodes \[3\]/,
+  ),
 );
 
 test.each([
