@@ -24,7 +24,11 @@ constexpr int kPauseRatio = 3;
 
 // A resizable journal that is waiting for a file takes it at this length. Shorter files would spend too much on their fsyncs.
 constexpr uint64_t kUrgentFileBytes = uint64_t{8} << 20;
-// Ends the filling of such a file. No errno value is negative.
+// From this group size on, new space is not filled with zeros.
+constexpr uint64_t kLargeGroupBytes = uint64_t{512} << 10;
+// A file grows by at most this much without zeros, so that the load which caused it also uses it up. Small groups would sync slowly there.
+constexpr uint64_t kUnwrittenMaxBytes = uint64_t{16} << 20;
+// Ends the filling of a file early. No errno value is negative.
 constexpr int kLongEnough = -1;
 
 bool is_regular(const std::string& path) {
@@ -166,6 +170,10 @@ void JournalFiles::stop_waiting() {
   changed_.notify_all();
 }
 
+void JournalFiles::note_group(uint64_t bytes) {
+  skips_zeros_.store(min_bytes_ < max_bytes_ && bytes >= kLargeGroupBytes, std::memory_order_relaxed);
+}
+
 void JournalFiles::recycle(uint64_t number) {
   const std::lock_guard lock(mutex_);
   spares_.insert(journal_file_name(number));
@@ -280,27 +288,7 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created, uint6
   if (error == 0) error = allocate_blocks(file.file, 0, bytes);
   bool sync_failed = false;
   if (error == 0 && present < bytes) {
-    using Clock = std::chrono::steady_clock;
-    auto began = Clock::now();
-    error = write_zeros(file.file, present, bytes, [&](uint64_t from, uint64_t length) {
-      if (background_.stopping() || health_->failed()) return ECANCELED;
-      if (urgent_.load(std::memory_order_relaxed)) {
-        if (from + length == bytes || from + length < std::max(min_bytes_, kUrgentFileBytes)) return 0;
-        bytes = from + length;
-        return kLongEnough;
-      }
-      // The kernel reports a device error only once, to this wait. The sync below would miss it.
-      const int paced = write_back(file.file, from, length, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
-      if (paced != 0 && !is_no_write_back(paced)) {
-        sync_failed = true;
-        return paced;
-      }
-      background_.pause(kPauseRatio * (Clock::now() - began));
-      began = Clock::now();
-      return 0;
-    });
-    // The truncation frees the blocks that were allocated for the rest.
-    if (error == kLongEnough) error = truncate_file(file.file, bytes);
+    error = extend(file.file, present, bytes, sync_failed);
   } else if (error == 0) {
     // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.
     error = write_zeros(file.file, present - 1, present);
@@ -331,6 +319,37 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created, uint6
   file.bytes = bytes;
   write_past_cache(file.file);
   return std::nullopt;
+}
+
+// Extends a file whose blocks are allocated up to `to`, and lowers `to` if it stops earlier. Returns 0 or an errno value.
+int JournalFiles::extend(const FileDescriptor& file, uint64_t from, uint64_t& to, bool& sync_failed) {
+  using Clock = std::chrono::steady_clock;
+  auto began = Clock::now();
+  uint64_t written = from;
+  bool skips_zeros = skips_zeros_.load(std::memory_order_relaxed);
+  const auto after_piece = [&](uint64_t position, uint64_t length) {
+    written = position + length;
+    if (background_.stopping() || health_->failed()) return ECANCELED;
+    skips_zeros = skips_zeros_.load(std::memory_order_relaxed);
+    if (skips_zeros) return kLongEnough;
+    if (urgent_.load(std::memory_order_relaxed)) return written < std::max(min_bytes_, kUrgentFileBytes) ? 0 : kLongEnough;
+    // The kernel reports a device error only once, to this wait. The file's sync would miss it.
+    const int paced = write_back(file, position, length, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+    if (paced != 0 && !is_no_write_back(paced)) {
+      sync_failed = true;
+      return paced;
+    }
+    background_.pause(kPauseRatio * (Clock::now() - began));
+    began = Clock::now();
+    return 0;
+  };
+  const int error = skips_zeros ? kLongEnough : write_zeros(file, from, to, after_piece);
+  if (error != kLongEnough) return error;
+  if (written == to) return 0;
+  to = skips_zeros ? std::min(to, written + kUnwrittenMaxBytes) : written;
+  // The truncation frees the blocks that were allocated for the rest.
+  if (const int cut = truncate_file(file, written); cut != 0) return cut;
+  return to > written ? allocate(file, written, to) : 0;
 }
 
 }  // namespace varve

@@ -3,7 +3,8 @@
 // Both happen on the background thread, ahead of need.
 //
 // The files of a resizable journal follow `resize`, but its appends never depend on that size: a file is taken shorter if the
-// journal is waiting for it, or if the disk has no room for more.
+// journal is waiting for it, or if the disk has no room for more. While its groups are large, new space is only allocated: the zeros
+// would cost a whole write, to save a metadata commit that is small beside each group.
 #pragma once
 
 #include <atomic>
@@ -36,7 +37,7 @@ struct JournalFile {
   FileDescriptor file;
   std::string path;
   uint64_t number = 0;
-  uint64_t bytes = 0;  // length of the part that is prefilled with zeros
+  uint64_t bytes = 0;  // length of the part that is allocated, and reads as zeros or old groups
 };
 
 class JournalFiles {
@@ -58,6 +59,9 @@ class JournalFiles {
   std::optional<Failure> lengthen(const JournalFile& file, uint64_t bytes);
   // Makes current and future calls of `take` and `lengthen` fail instead of waiting for disk space.
   void stop_waiting();
+
+  // Reports the length of each group that the journal writes.
+  void note_group(uint64_t bytes);
 
   void recycle(uint64_t number);
   // Retries at once whatever is waiting for disk space.
@@ -82,6 +86,7 @@ class JournalFiles {
   std::optional<Failure> make(uint64_t number, uint64_t least_bytes, JournalFile& out);
   std::optional<Failure> open_spare(const JournalFile& target, FileDescriptor& out, bool& found);
   std::optional<Failure> fill(JournalFile& file, bool created, uint64_t least_bytes);
+  int extend(const FileDescriptor& file, uint64_t from, uint64_t& to, bool& sync_failed);
   void wait_for_space();
   std::string path_of(const std::string& name) const { return directory_ + "/" + name; }
 
@@ -111,6 +116,7 @@ class JournalFiles {
   bool lengthening_ = false;
   // True while the journal is blocked on the file being prepared, which is then written without pauses.
   std::atomic<bool> urgent_{false};
+  std::atomic<bool> skips_zeros_{false};
 };
 
 }  // namespace varve
