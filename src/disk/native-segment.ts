@@ -140,8 +140,8 @@ export class NativeSegment implements SegmentFile {
     if (!this.#closed) await this.#native.releaseSegmentTail(this.#handle);
   }
 
-  async sync(): Promise<void> {
-    await this.#native.syncSegment(this.#handle);
+  async sync(isUrgent = false): Promise<void> {
+    await this.#native.syncSegment(this.#handle, isUrgent ? 1 : 0);
   }
 
   close(): void {

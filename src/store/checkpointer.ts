@@ -32,8 +32,13 @@ import { TimeSlice } from './time-slice.js';
 import { invariant } from '../errors.js';
 
 const PARALLEL_LOGS = 4;
-/** How many logs are synced in parallel at close, when no append waits for the journal. */
-const CLOSING_LOGS = 16;
+/**
+ * How many logs are synced in parallel at close, or when the journal is full. A busy disk serves each request in turn, so it takes
+ * this many tails of logs to outweigh one journal group of a few MiB.
+ */
+const PARALLEL_LOGS_MAX = 16;
+/** The number of parallel syncs is chosen anew after this many logs. */
+const STEP_LOGS = 128;
 /** A partial checkpoint covers 1/PARTS of the changed logs, but at least PART_LOGS of them. */
 const PART_LOGS = 32;
 const PARTS = 8;
@@ -62,6 +67,8 @@ export interface CheckpointerParts {
   readonly logs: ReadonlyMap<string, PartitionLog>;
   /** The states of logs that are not open. */
   readonly states: Map<string, LogState>;
+  /** The journal bytes, not covered by a checkpoint, at which appends wait. */
+  readonly journalMaxBytes: () => number;
 }
 
 /** A journal position. Each record submitted before it is in a file before `journalFile`, or covered by a captured state. */
@@ -70,6 +77,9 @@ interface Place {
   /** Journal bytes submitted before this position. Known once they are durable. */
   coveredBytes: number;
 }
+
+/** How a checkpoint shares the disk: behind the journal, as its equal, or without it. */
+type Pace = 'patient' | 'urgent' | 'closing';
 
 interface LogWork {
   readonly log: PartitionLog;
@@ -293,7 +303,7 @@ export class Checkpointer {
     const work = takeWork(log, log.captureProducers('now'), true);
     try {
       await this.#parts.journal.flush();
-      await this.#makeDurable(work, true, this.#needsEpochs(work));
+      await this.#makeDurable(work, 'closing', this.#needsEpochs(work));
     } catch (error) {
       log.segments.writeback.giveBack(work.work);
       throw error;
@@ -301,12 +311,21 @@ export class Checkpointer {
     return work.state;
   }
 
-  /** Syncs a few logs at a time: parallel syncs help, but many would crowd out the journal's. */
+  /**
+   * A checkpoint yields to the journal, so a burst of appends gets nearly the whole disk. Under a lasting load it would then not end
+   * before the journal is full. So once a quarter is used, its share of the disk rises with the journal's size.
+   */
   async #makeAllDurable(work: readonly LogWork[], closing: boolean): Promise<void> {
     let epochFiles = closing ? work.length : EPOCH_FILES;
-    await inParallel(work, closing ? CLOSING_LOGS : PARALLEL_LOGS, (each) =>
-      this.#makeDurable(each, closing, this.#needsEpochs(each) && epochFiles-- > 0),
-    );
+    const run = (each: LogWork, pace: Pace): Promise<void> =>
+      this.#makeDurable(each, pace, this.#needsEpochs(each) && epochFiles-- > 0);
+    if (closing) return inParallel(work, PARALLEL_LOGS_MAX, (each) => run(each, 'closing'));
+    for (let from = 0; from < work.length; from += STEP_LOGS) {
+      const usedPart = Math.min(1, this.uncoveredBytes / this.#parts.journalMaxBytes());
+      const logs = Math.max(PARALLEL_LOGS, Math.ceil(usedPart * PARALLEL_LOGS_MAX));
+      const pace = logs > PARALLEL_LOGS ? 'urgent' : 'patient';
+      await inParallel(work.slice(from, from + STEP_LOGS), logs, (each) => run(each, pace));
+    }
   }
 
   /** Whether to write the log's leader-epoch file. An unchanged log that was closed cleanly already has it. */
@@ -314,10 +333,12 @@ export class Checkpointer {
     return (!log.isUntouched || !log.recovery.clean) && !sameEpochs(this.#epochFiles.get(log.directory), state.epochs);
   }
 
-  #makeDurable({ log, work, snapshot }: LogWork, closing: boolean, needsEpochs: boolean): Promise<void> {
+  #makeDurable({ log, work, snapshot }: LogWork, pace: Pace, needsEpochs: boolean): Promise<void> {
+    const closing = pace === 'closing';
+    const writeBack = (): Promise<void> => log.segments.writeback.run(work, pace !== 'patient');
     // Fast path: usually a log was only appended to, and there may be thousands.
-    if (!closing && !needsEpochs && snapshot === undefined) return log.segments.writeback.run(work);
-    const steps = [() => log.segments.writeback.run(work)];
+    if (!closing && !needsEpochs && snapshot === undefined) return writeBack();
+    const steps = [writeBack];
     if (snapshot !== undefined) steps.push(() => log.producers.write(snapshot));
     if (needsEpochs) steps.push(() => this.#writeEpochs(log));
     // At close, run the steps in parallel so that they share directory syncs.

@@ -236,6 +236,7 @@ export class Store {
       journalFile: found.nextJournalFile,
       logs: this.#registry.logs,
       states: this.#registry.states,
+      journalMaxBytes: () => this.#headroom.journalMaxBytes,
     });
     this.#queue.onAlarm = () => this.#onJournalAlarm();
     this.#watchJournal();

@@ -220,11 +220,17 @@ Napi::Value touch_segment(Call& call) {
   });
 }
 
-// syncSegment(segment) → promise
+// syncSegment(segment, isUrgent?) → promise
 Napi::Value sync_segment(Call& call) {
   auto* handle = open_segment_argument(call);
+  const bool is_urgent = !call.next_is_undefined() && call.integer("isUrgent", 0, 1) == 1;
   if (call.failed()) return {};
   const SegmentRef& segment = handle->segment;
+  if (is_urgent) {
+    return handle->store->run_pooled([held = segment, stored = segment->size()] {
+      return held->sync(stored, [](std::chrono::nanoseconds) { return true; });
+    });
+  }
   Background& thread = handle->store->background();
   return handle->store->run([&thread, held = segment, stored = segment->size()] {
     return held->sync(stored, [&thread](std::chrono::nanoseconds took) {

@@ -13,7 +13,9 @@ Store::Store(Napi::Env env, std::string root, StoreConfig config)
     : env_(env),
       root_(std::move(root)),
       health_(std::make_shared<Health>(std::move(config.trace))),
-      segments_(std::make_shared<SegmentContext>(health_, config.max_open_files)) {}
+      segments_(std::make_shared<SegmentContext>(health_, config.max_open_files)) {
+  for (size_t i = 0; i < kPooledThreads; i++) pool_.emplace_back("varve-pool");
+}
 
 std::optional<Failure> Store::open(Napi::Env env, std::string root, StoreConfig config, std::shared_ptr<Store>& out) {
   std::shared_ptr<Store> store(new Store(env, std::move(root), std::move(config)));
@@ -88,8 +90,8 @@ Napi::Value Store::run_on(Background& thread, Work work) {
   return result;
 }
 
-Napi::Value Store::run_recovery(Work work) {
-  return run_on(recoverers_[next_recoverer_++ % kRecoverers], std::move(work));
+Napi::Value Store::run_pooled(Work work) {
+  return run_on(pool_[next_pooled_++ % kPooledThreads], std::move(work));
 }
 
 Napi::Value Store::run_read(Work work) {
@@ -115,7 +117,7 @@ void Store::stop_threads() {
   reader_.stop();
   journal_filer_.stop();
   background_.stop();
-  for (Background& recoverer : recoverers_) recoverer.stop();
+  for (Background& thread : pool_) thread.stop();
 }
 
 void Store::settle() {
@@ -309,7 +311,7 @@ Napi::Value write_anew_of(Call& call) {
   // Copy the bytes: JavaScript's buffer is unaligned, and may be reused or freed.
   auto blocks = std::make_shared<AlignedBuffer>();
   std::copy_n(bytes.data(), bytes.size(), blocks->reserve(bytes.size() + 2 * kBlock) + position % kBlock);
-  return handle->store->run_recovery(
+  return handle->store->run_pooled(
       [path = std::move(path), blocks, length = bytes.size(), position]() -> std::optional<Failure> {
         FileDescriptor file;
         if (const int error = open_file(path, O_RDWR, nullptr, file); error != 0) {
@@ -345,7 +347,7 @@ Napi::Value release_blocks_of(Call& call) {
   if (call.failed()) return {};
   // Duplicate the descriptor: an exiting environment closes its own, and the number could be reused.
   auto file = std::make_shared<FileDescriptor>(::fcntl(static_cast<int>(fd), F_DUPFD_CLOEXEC, 0), nullptr, 0);
-  return handle->store->run_recovery([file, from, to]() -> std::optional<Failure> {
+  return handle->store->run_pooled([file, from, to]() -> std::optional<Failure> {
     const int error = release_blocks(*file, from, to);
     return error == 0 ? std::nullopt : std::optional(system_failure("fallocate", "a deleted file", error));
   });

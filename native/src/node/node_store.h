@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -44,8 +45,8 @@ class Store : public std::enable_shared_from_this<Store> {
   Background& writer() { return writer_; }
   // Like `run`, on the read thread, so that reads never wait behind a sync. After `close`, queued reads fail without running.
   Napi::Value run_read(Work work);
-  // Like `run`, on a pool of threads, since recovery waits for the disk on many files. The pool also frees deleted files.
-  Napi::Value run_recovery(Work work);
+  // Like `run`, on a pool of threads, for work that waits for the disk on many files: recovery, urgent syncs and deletions.
+  Napi::Value run_pooled(Work work);
   // Whether pending reads should stop. Long reads poll this between chunks.
   bool ends_reads() const { return ends_reads_.load(std::memory_order_relaxed); }
   // Runs a short background job, such as preallocation, that makes later appends cheaper. Nobody waits for it.
@@ -90,10 +91,9 @@ class Store : public std::enable_shared_from_this<Store> {
   Background writer_{"varve-write"};
   Background reader_{"varve-read", Background::Manner::prompt};
   Background journal_filer_{"varve-journal-f"};
-  static constexpr size_t kRecoverers = 4;
-  Background recoverers_[kRecoverers] = {Background("varve-recover"), Background("varve-recover"),
-                                         Background("varve-recover"), Background("varve-recover")};
-  size_t next_recoverer_ = 0;
+  static constexpr size_t kPooledThreads = 16;
+  std::deque<Background> pool_;
+  size_t next_pooled_ = 0;
   std::unique_ptr<Journal> journal_;
   Napi::FunctionReference progress_;
   Napi::Env::CleanupHook<void (*)(Store*), Store> cleanup_hook_;

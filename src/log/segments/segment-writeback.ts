@@ -183,10 +183,11 @@ export class SegmentWriteback {
     };
   }
 
-  async run(work: SegmentWork): Promise<void> {
+  /** @param isUrgent see SegmentFile.sync */
+  async run(work: SegmentWork, isUrgent: boolean): Promise<void> {
     const { disk, directory, mapped, identityOf, environment } = this.#parts;
     for (const segment of work.dirty) {
-      if (!segment.isClosed) await segment.file.sync();
+      if (!segment.isClosed) await segment.file.sync(isUrgent);
       // Let the segment be unmapped now, even if the remaining work fails: sealing other segments may need the address space.
       segment.pins--;
       work.dirty.delete(segment);
