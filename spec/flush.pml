@@ -6,7 +6,7 @@
  *   - With LOSS, the disk also loses batches that it had stored. An acknowledged one is then reported, never cut off as torn.
  *
  * A log's batches are bits of a mask. Segment pages reach the disk at any time and in any order. A group that was written and not
- * fsynced survives whole or not at all, since it has a checksum.
+ * fsynced survives whole or not at all, since it has a checksum. A direct flush syncs only the batches of its own run.
  *
  * EMBEDDED: the logs do not wait for their marks. BUG_*: planted bugs (runs.mjs).
  */
@@ -37,7 +37,11 @@ byte l, b;
 inline replay_group() {
   EACH(l) {
     if
-    :: mark[l] > 0 -> assert(mark[l] > durable[l]); durable[l] = mark[l]; mark[l] = 0
+    :: mark[l] > 0 ->
+      assert(mark[l] > durable[l]); durable[l] = mark[l]; mark[l] = 0;
+#ifdef BUG_MARK_DROPS_COPIES
+      copied[l] = 0
+#endif
     :: else
     fi;
 #ifdef BUG_SPLIT_LOG
@@ -96,9 +100,9 @@ inline log_step(n) {
     fi;
     b = 0
   :: unsynced[n] ->
-    stored[n] = stored[n] | BELOW(taken[n]);
+    stored[n] = stored[n] | (BELOW(taken[n]) & ~BELOW(acked[n]));
     unsynced[n] = false;
-    printf("log %d: its segment is fsynced\n", n)
+    printf("log %d: its batches of the run are fsynced\n", n)
   fi
 }
 

@@ -77,6 +77,14 @@ export const runs = [
   claim('flush-loss', 'a replica never takes a lost tail for a torn one', ['LOSS'], 1, 3, flush),
   control('mark-rides', 'it would if its marks rode in a later group', ['LOSS', 'EMBEDDED'], 1, 2, flush),
   control('mark-beside-data', 'marks are written while segments are fsynced', ['BUG_MARK_BESIDE_DATA'], 1, 2, flush),
+  control(
+    'mark-drops-copies',
+    'replay skips the journalled batches before a mark',
+    ['BUG_MARK_DROPS_COPIES'],
+    1,
+    2,
+    flush,
+  ),
   control('split-log', 'one log goes both ways in one run', ['BUG_SPLIT_LOG'], 1, 2, flush),
   control(
     'journalled-not-awaited',

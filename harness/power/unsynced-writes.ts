@@ -41,7 +41,9 @@ export class UnsyncedWrites {
     } else if (kind === 'sync-end') {
       const began = this.#syncs.get(sync) ?? -1;
       this.#syncs.delete(sync);
-      const isLeft = (one: Write): boolean => one.order > began || (length > 0 && one.position + one.length > length);
+      const isOutside = (one: Write): boolean =>
+        one.position < position || one.position + one.length > position + length;
+      const isLeft = (one: Write): boolean => one.order > began || (length > 0 && isOutside(one));
       if (known !== undefined && error === undefined) known.writes = known.writes.filter(isLeft);
     } else if (kind === 'rename') {
       for (const [number, replaced] of this.#files) if (replaced.path === text) this.#files.delete(number);

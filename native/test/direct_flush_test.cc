@@ -196,38 +196,3 @@ TEST_CASE("each segment keeps only its latest durable mark, in segment order") {
   direct.marks_durable();
   CHECK(!direct.oldest_mark());
 }
-
-TEST_CASE("a log that catches up is flushed directly without waiting for the policy, unless its runs are short or much of it is dirty") {
-  const auto is_direct = [](uint64_t older_bytes, uint64_t bytes, bool is_catch_up) {
-    Stream stream;
-    stream.batches(0, older_bytes).batches(0, bytes);
-    stream.records.back().is_catch_up = is_catch_up;
-    return parts_of(stream, 2, DirectFlush::kMeasured).back().direct;
-  };
-  CHECK(is_direct(1 << 20, 1 << 20, true));
-  CHECK(!is_direct(1 << 20, 1 << 20, false));
-  CHECK(!is_direct(1 << 20, 64 << 10, true));
-  CHECK(!is_direct(8 << 20, 1 << 20, true));
-}
-
-TEST_CASE("a large run under flush=async is flushed directly without waiting for the policy, unless much of its log is dirty") {
-  const auto is_direct = [](uint64_t older_bytes, uint64_t bytes, FlushMode mode, uint64_t awaited) {
-    Stream stream;
-    stream.batches(0, older_bytes).batches(0, bytes, mode);
-    return parts_of(stream, awaited, DirectFlush::kMeasured, DirectFlush::kMeasured).back().direct;
-  };
-  CHECK(is_direct(1 << 20, 1 << 20, FlushMode::async, 0));
-  CHECK(!is_direct(1 << 20, 1 << 20, FlushMode::async, 2));
-  CHECK(!is_direct(1 << 20, 1 << 20, FlushMode::none, 0));
-  CHECK(!is_direct(1 << 20, 256 << 10, FlushMode::async, 0));
-  CHECK(!is_direct(8 << 20, 1 << 20, FlushMode::async, 0));
-}
-
-TEST_CASE("the logs of a large run under flush=async share one limit on their dirty pages") {
-  Stream stream;
-  stream.batches(0, 3 << 20).batches(1, 3 << 20).batches(2, 1);
-  DirectFlush direct(DirectFlush::kMeasured, DirectFlush::kMeasured);
-  for (const PendingRecord& record : stream.records) direct.note(record);
-  for (uint32_t log = 0; log < 3; log++) stream.batches(log, 1 << 20, FlushMode::async);
-  CHECK(direct.next_run(stream.records, 3, 0).direct_logs == std::vector<uint32_t>{0, 2});
-}

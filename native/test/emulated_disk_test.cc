@@ -38,6 +38,15 @@ TEST_CASE("emulated disk: dirty pages are paid for once, by write-back or by fsy
   CHECK(disk.totals().operations == 401);
 }
 
+TEST_CASE("emulated disk: the sync of a range leaves the other pages for later") {
+  EmulatedDisk disk({0us, 0, 100 * kMebibyte});
+  disk.write_cached(1, 0, 10 * kMebibyte);
+  disk.sync(1, kStart, 8 * kMebibyte, 9 * kMebibyte);
+  CHECK(disk.totals().bytes == kMebibyte + 4096);
+  disk.sync(1, kStart);
+  CHECK(disk.totals().bytes == 10 * kMebibyte + 2 * 4096);
+}
+
 TEST_CASE("emulated disk: a write waits behind a read, and a read from the page cache waits for nothing") {
   EmulatedDisk disk({0us, 0, 100 * kMebibyte});
   CHECK((disk.read(10 * kMebibyte, kStart) == kStart + 90ms));

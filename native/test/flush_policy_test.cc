@@ -22,11 +22,11 @@ class Writer {
   explicit Writer(Device first) : device(first) { journal(4); }
 
   // Simulates back-to-back commits for `ms`. Returns the fraction of their bytes that was flushed directly.
-  double run(double ms, uint32_t logs, uint32_t kib, uint64_t older_bytes = 0) {
+  double run(double ms, uint32_t logs, uint32_t kib) {
     double all = 0;
     double direct = 0;
     for (const double end = now_ms_ + ms; now_ms_ < end; all += logs) {
-      std::vector<LogShare> shares(logs, {0, kib << 10, older_bytes});
+      std::vector<LogShare> shares(logs, {0, kib << 10});
       policy_.choose(shares, true, now_ms_);
       const auto count = static_cast<uint32_t>(shares.size());
       if (std::exchange(was_direct_, count > 0) != (count > 0)) switches++;
@@ -97,10 +97,4 @@ TEST_CASE("direct flush ends when the limit changes from bytes to operations") {
   writer.device = {1.5, 2000, 1};
   writer.run(60'000, 12, 256);
   CHECK(writer.run(3000, 12, 256) == 0);
-}
-
-TEST_CASE("logs with many dirty pages switch to direct flush a few at a time") {
-  Writer writer(kVolume);
-  writer.run(3000, 100, 256);
-  CHECK(writer.run(1, 100, 256, 2560 << 10) == doctest::Approx(0.11));
 }

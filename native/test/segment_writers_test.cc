@@ -117,7 +117,7 @@ TEST_CASE("after a direct flush, appends use pwrite for a while, to avoid dirtyi
   Traced traced(SegmentWriter::cheaper);
   traced.touch_ahead();
   CHECK(traced.append(10'000) == TraceKind::store);
-  traced.segment->note_direct_flush();
+  traced.segment->note_direct_flush(0, 0);
   CHECK(traced.append(10'000) == TraceKind::write);
   traced.touch_ahead();
   for (int i = 1; i < 256; i++) REQUIRE(traced.append(100) == TraceKind::write);

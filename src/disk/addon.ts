@@ -111,7 +111,7 @@ interface Addon {
   markSegmentStandby(segment: NativeSegmentHandle): void;
   releaseSegmentTail(segment: NativeSegmentHandle): Promise<void>;
   touchSegment(segment: NativeSegmentHandle, position: number, length: number, isExact?: 0 | 1): Promise<void>;
-  syncSegment(segment: NativeSegmentHandle): Promise<void>;
+  syncSegment(segment: NativeSegmentHandle, isUrgent: 0 | 1): Promise<void>;
   closeSegment(segment: NativeSegmentHandle): void;
   segmentStats(store: NativeStoreHandle): SegmentStats;
   segmentFileRenamed(store: NativeStoreHandle, from: string, to: string): void;
@@ -159,7 +159,6 @@ interface Addon {
     generation: number,
     hwFloor: number,
     mode: number,
-    isCatchUp?: number,
   ): number;
   journalAppend(
     store: NativeStoreHandle,

@@ -9,9 +9,6 @@ import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from './journal-format.j
 
 const SHARE_BYTES = 24 * 1024;
 const SHORT_PER_SHARE = 6;
-const COPY_MIN_BYTES = 128 * 1024;
-const BULK_MIN_BYTES = 512 * 1024;
-const OLDER_MAX_BYTES = 4 * 1024 * 1024;
 
 /** A threshold value that lets the flush policy decide. */
 export const MEASURED = -1;
@@ -31,21 +28,6 @@ interface Mark {
   position: number;
   lastOffset: number;
   hwFloor: number;
-}
-
-function isCopy({ isCatchUp, bytes, olderBytes }: LogShare): boolean {
-  return isCatchUp === true && bytes >= COPY_MIN_BYTES && olderBytes <= OLDER_MAX_BYTES;
-}
-
-function bulkOf(shares: readonly LogShare[]): LogShare[] {
-  const bulk: LogShare[] = [];
-  let olderBytes = 0;
-  for (const share of shares) {
-    if (share.bytes < BULK_MIN_BYTES || olderBytes + share.olderBytes > OLDER_MAX_BYTES) continue;
-    olderBytes += share.olderBytes;
-    bulk.push(share);
-  }
-  return bulk;
 }
 
 export class DirectFlush {
@@ -80,10 +62,9 @@ export class DirectFlush {
     let end = from;
     for (; end < last && this.#continuesEpoch(records[end]!); end++) {
       if (minBytes === MEASURED && end - from >= last - end && this.policy.isLong(runBytes, byLog.size)) break;
-      const { log, length, mode, segment, position, isCatchUp } = records[end]!;
+      const { log, length, mode } = records[end]!;
       if (length <= shareBytes / SHORT_PER_SHARE || (!isAwaited && mode === 'none')) continue;
-      const olderBytes = Math.max(0, position - segment!.syncedBytes);
-      if (!byLog.has(log)) byLog.set(log, { log, bytes: 0, olderBytes, isCatchUp });
+      if (!byLog.has(log)) byLog.set(log, { log, bytes: 0 });
       byLog.get(log)!.bytes += length;
       runBytes += length;
       awaitsMarks ||= this.#known.get(log)!.awaitsMarks && mode === 'sync';
@@ -91,9 +72,7 @@ export class DirectFlush {
     if (end === from) return { end: from + 1 };
     let shares = [...byLog.values()];
     if (minBytes === MEASURED) {
-      const others = shares.filter((share) => !isCopy(share));
-      const chosen = this.policy.choose(others, awaitsMarks, now);
-      shares = [...shares.filter(isCopy), ...(isAwaited || chosen.length > 0 ? chosen : bulkOf(others))];
+      shares = this.policy.choose(shares, awaitsMarks, now);
     } else {
       shares = shares.filter(({ bytes }) => bytes >= shareBytes);
       if (shares.reduce((sum, { bytes }) => sum + bytes, 0) < minBytes) shares = [];

@@ -218,8 +218,11 @@ export interface SegmentFile {
    * that was opened read-only or with `keepTail`.
    */
   releaseTail(): Promise<void>;
-  /** Makes what was stored before this call durable, on the background thread. */
-  sync(): Promise<void>;
+  /**
+   * Makes what was stored before this call durable, off the event loop. Syncs take turns, and leave half of the disk's time to the journal.
+   * @param isUrgent the sync runs beside others, without pauses
+   */
+  sync(isUrgent?: boolean): Promise<void>;
   /** Closes the segment. Its mapping stays alive as long as views of it exist. Idempotent. */
   close(): void;
 }
@@ -312,7 +315,6 @@ export interface Journal {
   /**
    * Queues bytes that are already stored in `segment` at [position, position + length): the journal thread reads them
    * from the mapping. `lastOffset` is the offset of the last record in them.
-   * @param isCatchUp the batches were committed without this replica, so large runs of them are flushed directly
    */
   appendStored(
     log: number,
@@ -325,7 +327,6 @@ export interface Journal {
     generation: number,
     hwFloor: number,
     mode: FlushMode,
-    isCatchUp?: boolean,
   ): number;
   /** Queues a small record (hard state, truncation, …): `payload` is copied. */
   append(

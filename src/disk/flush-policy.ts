@@ -4,14 +4,15 @@
  */
 const AVERAGED_SAMPLES = 16;
 const SMALL_GROUP_BYTES = 32 * 1024;
-const SEGMENT_MIN_BYTES = 24 * 1024;
+const SEGMENT_MIN_BYTES = 12 * 1024;
 const SEGMENT_MIN_FSYNCS = 3;
-const SEGMENT_MIN_FSYNCS_CAP_MS = 1;
+const SEGMENT_MIN_FSYNCS_CAP_MS = 0.3;
 const HALF_LIFE_MS = 1000;
 const FLUSHES_PER_PROBE = 32;
 const LONG_RUN_FACTOR = 8;
 const BACKLOG_BYTES = 256 * 1024;
 const BALANCE_MAX_MS = 200;
+const BALANCE_TO_BEGIN_MS = 40;
 const RUN_MAX_MS = 25;
 const MIN_SAVED_PART = 0.01;
 
@@ -19,9 +20,6 @@ const MIN_SAVED_PART = 0.01;
 export interface LogShare {
   readonly log: number;
   bytes: number;
-  /** Bytes journalled earlier and still dirty, which the segment's fsync would write too. */
-  readonly olderBytes: number;
-  readonly isCatchUp?: boolean | undefined;
 }
 
 /** Moving averages over recent writes. */
@@ -84,20 +82,14 @@ export class FlushPolicy {
     this.#balanceMs = Math.max(0, Math.min(this.#balanceMs + changeMs, BALANCE_MAX_MS));
     this.#isDirect = this.#isDirect
       ? this.#balanceMs > 0
-      : this.#balanceMs > BALANCE_MAX_MS / 2 && bytes >= BACKLOG_BYTES;
+      : this.#balanceMs > BALANCE_TO_BEGIN_MS && bytes >= BACKLOG_BYTES;
     if (!this.#isDirect) {
       this.#flushCount = 0;
       return [];
     }
 
     if (this.#flushCount % FLUSHES_PER_PROBE === FLUSHES_PER_PROBE - 1) shares.length -= Math.round(shares.length / 4);
-    let olderBytes = 0;
-    return shares.filter((share) => {
-      if (share.olderBytes <= share.bytes) return true;
-      const hasRoom = olderBytes <= bytes;
-      olderBytes += share.olderBytes;
-      return hasRoom;
-    });
+    return shares;
   }
 
   #byteMs(): number {

@@ -36,8 +36,6 @@ export interface PendingRecord {
   readonly segment: JournalSegment | undefined;
   /** True if the record was synced in its segment, so the journal gets only a durable mark. */
   isFlushed: boolean;
-  /** @see Journal.appendStored */
-  readonly isCatchUp?: boolean;
   /** The record's bytes; undefined for durable marks. For a stored record it is a view of the segment, which keeps those bytes in memory. */
   readonly payload: Uint8Array | undefined;
   readonly segmentBaseOffset: number;

@@ -49,5 +49,6 @@ export interface JournalSegment {
   view(position: number, length: number): Buffer;
   /** Syncs the file's directory entry, once. Returns false if the directory cannot be opened. */
   syncEntry(): Promise<boolean>;
-  syncNow(): Promise<void>;
+  /** Makes the bytes from position `from` on durable. Earlier ones may stay unsynced. */
+  syncNow(from: number): Promise<void>;
 }

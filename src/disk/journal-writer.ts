@@ -383,22 +383,29 @@ export class JournalWriter {
 
   /** Fsyncs the records' segments. Returns false if a directory cannot be opened now; the records are then journalled. */
   async #syncSegments(records: readonly PendingRecord[]): Promise<boolean> {
-    const segments = [...new Set(records.map((record) => record.segment!))];
-    const dirtyBytes = segments.reduce((sum, { size, syncedBytes }) => sum + size - syncedBytes, 0);
+    const starts = new Map<JournalSegment, number>();
+    let bytes = 0;
+    for (const { segment, position, length } of records) {
+      if (!starts.has(segment!)) starts.set(segment!, position);
+      bytes += length;
+    }
+    let olderBytes = 0;
+    for (const [{ syncedBytes }, from] of starts) olderBytes += Math.max(0, from - syncedBytes);
     const began = this.#host.now();
     let isDone = true;
     // Fewer segments are synced at once than in the addon, since each sync takes a descriptor and a thread of libuv's small pool.
-    await inParallel(segments, PARALLEL_FILES, async (segment) => {
-      if (await segment.syncEntry()) await this.#syncSegment(segment);
+    await inParallel([...starts], PARALLEL_FILES, async ([segment, from]) => {
+      if (await segment.syncEntry()) await this.#syncSegment(segment, from);
       else isDone = false;
     });
-    if (isDone) this.#direct.policy.onDirectFlush(dirtyBytes, segments.length, this.#host.now() - began);
+    // A backend that can only sync whole files has written the older bytes too. That says nothing about later flushes.
+    if (isDone && olderBytes <= bytes) this.#direct.policy.onDirectFlush(bytes, starts.size, this.#host.now() - began);
     return isDone;
   }
 
-  async #syncSegment(segment: JournalSegment): Promise<void> {
+  async #syncSegment(segment: JournalSegment, from: number): Promise<void> {
     const began = this.#host.now();
-    await segment.syncNow();
+    await segment.syncNow(from);
     if (segment.poisoned) throw unreadablePage(segment);
     this.#countSync(began);
     this.#directSyncs++;

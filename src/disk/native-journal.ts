@@ -81,7 +81,6 @@ export class NativeJournal implements Journal {
     generation: number,
     hwFloor: number,
     mode: FlushMode,
-    isCatchUp = false,
   ): number {
     this.#waiters.refuseClosed();
     if (!(segment instanceof NativeSegment)) {
@@ -100,7 +99,6 @@ export class NativeJournal implements Journal {
       generation,
       hwFloor,
       MODES[mode],
-      isCatchUp ? 1 : 0,
     );
     return this.#lastTicket;
   }

@@ -63,7 +63,6 @@ export class PortableJournal implements Journal {
     generation: number,
     hwFloor: number,
     mode: FlushMode,
-    isCatchUp = false,
   ): number {
     this.#waiters.refuseClosed();
     if (!isJournalSegment(segment)) {
@@ -86,7 +85,6 @@ export class PortableJournal implements Journal {
     this.#lastTicket = this.#writer.submit({
       log,
       type: STORED_RECORD_TYPE,
-      isCatchUp,
       mode,
       ticket: 0,
       epoch,

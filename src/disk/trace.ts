@@ -31,6 +31,7 @@ export const TRACE_KINDS = [
   'sync-begin',
   'sync-end',
   'write-back',
+  'evict',
   'fault',
   'latch',
   'note',
@@ -59,7 +60,7 @@ export interface TraceEvent {
   readonly error: string | undefined;
   /** The first byte of a write, mapped write, allocation or write-back. For a truncation, the new size. */
   readonly position: number;
-  /** For a sync: the length of the file prefix that it covers; 0 means the whole file. */
+  /** For a sync: the length of the range that it covers; 0 means the whole file. */
   readonly length: number;
   /** The bytes that were written or stored; undefined when all of them are zero. */
   readonly bytes: Buffer | undefined;

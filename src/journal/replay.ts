@@ -7,8 +7,8 @@
  * be contiguous.
  *
  * A durable mark (direct flush) moves the durable end without carrying bytes, since those were synced in the segment. So the
- * journalled data may have gaps, each of which ends at a mark. The start of a leader epoch, a configuration and a hidden batch are
- * always journalled.
+ * journalled data may have gaps, each of which ends at a mark. A mark covers only its gap: journalled bytes before it may still be missing
+ * from the segment. The start of a leader epoch, a configuration and a hidden batch are always journalled.
  *
  * Records of one log that are not contiguous cause CORRUPT_JOURNAL, since the journal has one order and a sync covers all that
  * precedes it.

@@ -45,7 +45,7 @@ export interface StoreOptions {
   /**
    * Like `directFlushBytes`, for batches under `flush: 'async'` that nobody waits for: the journal would be quicker, but their
    * bytes would be written twice. Batches under `flush: 'none'` do not count, since they must not cause an fsync. At the default,
-   * 1 MiB, measurement decides, except for a log with 512 KiB or more pending.
+   * 1 MiB, measurement decides.
    */
   readonly relaxedDirectFlushBytes: number;
   /**

@@ -18,9 +18,9 @@ class Writer {
   }
 
   /** Commits rounds of appends back to back. @returns the fraction of their bytes that was flushed directly */
-  run(ms: number, logs: number, kib: number, olderBytes = 0): number {
+  run(ms: number, logs: number, kib: number): number {
     const { fsyncMs, kibPerMs, segmentMs } = this.device;
-    const shares = Array.from({ length: logs }, (_, log) => ({ log, bytes: kib * KIB, olderBytes }));
+    const shares = Array.from({ length: logs }, (_, log) => ({ log, bytes: kib * KIB }));
     let [all, direct] = [0, 0];
     for (const end = this.nowMs + ms; this.nowMs < end; all += logs) {
       const { length } = this.policy.choose(shares, true, this.nowMs);
@@ -86,10 +86,4 @@ test('direct flush ends when the bottleneck of the disk changes from throughput 
   writer.device = { ...VOLUME, kibPerMs: 2000, segmentMs: 1 };
   writer.run(60_000, 12, 256);
   expect(writer.run(3000, 12, 256)).toBe(0);
-});
-
-test('logs with many dirty pages switch to direct flush a few at a time', () => {
-  const writer = new Writer(VOLUME);
-  writer.run(3000, 100, 256);
-  expect(writer.run(1, 100, 256, 2560 * KIB)).toBe(0.11);
 });

@@ -2,7 +2,6 @@ import { truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { MEASURED } from '../../src/disk/direct-flush.js';
 import type { Disk, FlushMode, SegmentFile } from '../../src/disk/disk.js';
 import { type JournalRecord, STORED_RECORD_TYPE } from '../../src/disk/journal-format.js';
 import { JournalReader } from '../../src/disk/journal-reader.js';
@@ -271,35 +270,6 @@ test('after a failure, no further record becomes durable or is accepted, and the
   await expect(disk.close()).rejects.toThrow(withCode('DISK_FAILED'));
   expect(reported).toEqual([1]);
   expect(failures).toHaveLength(1);
-});
-
-test.each([true, false])('catch-up is flushed directly from its second run on; isCatchUp: %s', async (isCatchUp) => {
-  const { disk } = await temporaryDisk();
-  const { journal, durable } = await openTestJournal(disk, { directFlushBytes: MEASURED });
-  const log = journal.registerLog(TOPIC);
-  const segment = disk.createSegment('s.log', { reserveBytes: MIB });
-  const bytes = Buffer.alloc(200 * KIB, 1);
-  for (let offset = 0; offset < 3; offset++) {
-    const position = segment.append(bytes, 0, bytes.length);
-    await durable(journal.appendStored(log, segment, 0, position, bytes.length, offset, 0, 0, 0, 'sync', isCatchUp));
-  }
-  expect(journal.stats().directBytes).toBe(isCatchUp ? 2 * bytes.length : 0);
-});
-
-test.each([
-  [512, 2],
-  [511, 0],
-])('of three runs of %i KiB under flush=async, %i are flushed directly', async (kib, directRuns) => {
-  const { disk } = await temporaryDisk();
-  const { journal, durable } = await openTestJournal(disk, { relaxedDirectFlushBytes: MEASURED, asyncMaxMs: 1 });
-  const log = journal.registerLog(TOPIC);
-  const segment = disk.createSegment('s.log', { reserveBytes: 2 * MIB });
-  const bytes = Buffer.alloc(kib * KIB, 1);
-  for (let offset = 0; offset < 3; offset++) {
-    const position = segment.append(bytes, 0, bytes.length);
-    await durable(journal.appendStored(log, segment, 0, position, bytes.length, offset, 0, 0, 0, 'async'));
-  }
-  expect(journal.stats().directBytes).toBe(directRuns * bytes.length);
 });
 
 test('a missing journal directory fails at once, and an existing journal file is never overwritten', async () => {

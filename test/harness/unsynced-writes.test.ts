@@ -17,10 +17,12 @@ test('a write survives a power cut only if a later fsync covered it and succeede
     ...[
       { kind: 'sync-begin', sync: 4, length: 1 },
       { kind: 'sync-end', sync: 4, length: 1 },
+      { kind: 'sync-begin', sync: 5, position: 3, length: 1 },
+      { kind: 'sync-end', sync: 5, position: 3, length: 1 },
     ],
     ...[{ kind: 'sync-begin', sync: 3 }, write(9), { kind: 'rename', text: 'renamed' }],
   ];
-  for (const event of events) unsynced.apply({ file: 1, path: 'file', ...event } as TraceEvent);
+  for (const event of events) unsynced.apply({ file: 1, path: 'file', position: 0, ...event } as TraceEvent);
   unsynced.erase(root);
   expect(readFileSync(join(root, 'renamed'), 'latin1')).toBe('a\0\0d');
 });

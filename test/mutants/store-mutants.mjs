@@ -88,7 +88,7 @@ export const storeMutants = [
     name: 'segments-not-synced',
     says: 'a checkpoint calls bytes durable whose segment was not synced',
     file: 'src/log/segments/segment-writeback.ts',
-    changes: [['if (!segment.isClosed) await segment.file.sync();', '']],
+    changes: [['if (!segment.isClosed) await segment.file.sync(isUrgent);', '']],
     killer: images('checkpoint'),
   },
   {
@@ -266,7 +266,7 @@ export const storeMutants = [
     name: 'direct-flush-not-synced',
     says: 'a direct flush reports its batches durable without syncing their segments',
     file: 'native/src/journal/journal.cc',
-    changes: [['if (auto failure = segment.sync_now(stored_bytes)) return failure;', '(void)stored_bytes;']],
+    changes: [['if (auto failure = segment.sync_range(from, to)) return failure;', '']],
     killer: images('direct-flush', 100),
   },
   {
@@ -274,6 +274,30 @@ export const storeMutants = [
     says: 'a segment is synced up to its first record in the run, not its last',
     file: 'native/src/journal/journal.cc',
     changes: [['    ranges[entry->second].to =', '    if (is_new) ranges[entry->second].to =']],
+    killer: images('mixed-flush', 100),
+  },
+  {
+    name: 'direct-flush-begins-too-late',
+    says: 'a segment is synced from the page after the one in which the run begins',
+    file: 'native/src/segment/mapped_segment.cc',
+    changes: [
+      [
+        'start = from / page_bytes() * page_bytes();',
+        'start = std::min(round_up(from, page_bytes()), to / page_bytes() * page_bytes());',
+      ],
+    ],
+    killer: images('mixed-flush', 100),
+  },
+  {
+    name: 'mark-covers-journalled-bytes',
+    says: 'replay drops the journalled batches before a durable mark, as if its flush had written them too',
+    file: 'src/journal/replay.ts',
+    changes: [
+      [
+        '    this.directEnds.push(end);',
+        '    this.directEnds.push(end);\n    this.pieces = this.pieces.filter((piece) => piece.segmentBase !== segmentBase);',
+      ],
+    ],
     killer: images('mixed-flush', 100),
   },
   {
@@ -406,7 +430,7 @@ export const storeMutants = [
     name: 'checkpoint-syncs-a-part',
     says: "a checkpoint syncs only the first half of a segment's bytes",
     file: 'native/src/segment/mapped_segment.cc',
-    changes: [['return sync_now(stored_bytes);', 'return sync_now(stored_bytes / 2);']],
+    changes: [['return sync_range(0, stored_bytes);', 'return sync_range(0, stored_bytes / 2);']],
     killer: images('checkpoint'),
   },
   {

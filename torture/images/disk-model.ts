@@ -23,8 +23,6 @@ export class ModelFile {
   durable: Buffer;
   /** Unsynced changes, in order. */
   changes: DataChange[] = [];
-  /** The number of changes that preceded `changes`, and are no longer pending. */
-  settled = 0;
 
   constructor(durable: Buffer) {
     this.durable = durable;
@@ -37,13 +35,18 @@ export class ModelFile {
 }
 
 /**
- * The number of pending changes that a sync of a file's first `length` bytes covers: those before the first write
- * beyond that length. Length 0 means the whole file.
+ * The pending changes that a sync of a range covers: those before the first write beyond the range, except for writes that begin
+ * before it. Length 0 means the whole file.
  */
-function coveredChanges(node: ModelNode, length: number): number {
-  if (length === 0 || !(node instanceof ModelFile)) return node.changes.length;
-  const beyond = node.changes.findIndex((change) => change.do === 'write' && change.position + change.length > length);
-  return beyond < 0 ? node.changes.length : beyond;
+function coveredChanges({ changes }: ModelFile, position: number, length: number): DataChange[] {
+  if (length === 0) return changes;
+  const beyond = changes.findIndex(
+    (change) => change.do === 'write' && change.position + change.length > position + length,
+  );
+  const earlier = beyond < 0 ? changes : changes.slice(0, beyond);
+  // A write that stayed pending would be applied after a truncation that followed it.
+  const lastTruncation = earlier.findLastIndex((change) => change.do === 'truncate');
+  return earlier.filter((change, i) => change.do !== 'write' || change.position >= position || i < lastTruncation);
 }
 
 export function sizeAfter(size: number, change: DataChange): number {
@@ -74,7 +77,6 @@ export type ModelNode = ModelFile | ModelDirectory;
 export class ModelDirectory {
   durable = new Map<string, ModelNode>();
   changes: { readonly change: NameChange; readonly order: number }[] = [];
-  settled = 0;
 
   /** The entries if only the first `count` changes happened. */
   entries(count: number): Map<string, ModelNode> {
@@ -94,10 +96,10 @@ function applyName(entries: Map<string, ModelNode>, change: NameChange): void {
   if (change.do === 'rename' && node !== undefined) entries.set(change.to, node);
 }
 
-/** A sync in flight. It makes the file's or directory's first `covers` changes durable, counted from its creation. */
+/** A sync in flight, and the changes of its file or directory that it makes durable. */
 interface Sync {
   readonly node: ModelNode;
-  readonly covers: number;
+  readonly covered: ReadonlySet<object>;
 }
 
 export class DiskModel {
@@ -172,7 +174,8 @@ export class DiskModel {
         return;
       case 'sync-begin': {
         const node = event.directory ? this.#directory(path) : this.#file(event);
-        this.#syncs.set(event.sync, { node, covers: node.settled + coveredChanges(node, length) });
+        const covered = node instanceof ModelFile ? coveredChanges(node, position, length) : node.changes;
+        this.#syncs.set(event.sync, { node, covered: new Set<object>(covered) });
         return;
       }
       case 'sync-end':
@@ -205,19 +208,16 @@ export class DiskModel {
     this.#syncs.delete(sync);
     // An interrupted sync has no effect.
     if (found === undefined || error === 'EINTR') return;
-    const { node, covers } = found;
-    // A concurrent sync of the same file may already have covered some of these changes.
-    const due = Math.max(0, covers - node.settled);
+    const { node, covered } = found;
     if (node instanceof ModelDirectory) {
       if (error !== undefined) return;
-      for (const { change } of node.changes.slice(0, due)) applyName(node.durable, change);
-      node.changes.splice(0, due);
+      for (const entry of node.changes) if (covered.has(entry)) applyName(node.durable, entry.change);
+      node.changes = node.changes.filter((entry) => !covered.has(entry));
     } else {
       // After a failed sync, in the worst case the pages are lost for good, though every process still sees them.
-      if (error === undefined) node.durable = node.content((_, index) => index < due);
-      node.changes.splice(0, due);
+      if (error === undefined) node.durable = node.content((change) => covered.has(change));
+      node.changes = node.changes.filter((change) => !covered.has(change));
     }
-    node.settled += due;
     if (error === undefined) this.committedNames = this.#order;
   }
 

@@ -116,6 +116,7 @@ export class SimProcess implements EventOwner {
       case 'sync-directory': {
         const ms =
           disk.syncMinMs +
+          bytes / disk.bytesPerMs +
           this.#random.next() * disk.syncSpreadMs +
           (this.#random.chance(disk.stall) ? disk.stallMs : 0);
         this.syncsUntil = Math.max(this.syncsUntil, this.#loop.now + ms);

@@ -159,10 +159,11 @@ export class TwinFile {
     return this.#sequence;
   }
 
-  finishSync(mark: number): void {
-    if (this.#hasLost) this.#finishSyncBesideLost(mark);
-    else if (mark === this.#sequence) this.#writes = [];
-    else this.#writes = this.#writes.filter((write) => write.sequence > mark);
+  /** @param from where the synced range begins; writes that end before it stay pending */
+  finishSync(mark: number, from = 0): void {
+    const isLeft = (write: Write): boolean => write.sequence > mark || write.to <= from;
+    if (this.#hasLost) this.#finishSyncBesideLost(isLeft);
+    else this.#writes = this.#writes.filter(isLeft);
     const durable = this.#sizes.findLastIndex((each) => each.sequence <= mark);
     if (durable > 0) this.#sizes.splice(0, durable);
   }
@@ -248,15 +249,15 @@ export class TwinFile {
   }
 
   /** Completes a sync after an earlier one failed. A lost write becomes durable only in pages rewritten since. */
-  #finishSyncBesideLost(mark: number): void {
+  #finishSyncBesideLost(isLeft: (write: Write) => boolean): void {
     const rewritten = new Set<number>();
     for (const write of this.#writes) {
-      if (write.lost || write.sequence > mark) continue;
+      if (write.lost || isLeft(write)) continue;
       for (let page = Math.floor(write.from / PAGE_BYTES); page * PAGE_BYTES < write.to; page++) rewritten.add(page);
     }
     const kept: Write[] = [];
     for (const write of this.#writes) {
-      if (write.sequence > mark) kept.push(write);
+      if (isLeft(write)) kept.push(write);
       else if (write.lost) kept.push(...piecesOutside(write, rewritten));
     }
     this.#writes = kept;

@@ -99,10 +99,10 @@ export class TwinProcess {
   }
 
   /** Syncs what was written to the file before the sync began. After a failure those pages are lost. */
-  async syncFile(path: string, file: TwinFile): Promise<void> {
+  async syncFile(path: string, file: TwinFile, from = 0, writtenBytes = 0): Promise<void> {
     const mark = file.beginSync();
     try {
-      await this.call('sync', path, 0, () => file.finishSync(mark));
+      await this.call('sync', path, writtenBytes, () => file.finishSync(mark, from));
     } catch (error) {
       file.failSync(mark);
       throw error;

@@ -149,15 +149,20 @@ export class TwinSegment implements SegmentFile {
   async sync(): Promise<void> {
     if (this.#closed) throw new VarveError('CLOSED', `${this.path} is closed`);
     this.#refuseClosedDisk();
-    await this.syncNow();
+    // Write-behind has written most of the pages, so their time is not counted.
+    await this.#sync(0, 0);
   }
 
-  /** Syncs the segment. The journal calls this too, even after the engine has closed the segment. */
-  async syncNow(): Promise<void> {
+  /** A direct flush. The journal may call it even after the engine has closed the segment. */
+  syncNow(from: number): Promise<void> {
+    return this.#sync(from, this.size - from);
+  }
+
+  async #sync(from: number, writtenBytes: number): Promise<void> {
     this.syncedBytes = this.size;
     this.#process.health.check();
     try {
-      await this.#process.syncFile(this.path, this.file);
+      await this.#process.syncFile(this.path, this.file, from, writtenBytes);
     } catch (error) {
       const failure = this.#process.health.finalFailure('msync', this.path, error);
       this.#process.health.fail(failure);

@@ -9,28 +9,6 @@ namespace {
 constexpr uint64_t kShareBytes = uint64_t{24} << 10;
 // Appends of at most 1/6 of the per-log minimum above are not counted, since direct flush costs a system call per append.
 constexpr uint64_t kShortPerShare = 6;
-constexpr uint64_t kCopyMinBytes = uint64_t{128} << 10;
-constexpr uint64_t kBulkMinBytes = uint64_t{512} << 10;
-constexpr uint64_t kOlderMaxBytes = uint64_t{4} << 20;
-
-// Whether a log is being copied, and so is flushed directly without asking the policy. The policy would wait until the second write
-// has saturated the disk, and its first direct flush would then hold up all logs with the pages that have piled up.
-bool is_copy(const LogShare& share) {
-  return share.is_catch_up && share.bytes >= kCopyMinBytes && share.older_bytes <= kOlderMaxBytes;
-}
-
-// The shares that, if nobody waits for their run, are flushed directly before the policy chooses to, for the same reason. Their older
-// bytes have one limit for the whole run, since its fsyncs hold up all logs.
-std::vector<LogShare> bulk_of(const std::vector<LogShare>& shares) {
-  std::vector<LogShare> bulk;
-  uint64_t older_bytes = 0;
-  for (const LogShare& share : shares) {
-    if (share.bytes < kBulkMinBytes || older_bytes + share.older_bytes > kOlderMaxBytes) continue;
-    older_bytes += share.older_bytes;
-    bulk.push_back(share);
-  }
-  return bulk;
-}
 
 }  // namespace
 
@@ -61,7 +39,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
     Known& known = known_[record.log];
     if (known.share >= shares_.size() || shares_[known.share].log != record.log) {
       known.share = shares_.size();
-      shares_.push_back({record.log, 0, record.segment->dirty_below(record.position), record.is_catch_up});
+      shares_.push_back({record.log, 0});
     }
     shares_[known.share].bytes += record.length;
     run_bytes += record.length;
@@ -70,13 +48,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
   // A record that cannot be part of a direct-flush run is journalled alone.
   if (run.end == from) return {from + 1, {}};
   if (min_bytes == kMeasured) {
-    for (const LogShare& share : shares_) {
-      if (is_copy(share)) run.direct_logs.push_back(share.log);
-    }
-    std::erase_if(shares_, is_copy);
-    const std::vector<LogShare> bulk = is_awaited ? std::vector<LogShare>{} : bulk_of(shares_);
     policy_.choose(shares_, awaits_marks, std::chrono::duration<double, std::milli>(Clock::now().time_since_epoch()).count());
-    if (shares_.empty()) shares_ = bulk;
   } else {
     std::erase_if(shares_, [&](const LogShare& share) { return share.bytes < share_bytes; });
     uint64_t total_bytes = 0;

@@ -1,6 +1,6 @@
-// Direct flush: under load, a log's batches are not copied into the journal; its segment is synced instead. This class chooses
-// those records and keeps their durable marks. The journal does the syncs (docs/internals/store.md has the rules and what each is
-// for; spec/flush.pml models them).
+// Direct flush: under load, a log's batches are not copied into the journal; their range of its segment is synced instead.
+// This class chooses those records and keeps their durable marks. The journal does the syncs (docs/internals/store.md has the rules
+// and what each is for; spec/flush.pml models them).
 //
 // A run is a sequence of stored records of any logs, in the order they were submitted. Two kinds of record end a run:
 //  - any record that is not a stored batch: the journal is ordered, so it must be durable before what follows it;

@@ -10,11 +10,11 @@ constexpr double kAveragedSamples = 16;
 // The time to sync a journal group up to this size is taken as the bare fsync latency.
 constexpr uint64_t kSmallGroupBytes = 32 << 10;
 // A segment's fsync costs at least as much as this many bytes: it writes the last page again, and the inode.
-constexpr double kSegmentMinBytes = 24 << 10;
+constexpr double kSegmentMinBytes = 12 << 10;
 // A segment's fsync also costs at least this many journal fsyncs, since it commits file system metadata and takes CPU time from the
-// appends. That bound is capped, because on a slow device an fsync mostly waits, and concurrent fsyncs share the wait.
+// appends. That bound is capped near the CPU time, because on a slow device an fsync mostly waits, and concurrent fsyncs share the wait.
 constexpr double kSegmentMinFsyncs = 3;
-constexpr double kSegmentMinFsyncsCapMs = 1;
+constexpr double kSegmentMinFsyncsCapMs = 0.3;
 // Only direct flushes measure the cost of a segment's fsync. So that a bad estimate is not permanent, it decays with this half-life per
 // sample.
 constexpr double kHalfLifeMs = 1000;
@@ -26,6 +26,8 @@ constexpr double kLongRunFactor = 8;
 // Direct flush begins only when this many bytes are pending. With fewer, slow syncs come from a busy CPU or from other programs.
 constexpr uint64_t kBacklogBytes = 256 << 10;
 constexpr double kBalanceMaxMs = 200;
+// Direct flush begins at this balance, which takes at least two runs.
+constexpr double kBalanceToBeginMs = 40;
 // The time that one direct flush saves or loses is capped at this, and at the time since the previous run.
 constexpr double kRunMaxMs = 25;
 // Direct flush is used only if it saves at least this fraction of the elapsed time.
@@ -96,7 +98,7 @@ void FlushPolicy::choose(std::vector<LogShare>& shares, bool awaits_marks, doubl
   const double limit_ms = std::min(elapsed_ms, kRunMaxMs);
   const double change_ms = std::min(std::max(saving_ms, -limit_ms) - kMinSavedPart * elapsed_ms, limit_ms);
   balance_ms_ = std::clamp(balance_ms_ + change_ms, 0.0, kBalanceMaxMs);
-  is_direct_ = is_direct_ ? balance_ms_ > 0 : balance_ms_ > kBalanceMaxMs / 2 && bytes >= kBacklogBytes;
+  is_direct_ = is_direct_ ? balance_ms_ > 0 : balance_ms_ > kBalanceToBeginMs && bytes >= kBacklogBytes;
   if (!is_direct_) {
     flush_count_ = 0;
     shares.clear();
@@ -104,11 +106,6 @@ void FlushPolicy::choose(std::vector<LogShare>& shares, bool awaits_marks, doubl
   }
 
   if (flush_count_ % kFlushesPerProbe == kFlushesPerProbe - 1) shares.resize(shares.size() - (shares.size() + 2) / 4);
-  // Logs switch to direct flush a few at a time, so that no flush waits for the dirty pages of all of them.
-  uint64_t older_bytes = 0;
-  std::erase_if(shares, [&](const LogShare& share) {
-    return share.older_bytes > share.bytes && std::exchange(older_bytes, older_bytes + share.older_bytes) > bytes;
-  });
 }
 
 }  // namespace varve

@@ -4,7 +4,7 @@
 //
 //   saving = bytes × time per byte − segments × time per segment − time of an fsync
 //
-// The savings of all runs add up to a bounded balance. Direct flush begins when that is half full and ends when it is empty, so
+// The savings of all runs add up to a bounded balance. Direct flush begins when that is a fifth full and ends when it is empty, so
 // one burst or one stall changes nothing. The choice affects speed only: spec/flush.pml allows any choice in any run.
 //
 // Pure: times come from the caller. src/disk/flush-policy.ts is the same in TypeScript.
@@ -20,15 +20,13 @@ namespace varve {
 struct LogShare {
   uint32_t log;
   uint64_t bytes;
-  uint64_t older_bytes;  // bytes journalled earlier and still dirty, which the segment's fsync would write too
-  bool is_catch_up = false;
 };
 
 class FlushPolicy {
  public:
   // Reports that writing and fsyncing `bytes` of the journal took `ms`.
   void on_journal_sync(uint64_t bytes, double ms);
-  // Reports that fsyncing `segments` together, with `bytes` dirty in all, took `ms`.
+  // Reports that fsyncing `segments` together, for `bytes` in all, took `ms`.
   void on_direct_flush(uint64_t bytes, size_t segments, double ms);
   // Whether a direct flush of this size spends nearly all of its time writing data, so that a larger one would gain little.
   bool is_long(uint64_t bytes, size_t segments) const;

@@ -9,6 +9,8 @@
 #include <unordered_map>
 #include <utility>
 
+#include "system/assertion.h"
+
 namespace varve {
 namespace {
 
@@ -321,6 +323,7 @@ void Journal::collect() {
     std::move(queue_.begin(), queue_.end(), std::back_inserter(taken_));
     queue_.clear();
   }
+  VARVE_ASSERT(written_ticket_ + taken_.size() == submitted_ticket_);
   queue_bytes_ = 0;
   trim_is_due_ = std::exchange(trim_requested_, false);
   collected_ticket_ = submitted_ticket_;
@@ -372,6 +375,7 @@ std::optional<Failure> Journal::flush_directly() {
     if (auto failure = sync()) return failure;
   }
   const auto records = std::span(taken_).subspan(taken_next_, run_.end - taken_next_);
+  VARVE_ASSERT(records.front().ticket == durable_ticket_ + 1);
   journal_ticket_ = records.back().ticket;
   bool done = false;
   if (auto failure = sync_segments(records, done); failure || !done) return failure;
@@ -405,11 +409,12 @@ std::optional<Failure> Journal::flush_directly() {
   return std::nullopt;
 }
 
-// Fsyncs the records' segments. If a file cannot be opened now, it leaves `done` false without a failure, and the records are journalled
-// instead.
+// Fsyncs the records' ranges of their segments. If a file cannot be opened now, it leaves `done` false without a failure,
+// and the records are journalled instead.
 std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> records, bool& done) {
   struct Range {
     MappedSegment* segment;
+    uint64_t from;
     uint64_t to;
     bool has_entry;
     std::optional<Failure> failure;
@@ -419,32 +424,37 @@ std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> rec
   for (const PendingRecord& record : records) {
     if (!run_.is_direct(record)) continue;
     const auto [entry, is_new] = indexes.try_emplace(record.segment.get(), ranges.size());
-    if (is_new) ranges.push_back({record.segment.get(), 0, false, std::nullopt});
+    if (is_new) ranges.push_back({record.segment.get(), record.position, record.position, false, std::nullopt});
     ranges[entry->second].to = record.position + record.length;
   }
-  uint64_t dirty_bytes = 0;
-  for (const Range& range : ranges) dirty_bytes += range.segment->dirty_below(range.to);
+  uint64_t bytes = 0;
+  uint64_t older_bytes = 0;
+  for (const Range& range : ranges) {
+    bytes += range.to - range.from;
+    older_bytes += range.segment->dirty_before(range.from);
+  }
   const auto began = Clock::now();
   // Concurrent fsyncs share the device's latency, its cache flushes and the file system's commits.
   syncers_.for_each(ranges.size(), [&](size_t i) {
     Range& range = ranges[i];
     range.has_entry = range.segment->sync_entry(range.failure);
-    if (range.has_entry && !range.failure) range.failure = sync_segment(*range.segment, range.to);
+    if (range.has_entry && !range.failure) range.failure = sync_segment(*range.segment, range.from, range.to);
   });
   for (const Range& range : ranges) {
     if (range.failure) return range.failure;
   }
   if (!std::ranges::all_of(ranges, &Range::has_entry)) return std::nullopt;
-  direct_.policy().on_direct_flush(dirty_bytes, ranges.size(), ms_since(began));
+  // A file system that can only sync whole files, such as btrfs, has written the older bytes too. That says nothing about later flushes.
+  if (older_bytes <= bytes) direct_.policy().on_direct_flush(bytes, ranges.size(), ms_since(began));
   done = true;
   return std::nullopt;
 }
 
-// Fsyncs one segment. Runs on any thread of the `syncers_` pool.
-std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t stored_bytes) {
+// Fsyncs a range of one segment. Runs on any thread of the `syncers_` pool.
+std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t from, uint64_t to) {
   const auto began = Clock::now();
-  segment.note_direct_flush();
-  if (auto failure = segment.sync_now(stored_bytes)) return failure;
+  segment.note_direct_flush(from, to);
+  if (auto failure = segment.sync_range(from, to)) return failure;
   // An unreadable page was replaced by zeros, so the segment no longer holds the appended bytes.
   if (segment.poisoned()) return unreadable_page(segment);
   {
@@ -452,7 +462,7 @@ std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t st
     count_sync(began);
     counters_.direct_syncs++;
   }
-  segment.evict_flushed(stored_bytes);
+  segment.evict_flushed();
   return std::nullopt;
 }
 
@@ -467,6 +477,7 @@ std::optional<Failure> Journal::write_group(bool marks_are_due) {
   while (taken_next_ < taken_.size()) {
     PendingRecord& record = taken_[taken_next_];
     if (!record.is_flushed && (!group_.accepts(record) || next_run_is_direct())) break;
+    VARVE_ASSERT(record.ticket == last_ticket + 1);
     taken_next_++;
     asks_for_sync |= record.mode == FlushMode::sync;
     last_ticket = record.ticket;
@@ -553,6 +564,7 @@ std::optional<Failure> Journal::write_sealed() {
     if (auto failure = files_.lengthen(file_, end_at + kJournalBlockBytes)) return failure;
   }
   const auto bytes = group_.bytes();
+  VARVE_ASSERT(from % kJournalBlockBytes == 0 && from + bytes.size() == end_at);
   if (const int error = write_blocks(file_.file, bytes.data(), bytes.size(), from); error != 0) {
     return final_failure("write", file_.path, error);
   }
@@ -568,6 +580,7 @@ std::optional<Failure> Journal::write_sealed() {
   lsn_ += padded;
   file_position_ += padded;
   file_is_fresh_ = false;
+  files_.note_group(padded);
   // Request the next file early, because preparing it is slow.
   if (file_position_ >= file_.bytes / 4) files_.request(file_.number + 1);
   const std::lock_guard lock(mutex_);
@@ -626,6 +639,8 @@ std::optional<Failure> Journal::end_left_file() {
 
 // Publishes that everything written is durable. The caller holds the mutex.
 void Journal::publish_durable() {
+  VARVE_ASSERT(durable_lsn_ == lsn_);
+  VARVE_ASSERT(durable_ticket_ <= written_ticket_ && written_ticket_ <= collected_ticket_);
   if (written_ticket_ == collected_ticket_) taken_async_ = {};
   durable_ticket_ = written_ticket_;
   durable_payload_bytes_ = written_payload_bytes_;

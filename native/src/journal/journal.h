@@ -152,7 +152,7 @@ class Journal {
   bool next_run_is_direct();
   std::optional<Failure> flush_directly();
   std::optional<Failure> sync_segments(std::span<const PendingRecord> records, bool& done);
-  std::optional<Failure> sync_segment(MappedSegment& segment, uint64_t stored_bytes);
+  std::optional<Failure> sync_segment(MappedSegment& segment, uint64_t from, uint64_t to);
   std::optional<Failure> write_group(bool marks_are_due);
   std::optional<Failure> make_room();
   std::optional<Failure> roll();

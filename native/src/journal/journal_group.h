@@ -29,7 +29,6 @@ struct PendingRecord {
   uint16_t type = kStoredRecordType;
   FlushMode mode = FlushMode::sync;
   bool is_flushed = false;  // the record is durable in its segment, so the journal gets only a mark
-  bool is_catch_up = false;  // the batches were committed without this replica, which is copying them
   int32_t epoch = 0;
   uint64_t generation = 0;
   uint64_t segment_base_offset = 0;

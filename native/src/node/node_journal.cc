@@ -95,7 +95,7 @@ Napi::Value submit(Call& call, Store& store, Journal& journal, PendingRecord&& r
 }
 
 // journalAppendStored(store, log, segment, segmentBaseOffset, position, length, lastOffset, epoch, generation, hwFloor,
-//                     mode[, isCatchUp: 0 | 1]) → ticket
+//                     mode) → ticket
 Napi::Value append_stored(Call& call, Store& store, Journal& journal) {
   PendingRecord record;
   record.log = log_argument(call, journal);
@@ -108,7 +108,6 @@ Napi::Value append_stored(Call& call, Store& store, Journal& journal) {
   record.generation = call.natural("generation");
   record.hw_floor = call.integer("hwFloor");
   record.mode = call.enumerator("mode", FlushMode::none);
-  if (!call.next_is_undefined()) record.is_catch_up = call.integer("isCatchUp", 0, 1) == 1;
   if (call.failed()) return {};
   if (record.length == 0 || record.length > Journal::kMaxRecordBytes ||
       record.position + record.length > segment->segment->size()) {

@@ -9,6 +9,7 @@
 #include <cstring>
 
 #include "segment/sigbus_guard.h"
+#include "system/assertion.h"
 
 // MADV_POPULATE_READ needs Linux 5.14. Older kernels return EINVAL, and pages are then touched one by one, or by the append itself.
 #ifndef MADV_POPULATE_READ
@@ -59,6 +60,8 @@ constexpr uint64_t kScanBytes = uint64_t{2} << 20;
 constexpr uint64_t kStandbyCachedBytes = uint64_t{4} << 20;
 // One direct flush evicts at most this much, since acknowledgements wait for it. Older pages are left to the kernel.
 constexpr uint64_t kEvictMaxBytes = uint64_t{16} << 20;
+// Evicting dirty pages makes the kernel write them, ahead of the next flush. So eviction skips a longer range of journalled bytes.
+constexpr uint64_t kEvictedDirtyBytes = uint64_t{1} << 20;
 
 constexpr uint64_t kUnbounded = UINT64_MAX;
 constexpr int kReservation = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
@@ -295,6 +298,7 @@ std::optional<Failure> MappedSegment::view(const uint8_t*& out) {
 std::optional<Failure> MappedSegment::extend_view(uint64_t to) {
   const uint64_t end = round_up(to, page_bytes());
   if (view_base_ == nullptr || end <= view_mapped_) return std::nullopt;
+  VARVE_ASSERT(end <= reserved_);
   uint8_t* const at = view_base_ + view_mapped_;
   const uint64_t length = end - view_mapped_;
   if (mremap(base_ + view_mapped_, 0, length, MREMAP_MAYMOVE | MREMAP_FIXED, at) == MAP_FAILED ||
@@ -367,6 +371,7 @@ std::optional<Failure> MappedSegment::append(const uint8_t* source, size_t lengt
 
 // Copies bytes to the end of the segment, which must be allocated.
 std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length) {
+  VARVE_ASSERT(size_ + length <= allocated_bytes() && allocated_bytes() <= reserved_);
   const bool is_scattered = context_->note_append(*this);
   const bool is_flushed = is_flushed_directly();
   if (is_flushed) direct_appends_left_.fetch_sub(1, std::memory_order_relaxed);
@@ -539,35 +544,41 @@ std::optional<Failure> MappedSegment::sync(uint64_t stored_bytes, const Pause& p
   if (stored_bytes > written_back_.load(std::memory_order_relaxed) + kSyncPieceBytes) {
     if (auto failure = write_back_paced(stored_bytes, kSyncPieceBytes, pause)) return failure;
   }
-  return sync_now(stored_bytes);
+  return sync_range(0, stored_bytes);
 }
 
-std::optional<Failure> MappedSegment::sync_now(uint64_t stored_bytes) {
+std::optional<Failure> MappedSegment::sync_range(uint64_t from, uint64_t to) {
+  VARVE_ASSERT(from <= to && to <= allocated_bytes());
   const std::lock_guard lock(sync_mutex_);
   Health& health = context_->health();
   if (!health.may_sync()) return health.failure();
   if (reserved_ == 0) return std::nullopt;
-  const uint64_t length = round_up(std::max<uint64_t>(stored_bytes, 1), page_bytes());
-  if (const int error = sync_mapping(path_, base(), length, trace(), file_.number()); error != 0) {
+  const uint64_t start = from / page_bytes() * page_bytes();
+  const uint64_t end = round_up(std::max(to, from + 1), page_bytes());
+  if (const int error = sync_mapping(path_, base(), start, end - start, trace(), file_.number()); error != 0) {
     health.fail(final_failure("msync", path_, error));
   }
   if (health.failed()) return health.failure();
-  written_back_.store(std::max(stored_bytes, written_back_.load(std::memory_order_relaxed)), std::memory_order_relaxed);
+  const uint64_t written_back = written_back_.load(std::memory_order_relaxed);
+  if (start <= written_back) written_back_.store(std::max(to, written_back), std::memory_order_relaxed);
   return std::nullopt;
 }
 
 // Stops prefaulting, since each sync would write the prefaulted pages and write-protect them again.
-void MappedSegment::note_direct_flush() {
+void MappedSegment::note_direct_flush(uint64_t from, uint64_t to) {
+  VARVE_ASSERT(flushed_to_ <= from);
+  if (dirty_before(from) > kEvictedDirtyBytes) evicted_to_ = round_up(from, max_folio_bytes());
+  flushed_to_ = to;
   direct_appends_left_.store(kDirectAppends, std::memory_order_relaxed);
   touched_to_.store(0, std::memory_order_relaxed);
 }
 
 // Under heavy load, unread copies would take two thirds of the page cache from the leaders' data. Freed pages are also reused at
 // once, which costs less than reclaiming others or, in a virtual machine, touching new memory.
-void MappedSegment::evict_flushed(uint64_t synced_bytes) {
+void MappedSegment::evict_flushed() {
   if (!is_standby_.load(std::memory_order_relaxed)) return;
   // The kernel evicts only whole folios.
-  const uint64_t to = (synced_bytes - std::min(synced_bytes, kStandbyCachedBytes)) / max_folio_bytes() * max_folio_bytes();
+  const uint64_t to = (flushed_to_ - std::min(flushed_to_, kStandbyCachedBytes)) / max_folio_bytes() * max_folio_bytes();
   if (to <= evicted_to_) return;
   const uint64_t from = std::max(std::exchange(evicted_to_, to), to - std::min(to, std::max(kEvictMaxBytes, max_folio_bytes())));
   {
@@ -579,6 +590,7 @@ void MappedSegment::evict_flushed(uint64_t synced_bytes) {
   // Unmap the pages first, since the kernel keeps mapped ones. In a shared mapping that changes no byte.
   (void)madvise(base_ + from, to - from, MADV_DONTNEED);
   (void)posix_fadvise(file.descriptor().get(), static_cast<off_t>(from), static_cast<off_t>(to - from), POSIX_FADV_DONTNEED);
+  if (Trace* const trace = this->trace()) trace->evicted(path_, from, to - from);
 }
 
 bool MappedSegment::sync_entry(std::optional<Failure>& failure) {
@@ -599,8 +611,8 @@ bool MappedSegment::sync_entry(std::optional<Failure>& failure) {
   return true;
 }
 
-uint64_t MappedSegment::dirty_below(uint64_t position) const {
-  return position - std::min(position, written_back_.load(std::memory_order_relaxed));
+uint64_t MappedSegment::dirty_before(uint64_t position) const {
+  return position - std::min(position, std::max(flushed_to_, written_back_.load(std::memory_order_relaxed)));
 }
 
 // Best effort: skipped if the file cannot be opened. But any error here (ENODATA, ETIMEDOUT, ENOLINK …) is a write-back error
@@ -609,9 +621,10 @@ uint64_t MappedSegment::dirty_below(uint64_t position) const {
 std::optional<Failure> MappedSegment::write_back_paced(uint64_t to, uint64_t piece_bytes, const Pause& pause) {
   constexpr unsigned kWait = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
   for (;;) {
-    const auto began = std::chrono::steady_clock::now();
+    std::chrono::steady_clock::time_point began;
     {
       const std::lock_guard lock(sync_mutex_);
+      began = std::chrono::steady_clock::now();
       const uint64_t at = written_back_.load(std::memory_order_relaxed);
       PooledFile::Use file;
       if (at >= to || closed() || context_->health().failed() || file_.use(file)) return std::nullopt;

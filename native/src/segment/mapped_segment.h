@@ -162,17 +162,17 @@ class MappedSegment {
   // Syncs the file's directory entry, once, for a direct flush. Returns false without a failure if the directory cannot be
   // opened now; the bytes must then be journalled.
   bool sync_entry(std::optional<Failure>& failure);
-  // Called on a direct flush: the next appends use pwrite, without prefaulting.
-  void note_direct_flush();
-  // Estimates how many of the bytes before `position` have not been written back.
-  uint64_t dirty_below(uint64_t position) const;
-  // Like `sync`, but without first writing back in paced pieces.
-  std::optional<Failure> sync_now(uint64_t stored_bytes);
+  // Called before a direct flush of [from, to): the next appends use pwrite, without prefaulting.
+  void note_direct_flush(uint64_t from, uint64_t to);
+  // Estimates how many bytes directly before `position` have been neither written back nor flushed directly.
+  uint64_t dirty_before(uint64_t position) const;
+  // Makes [from, to) durable at once. Earlier dirty pages stay dirty, so the time does not depend on how many have piled up.
+  std::optional<Failure> sync_range(uint64_t from, uint64_t to);
 
   // Declares that this is a follower's copy, which is seldom read.
   void mark_standby() { is_standby_.store(true, std::memory_order_relaxed); }
-  // Called after a direct flush of `synced_bytes`. Drops a standby segment's older pages from the page cache, unless it has a reader.
-  void evict_flushed(uint64_t synced_bytes);
+  // Called after a direct flush. Drops a standby segment's older pages from the page cache, unless it has a reader.
+  void evict_flushed();
 
   // Declares that the engine appends no more. The mappings stay as long as references exist.
   void close() { closed_.store(true, std::memory_order_relaxed); }
@@ -246,7 +246,8 @@ class MappedSegment {
   // next, which would otherwise succeed.
   std::mutex sync_mutex_;
   bool entry_durable_ = false;  // the file's directory entry is synced; used only by the journal thread
-  uint64_t evicted_to_ = 0;     // where `evict_flushed` continues; used only by direct flushes, which do not overlap
+  uint64_t flushed_to_ = 0;     // where the last direct flush ended; used only by direct flushes, which do not overlap
+  uint64_t evicted_to_ = 0;     // where `evict_flushed` continues; likewise
   std::atomic<bool> is_standby_{false};
   std::atomic<uint64_t> prepare_target_{0};
   std::atomic<uint64_t> touch_target_{0};

@@ -62,9 +62,12 @@ EmulatedDisk::Time EmulatedDisk::read(uint64_t length, Time began) {
 void EmulatedDisk::write_cached(FileKey key, uint64_t position, uint64_t length) {
   const std::lock_guard lock(mutex_);
   File& file = files_[key];
-  const bool is_clean = file.dirty_from == file.dirty_to;
-  file.dirty_from = is_clean ? position : std::min(file.dirty_from, position);
-  file.dirty_to = is_clean ? position + length : std::max(file.dirty_to, position + length);
+  const Range written{position, position + length};
+  if (!file.dirty.empty() && written.from <= file.dirty.back().to && written.to >= file.dirty.back().from) {
+    file.dirty.back() = {std::min(file.dirty.back().from, written.from), std::max(file.dirty.back().to, written.to)};
+  } else {
+    file.dirty.push_back(written);
+  }
   file.is_direct = false;
 }
 
@@ -80,17 +83,18 @@ EmulatedDisk::Time EmulatedDisk::write_back(FileKey key, uint64_t position, uint
   const std::lock_guard lock(mutex_);
   const auto entry = files_.find(key);
   if (entry == files_.end()) return now;
-  clean(entry->second, length == 0 ? UINT64_MAX : position + length, now);
+  if (!clean(entry->second, {position, length == 0 ? UINT64_MAX : position + length}, now)) return now;
   return std::max(now, entry->second.written_at + limits_.sync_latency);
 }
 
-EmulatedDisk::Time EmulatedDisk::sync(FileKey key, Time now) {
+EmulatedDisk::Time EmulatedDisk::sync(FileKey key, Time now, uint64_t from, uint64_t to) {
   const std::lock_guard lock(mutex_);
-  File file;
-  if (const auto entry = files_.extract(key)) file = entry.mapped();
-  clean(file, UINT64_MAX, now);
+  File& file = files_[key];
+  clean(file, {from, to}, now);
   if (!file.is_direct) file.written_at = transfer(kPageBytes, now);
-  return std::max(now - file.real_write_time, file.written_at) + limits_.sync_latency;
+  const Time end = std::max(now - file.real_write_time, file.written_at) + limits_.sync_latency;
+  if (file.dirty.empty()) files_.erase(key);
+  return end;
 }
 
 EmulatedDisk::Totals EmulatedDisk::totals() {
@@ -98,12 +102,24 @@ EmulatedDisk::Totals EmulatedDisk::totals() {
   return totals_;
 }
 
-void EmulatedDisk::clean(File& file, uint64_t to, Time now) {
-  to = std::min(to, file.dirty_to);
-  if (to <= file.dirty_from) return;
-  const uint64_t pages = (to + kPageBytes - 1) / kPageBytes - file.dirty_from / kPageBytes;
-  file.written_at = transfer(pages * kPageBytes, now);
-  file.dirty_from = to;
+// Writes the dirty pages of a range. Returns whether there were any.
+bool EmulatedDisk::clean(File& file, Range range, Time now) {
+  std::vector<Range> left;
+  bool has_written = false;
+  for (const Range& dirty : file.dirty) {
+    const uint64_t from = std::max(dirty.from, range.from);
+    const uint64_t to = std::min(dirty.to, range.to);
+    if (from >= to) {
+      left.push_back(dirty);
+      continue;
+    }
+    file.written_at = transfer(((to + kPageBytes - 1) / kPageBytes - from / kPageBytes) * kPageBytes, now);
+    has_written = true;
+    if (dirty.from < from) left.push_back({dirty.from, from});
+    if (to < dirty.to) left.push_back({to, dirty.to});
+  }
+  file.dirty = std::move(left);
+  return has_written;
 }
 
 EmulatedDisk::Time EmulatedDisk::transfer(uint64_t bytes, Time now) {

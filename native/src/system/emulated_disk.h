@@ -18,6 +18,7 @@
 #include <mutex>
 #include <string>
 #include <unordered_map>
+#include <vector>
 
 namespace varve {
 
@@ -55,21 +56,23 @@ class EmulatedDisk {
   Time read(uint64_t length, Time began);
   Time write_direct(FileKey file, uint64_t length, Time began, Clock::duration real_time = {});
   Time write_back(FileKey file, uint64_t position, uint64_t length, Time now);
-  Time sync(FileKey file, Time now);
+  Time sync(FileKey file, Time now, uint64_t from = 0, uint64_t to = UINT64_MAX);
   Totals totals();
 
  private:
-  // Files are written sequentially, so one range describes their dirty pages.
+  struct Range {
+    uint64_t from;
+    uint64_t to;
+  };
   struct File {
-    uint64_t dirty_from = 0;
-    uint64_t dirty_to = 0;
+    std::vector<Range> dirty;  // few, since files are written sequentially; only a sync of a range leaves a gap
     bool is_direct = false;
     Time written_at;
     Clock::duration real_write_time{};
   };
 
   Time transfer(uint64_t bytes, Time now);
-  void clean(File& file, uint64_t to, Time now);
+  bool clean(File& file, Range range, Time now);
 
   static inline std::atomic<EmulatedDisk*> installed_{nullptr};
 
@@ -78,7 +81,7 @@ class EmulatedDisk {
   Totals totals_;
   Time operations_free_at_;
   Time bytes_free_at_;
-  // Files with unsynced writes. An fsync removes the file's entry.
+  // Files with unsynced writes. An fsync that leaves none removes the file's entry.
   std::unordered_map<FileKey, File> files_;
 };
 

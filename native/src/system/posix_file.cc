@@ -295,11 +295,13 @@ int sync_data(const FileDescriptor& file) {
   });
 }
 
-int sync_mapping(const std::string& path, void* address, size_t length, Trace* trace, uint32_t number) {
+int sync_mapping(const std::string& path, uint8_t* base, uint64_t position, size_t length, Trace* trace, uint32_t number) {
   if (!kTraceable) trace = nullptr;
-  const auto ends_at = [&](EmulatedDisk& disk, EmulatedDisk::Time now) { return disk.sync(EmulatedDisk::key(path), now); };
+  const auto ends_at = [&](EmulatedDisk& disk, EmulatedDisk::Time now) {
+    return disk.sync(EmulatedDisk::key(path), now, position, position + length);
+  };
   return on_device(ends_at, [&] {
-    return trace != nullptr ? trace->sync_mapping(number, address, length) : ::msync(address, length, MS_SYNC);
+    return trace != nullptr ? trace->sync_mapping(number, base, position, length) : ::msync(base + position, length, MS_SYNC);
   });
 }
 

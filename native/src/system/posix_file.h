@@ -103,9 +103,9 @@ void note_mapped_write(const std::string& path, uint64_t position, uint64_t leng
 // Waits for the emulated disk, if any, after pages of a mapping were faulted in.
 void note_mapped_read();
 int sync_data(const FileDescriptor& file);
-// Like sync_data, for the file mapped at [address, address + length). Write-back errors are reported through the mapping's open
+// Like sync_data, for [position, position + length) of the file mapped at `base`. Write-back errors are reported through the mapping's open
 // file. `number` identifies the file in the trace.
-int sync_mapping(const std::string& path, void* address, size_t length, Trace* trace, uint32_t number);
+int sync_mapping(const std::string& path, uint8_t* base, uint64_t position, size_t length, Trace* trace, uint32_t number);
 // Fsyncs a file with its metadata. For a directory, this also syncs its entries.
 int sync_all(const FileDescriptor& file);
 

@@ -14,7 +14,7 @@ namespace {
 
 constexpr const char* kKindNames[] = {
     "create", "open",  "write",      "store",    "allocate",   "truncate", "rename",
-    "unlink", "mkdir", "sync-begin", "sync-end", "write-back", "fault",    "latch",  "note",
+    "unlink", "mkdir", "sync-begin", "sync-end", "write-back", "evict", "fault",    "latch",  "note",
 };
 
 bool all_zero(const std::vector<uint8_t>& bytes) {
@@ -124,15 +124,16 @@ int Trace::ftruncate(uint32_t file, int fd, off_t size) {
 }
 
 int Trace::sync(uint32_t file, int fd, bool data_only) {
-  return sync_by(file, 0, [&] { return data_only ? ::fdatasync(fd) : ::fsync(fd); });
+  return sync_by(file, 0, 0, [&] { return data_only ? ::fdatasync(fd) : ::fsync(fd); });
 }
 
-int Trace::sync_mapping(uint32_t file, void* address, size_t length) {
-  return sync_by(file, length, [&] { return ::msync(address, length, MS_SYNC); });
+int Trace::sync_mapping(uint32_t file, uint8_t* base, uint64_t position, size_t length) {
+  return sync_by(file, position, length, [&] { return ::msync(base + position, length, MS_SYNC); });
 }
 
-int Trace::sync_by(uint32_t file, uint64_t length, const std::function<int()>& call) {
+int Trace::sync_by(uint32_t file, uint64_t position, uint64_t length, const std::function<int()>& call) {
   TraceEvent event;
+  event.position = position;
   event.length = length;
   {
     const std::lock_guard lock(mutex_);
@@ -196,6 +197,15 @@ void Trace::stored(const std::string& path, uint64_t position, const uint8_t* by
   event.position = position;
   event.length = length;
   event.bytes.assign(bytes, bytes + length);
+  record(std::move(event));
+}
+
+void Trace::evicted(const std::string& path, uint64_t position, uint64_t length) {
+  TraceEvent event;
+  event.kind = TraceKind::evict;
+  event.path = path;
+  event.position = position;
+  event.length = length;
   record(std::move(event));
 }
 

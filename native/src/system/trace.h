@@ -45,6 +45,7 @@ enum class TraceKind : uint8_t {
   sync_begin,
   sync_end,
   write_back,
+  evict,
   fault,
   latch,
   note,
@@ -60,7 +61,7 @@ struct TraceEvent {
   uint32_t sync = 0;          // begin and end of a sync have the same number
   int error = 0;              // errno of a finished sync or an injected fault
   uint64_t position = 0;      // file position; for a truncate, the new size
-  uint64_t length = 0;        // for a sync: the length of the covered prefix, or 0 for the whole file
+  uint64_t length = 0;        // for a sync: the length of the covered range, or 0 for the whole file
   std::string path;           // path relative to the data directory; '' for the directory itself
   std::string text;           // rename: the new path; fault: name of the call that failed; note: its text
   std::vector<uint8_t> bytes;  // the data of a write or store, unless all zero
@@ -88,12 +89,14 @@ class Trace {
   int fallocate(uint32_t file, int fd, off_t from, off_t length);
   int ftruncate(uint32_t file, int fd, off_t size);
   int sync(uint32_t file, int fd, bool data_only);
-  int sync_mapping(uint32_t file, void* address, size_t length);
+  int sync_mapping(uint32_t file, uint8_t* base, uint64_t position, size_t length);
   int sync_file_range(uint32_t file, int fd, off_t from, off_t length, unsigned flags);
   int rename(const std::string& from, const std::string& to);
   int unlink(const std::string& path);
   // Records that bytes were written through the mapping of the file at `path`.
   void stored(const std::string& path, uint64_t position, const uint8_t* bytes, size_t length);
+  // Records that the kernel was asked to drop a range of the file at `path` from its page cache.
+  void evicted(const std::string& path, uint64_t position, uint64_t length);
 
   // ---- calls made through node:fs ----
 
@@ -119,7 +122,7 @@ class Trace {
     bool directory;
   };
 
-  int sync_by(uint32_t file, uint64_t length, const std::function<int()>& call);
+  int sync_by(uint32_t file, uint64_t position, uint64_t length, const std::function<int()>& call);
 
   // The caller of the methods below must hold the mutex.
   int ask_locked(TraceKind kind, const std::string& relative);

@@ -86,12 +86,7 @@ export function storeWrite(
 }
 
 /** @param from offset of the first record that the log lacks */
-function storeReceived(
-  log: Log,
-  { body, batches, term, end, highWatermark }: ReceivedAppend,
-  from: number,
-  name: string,
-): void {
+function storeReceived(log: Log, { body, batches, term }: ReceivedAppend, from: number, name: string): void {
   const at = batches.findIndex((batch) => batch.end > from);
   const first = batches[at];
   if (first === undefined) return;
@@ -103,7 +98,7 @@ function storeReceived(
   );
   if (start === first.start) {
     // The batches were validated when the message was decoded.
-    log.appendReplicated(body, first.position, body.length, term, true, end <= highWatermark);
+    log.appendReplicated(body, first.position, body.length, term, true);
     return;
   }
   invariant(first.isEmpty === true, `${name}: records at ${first.start} would be cut at ${start}`);

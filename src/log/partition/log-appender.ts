@@ -168,14 +168,7 @@ export class LogAppender {
     return { baseOffset, lastOffset: baseOffset };
   }
 
-  appendReplicated(
-    bytes: Buffer,
-    start: number,
-    end: number,
-    maxEpoch: number,
-    isValidated: boolean,
-    isCatchUp: boolean,
-  ): AppendedRange {
+  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated: boolean): AppendedRange {
     this.#gate.checkAccepting();
     checkRunSize(bytes, start, end, this.#name);
     if (!isValidated) validateStored(bytes, start, end);
@@ -187,7 +180,7 @@ export class LogAppender {
       this.#storeControl(bytes, start, end, endOffset);
     } else {
       this.#gate.checkSpace(end - start);
-      this.#store(bytes, start, end, endOffset, this.#flush, this.#gate.usesReserve, isCatchUp);
+      this.#store(bytes, start, end, endOffset, this.#flush);
       const { list } = this.#segments;
       // A reader may still be in an earlier segment, and each replica of a compacted log reads its own copy.
       if (this.#parts.options.cleanup === 'delete' && !list.hasReader) list.active.file.markStandby?.();
@@ -301,7 +294,6 @@ export class LogAppender {
     endOffset: number,
     mode: FlushMode,
     usesReserve = this.#gate.usesReserve,
-    isCatchUp = false,
   ): void {
     const baseOffset = baseOffsetAt(bytes, start);
     this.#beginAt(baseOffset);
@@ -310,7 +302,7 @@ export class LogAppender {
     this.#index(segment, bytes, start, end);
     segment.end = endOffset;
     this.#cursors.extend(endOffset);
-    this.#journal.submitBatches(segment, position, end - start, mode, isCatchUp);
+    this.#journal.submitBatches(segment, position, end - start, mode);
     this.#onStored(baseOffset, mode);
   }
 

@@ -65,7 +65,7 @@ export class LogJournal {
   }
 
   /** Submits the batches that were just stored at `position` of a segment. They must end at the current log end. */
-  submitBatches(segment: Segment, position: number, length: number, mode: FlushMode, isCatchUp: boolean): void {
+  submitBatches(segment: Segment, position: number, length: number, mode: FlushMode): void {
     const { end, lastEpoch, generation, highWatermark, durable } = this.#cursors;
     try {
       this.#lastTicket = this.#host.journal.appendStored(
@@ -79,7 +79,6 @@ export class LogJournal {
         generation,
         Math.min(highWatermark, durable),
         mode,
-        isCatchUp,
       );
     } catch (error) {
       throw this.#host.fail(error);

@@ -357,15 +357,8 @@ export class PartitionLog implements Log, CommitTarget {
     return this.#appender.appendMarker(producerId, producerEpoch, result, coordinatorEpoch, epoch);
   }
 
-  appendReplicated(
-    bytes: Buffer,
-    start: number,
-    end: number,
-    maxEpoch: number,
-    isValidated = false,
-    isCatchUp = false,
-  ): AppendedRange {
-    return this.#appender.appendReplicated(bytes, start, end, maxEpoch, isValidated, isCatchUp);
+  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated = false): AppendedRange {
+    return this.#appender.appendReplicated(bytes, start, end, maxEpoch, isValidated);
   }
 
   /**

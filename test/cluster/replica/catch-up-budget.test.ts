@@ -65,16 +65,16 @@ test('the scrubber takes its reads from the budget', async () => {
   expect(take).toHaveBeenCalled();
 });
 
-test('a replica that catches up writes the records once, and not through its journal', async () => {
+test('a replica that catches up soon writes the records once, and not through its journal', async () => {
   const cluster = await simulateCluster(3, { topics: [{ name: 'events' }] });
   onTestFinished(() => cluster.close());
   await cluster.leader();
   await cluster.stopNode(3);
   const client = await cluster.client(await cluster.leader());
-  for (let i = 0; i < 120; i++) await client.produce(batchOf(VALUE.repeat(10)));
+  for (let i = 0; i < 600; i++) await client.produce(batchOf(VALUE.repeat(10)));
   await cluster.startNode(3);
   await cluster.settled();
   const { directBytes, payloadBytes } = cluster.node(3).status().journal;
-  expect(payloadBytes).toBeGreaterThan(12_000_000);
+  expect(payloadBytes).toBeGreaterThan(60_000_000);
   expect(directBytes).toBeGreaterThan(0.8 * payloadBytes);
 });

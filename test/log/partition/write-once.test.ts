@@ -46,6 +46,28 @@ function produce(replica: Log, bytes: number): Promise<void> {
   return replica.flush();
 }
 
+test('a direct flush syncs only its own bytes, however many were journalled before it', async () => {
+  requireAddon();
+  const trace = new Trace();
+  const { logs } = await loaded({ trace });
+  const log = logs[0]!;
+  for (let i = 0; i < 20; i++) {
+    await appendToAll([log], 100 * KIB);
+    await log.flush();
+  }
+  const journalledBytes = log.sizeBytes;
+  trace.take();
+  await appendToAll([log], 300 * KIB);
+  await log.flush();
+  const syncs = trace.take().filter(({ kind, path }) => kind === 'sync-begin' && path.endsWith('.log'));
+  expect(syncs).toHaveLength(1);
+  const { position, length } = syncs[0]!;
+  expect(position).toBeLessThanOrEqual(journalledBytes);
+  expect(position + length).toBeGreaterThanOrEqual(log.sizeBytes);
+  // The range is rounded to pages, of up to 64 KiB.
+  expect(length).toBeLessThan((300 + 2 * 64) * KIB);
+});
+
 test('in one flush, large appends are fsynced in their segments and small ones share one journal group', async () => {
   const { path, store, logs } = await loaded();
   const before = store.stats().journal;

@@ -35,6 +35,12 @@ test('a sync of the first bytes of a file leaves a write beyond them unsynced', 
   expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('a...');
 });
 
+test('a sync of a range leaves the writes before it unsynced, until the whole file is synced', () => {
+  const events = [write(0, 'a'), write(1, 'bc'), event('sync-begin', 'f', { sync: 1, position: 1, length: 3 }), end(1)];
+  expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('.bc.');
+  expect(text(makeImage(play([...events, begin(2), end(2)], BASE), 'none', seeded(1)))).toBe('abc.');
+});
+
 test('the slower of two concurrent syncs covers only the writes before its start', () => {
   const events = [write(0, 'a'), begin(1), write(1, 'b'), begin(2), end(2), write(2, 'c'), end(1)];
   expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('ab..');
