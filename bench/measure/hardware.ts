@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Argument } from 'commander';
-import { ENVIRONMENTS, emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
+import { ENVIRONMENTS, emulatedMachine } from '../../harness/emulation/limits.js';
 import { compiled } from '../../harness/package-root.js';
 import { threadCpuMs } from '../../harness/process-cost.js';
 import { count, ratioSpread } from '../../harness/report/format.js';
@@ -11,64 +11,15 @@ import type { Machine, ServerProcess } from '../../harness/server-process.js';
 import { median, spread, sum } from '../../harness/statistics.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
 import { parseList } from '../../src/input/values.js';
-import { CellProducer } from '../clients/cell-producer.js';
 import { BenchCluster } from '../cluster/cluster.js';
 import { startFloor } from '../floor/floor-cluster.js';
 import { FloorProducer } from '../floor/floor-producer.js';
-import { drained, Load, type Measured } from '../load/load.js';
 import type { TargetProducer } from '../load/target.js';
 import { inWorkspace, type Workspace } from '../machine/workspace.js';
-import { syncFileSystem } from '../machine/yardstick.js';
-import { RecordSource, runIdentity } from '../payload/record-source.js';
-import { templatesOf } from '../payload/templates.js';
-import { planFrom } from '../plan/options.js';
+import { drive, FIRST_LOAD_MS, producerOf, RECORD_BYTES, rateOf, WINDOW, warmed } from './hardware/loads.js';
+import { type Flags, volume } from './hardware/volume-share.js';
 
-interface Flags {
-  readonly rounds: number;
-  readonly seconds: number;
-  readonly partitions: readonly number[];
-}
-
-const RECORD_BYTES = 1024;
-const WINDOW = 8192;
-const FIRST_LOAD_MS = 5000;
-const WARM_UP_MS = 700;
-const templates = await templatesOf(planFrom({ preset: 'headline', size: '1k' }), RECORD_BYTES);
-
-const rateOf = ({ records, seconds }: Measured): number => records / seconds;
 const ratios = (values: readonly number[]): string => ratioSpread(spread(values)!);
-
-async function drive<T>(
-  producer: TargetProducer,
-  { perSecond, window = WINDOW }: { perSecond?: number | undefined; window?: number },
-  during: (load: Load) => Promise<T>,
-): Promise<T> {
-  const source = new RecordSource(templates, runIdentity(1, 1));
-  const load = new Load([producer], source, window, perSecond === undefined ? undefined : { perSecond });
-  await load.warmUp(WARM_UP_MS);
-  const result = await during(load);
-  await drained(load);
-  await load.close();
-  if (load.firstError !== undefined) throw load.firstError;
-  return result;
-}
-
-async function producerOf(cluster: BenchCluster, partitions: number): Promise<TargetProducer> {
-  const topic = await cluster.topicFor({ flush: 'sync', partitions });
-  return new CellProducer({ brokers: cluster.brokers, bufferBytes: 64 * 2 ** 20 }, topic, partitions);
-}
-
-/** Starts a cluster and loads it for a while. The records of that load are deleted. */
-async function warmCluster({ folder, cleanup }: Workspace, name: string, limits: Limits): Promise<BenchCluster> {
-  const cluster = await BenchCluster.start({ folder: join(folder, name), cleanup }, limits);
-  const partitions = 12;
-  await syncFileSystem(cluster.dataFolder(1));
-  await drive(await producerOf(cluster, partitions), {}, (load) => load.measure(FIRST_LOAD_MS));
-  const topic = await cluster.topicFor({ flush: 'sync', partitions });
-  const clear = async (_: unknown, i: number) => cluster.deleteRecords(topic, await cluster.endOffset(topic, i), i);
-  await Promise.all(Array.from({ length: partitions }, clear));
-  return cluster;
-}
 
 /** Runs the steps in turn, once a round. @returns each step's results */
 async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): Promise<T[][]> {
@@ -79,25 +30,12 @@ async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): 
   return results;
 }
 
-async function volume(workspace: Workspace, { rounds, seconds, partitions: counts }: Flags): Promise<void> {
-  const diskMiBps = 50;
-  const cluster = await warmCluster(workspace, 'volume', { fsyncMs: 1.5, iops: 3000, diskMiBps });
-  for (const partitions of counts) {
-    const rates = await drive(await producerOf(cluster, partitions), {}, async (load) => {
-      await load.warmUp(2000);
-      return paired(rounds, [async () => rateOf(await load.measure(1000 * seconds))]);
-    });
-    const used = ratios(rates[0]!.map((rate) => (rate * RECORD_BYTES) / (diskMiBps * 2 ** 20)));
-    console.log(`volume of ${diskMiBps} MiB/s, ${partitions} partitions: record bytes ÷ its throughput ${used}`);
-  }
-  await cluster.stop();
-}
-
 /** Measures how much of an emulated link the leader uses. It sends each record twice, once to each follower. */
-async function link(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+async function link({ folder, cleanup }: Workspace, { rounds, seconds }: Flags): Promise<void> {
   const linkMbps = 1000;
   for (const roundTripMs of [1, 30]) {
-    const cluster = await warmCluster(workspace, `link-${roundTripMs}`, { roundTripMs, linkMbps });
+    const place = { folder: join(folder, `link-${roundTripMs}`), cleanup };
+    const cluster = await warmed(await BenchCluster.start(place, { roundTripMs, linkMbps }));
     const rates = await drive(await producerOf(cluster, 1), { window: 2 * WINDOW }, async (load) => {
       await load.warmUp(2000);
       return paired(rounds, [async () => rateOf(await load.measure(1000 * seconds))]);
@@ -130,7 +68,7 @@ async function slowDisk({ folder, cleanup }: Workspace): Promise<void> {
 
 async function smallBatches(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
   const perSecond = 5000;
-  const cluster = await warmCluster(workspace, 'small', {});
+  const cluster = await warmed(await BenchCluster.start({ ...workspace, folder: join(workspace.folder, 'small') }));
   const baseline = await startFloor('disk', join(workspace.folder, 'baseline'), workspace.cleanup);
   const cpuUs = (servers: readonly ServerProcess[], open: () => Promise<TargetProducer>) => async () =>
     drive(await open(), { perSecond }, async (load) => {
@@ -167,12 +105,14 @@ await script('measure hardware', 'how much of a disk and a link three nodes use'
     '--partitions <list>',
     'volume: partition counts',
     argument((text) => parseList(text).map(integerArgument(1, 1000))),
-    [1, 12, 100],
+    [12, 100, 1000],
   )
+  .option('--real-device', 'volume: ext4 on a limited loop device, not the emulation (needs root and libfuse 3)')
+  .option('--kafka', 'volume: also measure Kafka on the real device (needs Java and Maven)')
   .addHelpText(
     'after',
     `
-  volume         an emulated volume that is the limit
+  volume         a slow volume that is the limit, and where its throughput goes
   link           an emulated link that is the limit
   slow-disk      one of three emulated disks becomes a hundred times slower
   small-batches  server CPU at a light load, against the baseline servers`,

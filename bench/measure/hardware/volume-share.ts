@@ -1,0 +1,128 @@
+/**
+ * The share of a slow volume's throughput that goes to records, and where the rest goes.
+ *
+ * A journalled byte is written again later. So a short run would flatter Varve, as it would flatter Kafka, which acknowledges before it
+ * writes at all. The *sustained* share therefore adds the time that the volume needs for what is still owed at the end.
+ */
+import { join } from 'node:path';
+import { count, ratioSpread } from '../../../harness/report/format.js';
+import { spread, sum } from '../../../harness/statistics.js';
+import { BenchCluster } from '../../cluster/cluster.js';
+import type { Load } from '../../load/load.js';
+import type { TargetProducer } from '../../load/target.js';
+import { inWorkspace, say, type Workspace } from '../../machine/workspace.js';
+import { syncFileSystem } from '../../machine/yardstick.js';
+import { startSessions } from '../../peers/broker.js';
+import { install } from '../../peers/install.js';
+import { kafka } from '../../peers/kafka.js';
+import { drive, producerOf, RECORD_BYTES, recordSource, WINDOW, warmed } from './loads.js';
+import { BYTES_PER_SECOND, emulatedVolumes, LIMITS, realVolumes, type Volumes } from './volumes.js';
+
+export interface Flags {
+  readonly rounds: number;
+  readonly seconds: number;
+  readonly partitions: readonly number[];
+  readonly realDevice?: boolean;
+  readonly kafka?: boolean;
+}
+
+/** Before the full load, a quarter of the volume's throughput leaves journalled pages dirty. */
+const LIGHT = { perSecond: BYTES_PER_SECOND / RECORD_BYTES / 4, ms: 3000 };
+const STEP_MS = 2000;
+const KAFKA_WARM_UP_MS = 5000;
+
+/** The first node's counters. */
+interface Reading {
+  readonly atMs: number;
+  readonly records: number;
+  readonly operations: number;
+  readonly deviceBytes: number;
+  readonly journalBytes: number;
+  readonly directBytes: number;
+  readonly owedBytes: number;
+}
+
+/** The longest wait of an append, and the records' share, while the load ran for a time. */
+interface Round {
+  readonly longestMs: number;
+  readonly share: number;
+}
+
+const shareOf = (records: number, seconds: number): number => (records * RECORD_BYTES) / (seconds * BYTES_PER_SECOND);
+
+export async function volume(workspace: Workspace, flags: Flags): Promise<void> {
+  const isReal = flags.realDevice === true || flags.kafka === true;
+  console.log(`${isReal ? 'real' : 'emulated'} volume of ${LIMITS.diskMiBps} MiB/s and ${count(LIMITS.iops)} IOPS`);
+  const volumes = isReal ? realVolumes(workspace) : emulatedVolumes(workspace);
+  const place = { ...workspace, folder: join(workspace.folder, 'varve'), ...volumes.launch };
+  const cluster = await warmed(await BenchCluster.start(place));
+  for (const partitions of flags.partitions) await measureVarve(cluster, volumes, partitions, flags);
+  await Promise.all(cluster.nodes.map((node) => node.kill()));
+  if (flags.kafka) await inWorkspace({}, (own) => measureKafka(own, flags));
+}
+
+async function measureVarve(cluster: BenchCluster, volumes: Volumes, partitions: number, flags: Flags): Promise<void> {
+  const read = async (load: Load): Promise<Reading> => {
+    const [{ journal, store }, { operations, bytes }] = await Promise.all([cluster.status(1), volumes.traffic()]);
+    return {
+      atMs: performance.now(),
+      records: load.ledger.acknowledged,
+      operations,
+      deviceBytes: bytes,
+      journalBytes: journal.writtenBytes,
+      directBytes: journal.directBytes,
+      owedBytes: store.uncoveredJournalBytes,
+    };
+  };
+  const round = async (load: Load, ms: number): Promise<Round> => {
+    const { records, seconds, latency } = await load.measure(ms);
+    return { longestMs: latency.maxValue / 1000, share: shareOf(records, seconds) };
+  };
+  const producer = await producerOf(cluster, partitions);
+  const keptOpen: TargetProducer = { send: (value, done) => producer.send(value, done), close: async () => {} };
+  await drive(keptOpen, { perSecond: LIGHT.perSecond, warmUpMs: 0 }, (load) => load.measure(LIGHT.ms));
+  await drive(producer, { warmUpMs: 0 }, async (load) => {
+    const step = await round(load, STEP_MS);
+    const first = await read(load);
+    const rounds: Round[] = [];
+    while (rounds.length < flags.rounds) rounds.push(await round(load, 1000 * flags.seconds));
+    report(partitions, step, rounds, first, await read(load));
+  });
+}
+
+function report(partitions: number, step: Round, rounds: readonly Round[], first: Reading, last: Reading): void {
+  const during = (figure: keyof Reading): number => last[figure] - first[figure];
+  const seconds = during('atMs') / 1000;
+  const sustained = shareOf(during('records'), seconds + Math.max(0, during('owedBytes')) / BYTES_PER_SECOND);
+  const part = (bytes: number): string => (bytes / (seconds * BYTES_PER_SECOND)).toFixed(2);
+  const otherBytes = during('deviceBytes') - sum([during('journalBytes'), during('directBytes')]);
+  const longestMs = Math.max(...rounds.map((each) => each.longestMs));
+  console.log(`Varve, ${partitions} partitions: the records' sustained share ${sustained.toFixed(2)}
+  share in each round ${ratioSpread(spread(rounds.map(({ share }) => share))!)}
+  the volume's throughput: direct flushes ${part(during('directBytes'))}, journal ${part(during('journalBytes'))}, second writes and metadata ${part(otherBytes)}, idle ${part(seconds * BYTES_PER_SECOND - during('deviceBytes'))}; ${count(during('operations') / seconds)} IOPS
+  from light to full load: share ${step.share.toFixed(2)}, longest wait ${count(step.longestMs)} ms; later ${count(longestMs)} ms`);
+}
+
+/** Kafka does not fsync, so its time lasts until the file systems have written what it acknowledged. */
+async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
+  if (kafka.find() === undefined) install(kafka.server!, say);
+  const { disks } = realVolumes(workspace).launch;
+  const onDisk = (): Promise<unknown> => Promise.all(disks!.map(({ path }) => syncFileSystem(path)));
+  const [session] = await startSessions(kafka, { ...workspace, disks, say });
+  await session!.connect();
+  for (const partitions of flags.partitions) {
+    const log = await session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
+    const run = async (ms: number): Promise<number> => {
+      const load = await log.start({ producers: 1, window: WINDOW }, recordSource());
+      const beganMs = performance.now();
+      await load.measure(ms);
+      const { acknowledged } = await load.stop();
+      await onDisk();
+      return shareOf(acknowledged, (performance.now() - beganMs) / 1000);
+    };
+    await run(KAFKA_WARM_UP_MS);
+    const share = await run(1000 * flags.seconds * flags.rounds);
+    console.log(`Kafka, ${partitions} partitions: the records' sustained share ${share.toFixed(2)}`);
+    await log.remove();
+  }
+}
