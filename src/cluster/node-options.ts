@@ -247,159 +247,183 @@ const MAX_LISTENERS = 32;
 export const MAX_PARTITIONS = 10_000;
 export const FLUSH_MODES: readonly string[] = ['sync', 'async', 'none'];
 
+interface IntegerOption {
+  readonly min: number;
+  readonly max: number;
+  /** Without one, the option may stay undefined. */
+  readonly default?: number;
+  /** The default turns the feature off, and is valid outside the range. */
+  readonly isOffByDefault?: true;
+}
+
+const INTEGER_OPTIONS = {
+  memoryLimitBytes: { min: 64 * 1024, max: 1024 ** 4 },
+  queueShards: { min: 1, max: MAX_QUEUE_SHARDS },
+  featureLevel: { min: 1, max: FEATURE_LEVEL },
+  heartbeatMs: { min: 10, max: 60_000, default: 100 },
+  electionMs: { min: 50, max: 600_000, default: 1000 },
+  balanceAfterMs: { min: 0, max: MAX_TIMER_MS, default: 30_000 },
+  healAfterMs: { min: 1000, max: MAX_TIMER_MS, default: 0, isOffByDefault: true },
+  replicaLagMs: { min: 100, max: MAX_TIMER_MS, default: 30_000 },
+  replicationMaxInflightBytes: { min: DATA_FRAME_BYTES, max: 2 ** 30, default: 8 * MIB },
+  replicationMaxInflightMessages: { min: 1, max: 10_000, default: 64 },
+  peerMaxInflightBytes: { min: DATA_FRAME_BYTES, max: 2 ** 30, default: 32 * MIB },
+  peerMaxInflightMessages: { min: 1, max: 100_000, default: 1024 },
+  clientMaxInflightBytes: { min: MAX_BATCH_BYTES, max: 2 ** 30, default: 32 * MIB },
+  maxConnections: { min: 1, max: 1_000_000, default: 4096 },
+  scrubIntervalMs: { min: 0, max: MAX_TIMER_MS, default: 7 * 24 * 3600 * 1000 },
+  scrubBytesPerSecond: { min: 64 * 1024, max: 1024 ** 4, default: DISK_RATES.scrubBytesPerSecond },
+  repairBytesPerSecond: { min: 0, max: 1024 ** 4, default: DISK_RATES.repairBytesPerSecond },
+} as const satisfies { readonly [Name in keyof NodeOptions]?: IntegerOption };
+
+type IntegerName = keyof typeof INTEGER_OPTIONS;
+
+/** The rules that a range cannot express, in the order in which they are checked. Each returns what is wrong, if anything. */
+const RULES: Readonly<
+  Record<string, (options: Omit<ResolvedNodeOptions, 'objectStore'>, given: NodeOptions) => string | false | undefined>
+> = {
+  'the data directory is named': ({ dataDirectory }) => dataDirectory === '' && 'the data directory path is empty',
+
+  'peer ids are unique': ({ peers }) => {
+    const twin = firstTwin(peers.map(({ id }) => id));
+    return twin !== undefined && `two peers have the same id, ${twin}`;
+  },
+
+  'the peers can reach this node': ({ nodeId, peers, listen, advertise }) => {
+    const self = peers.find(({ id }) => id === nodeId);
+    if (self === undefined)
+      return `the peer list does not include this node (${nodeId}): it must list all nodes of the cluster`;
+    // A different host may be an alias of this machine, but a different port on the same host is a mistake unless it is advertised.
+    const hasOtherPort = self.host === listen.host && self.port !== listen.port && listen.port !== 0;
+    if (!hasOtherPort || sameAddress(self, advertise[NATIVE_LISTENER] ?? listen)) return undefined;
+    return `this node (${nodeId}) listens on ${listen.host}:${listen.port}, but the peer list has it at port ${self.port}: use the same port in both`;
+  },
+
+  'the rack name is short': ({ rack }) =>
+    (typeof rack !== 'string' || rack.length > MAX_RACK) && `the rack name is longer than ${MAX_RACK} characters`,
+
+  'plain text stays on this machine': ({ tls, allowPlaintext, listen }) =>
+    tls === undefined &&
+    !allowPlaintext &&
+    !isLoopback(listen.host) &&
+    `listening on ${listen.host} without TLS exposes all traffic in plain text. Configure certificates (--tls-cert-file …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
+
+  'ACLs have one source': ({ accessFile, authorize }) =>
+    accessFile !== undefined &&
+    authorize !== undefined &&
+    'accessFile and authorize are both set: use only one source of ACLs',
+
+  'enforceAcls is known': ({ enforceAcls }) =>
+    !['auto', 'on', 'off'].includes(enforceAcls!) &&
+    `invalid enforceAcls "${enforceAcls}": expected "auto", "on" or "off"`,
+
+  'given ACLs are enforced': ({ enforceAcls, accessFile, authorize }) =>
+    enforceAcls === 'off' &&
+    (accessFile ?? authorize) !== undefined &&
+    'enforceAcls is "off", but accessFile or authorize sets ACLs: remove one of the settings',
+
+  'virtualTopicAcls is a boolean': ({ virtualTopicAcls }) =>
+    typeof virtualTopicAcls !== 'boolean' && 'virtualTopicAcls must be true or false',
+
+  'topic names are unique': ({ topics }) => {
+    const twin = firstTwin(topics.map(({ name }) => name));
+    return twin !== undefined && `two topics have the same name, ${twin}`;
+  },
+
+  'uncleanRecovery is known': ({ uncleanRecovery }) =>
+    !['never', 'longest-log'].includes(uncleanRecovery) &&
+    `invalid uncleanRecovery "${uncleanRecovery}": expected "never", or "longest-log", which may lose acknowledged records`,
+
+  'an election outlasts several heartbeats': ({ electionMs, heartbeatMs }) =>
+    electionMs < 5 * heartbeatMs &&
+    `electionMs ${electionMs} must be at least 5 × heartbeatMs ${heartbeatMs}, or a late heartbeat starts an election`,
+
+  'long topic names are supported': ({ topics, featureLevel = FEATURE_LEVEL }) => {
+    const long = topics.find(({ name }) => isLongTopic(name));
+    return (
+      long !== undefined &&
+      !supports(featureLevel, 'long-topic-names') &&
+      `topic ${long.name}: a name of over 200 characters needs feature level 4`
+    );
+  },
+
+  'tiered topics have an object store': ({ topics }, { objectStore }) => {
+    const tiered = topics.find(({ partitionSettings = {} }) => isTiered(partitionSettings));
+    return (
+      tiered !== undefined &&
+      objectStore === undefined &&
+      `topic ${tiered.name} is tiered, which needs an object store: add --object-store`
+    );
+  },
+};
+
 /** @throws VarveError INVALID_CONFIG, INVALID_TOPIC */
 export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
-  const { nodeId, clusterId, dataDirectory, listen } = options;
+  const { nodeId, clusterId, dataDirectory, listen, tls, accessFile, usersFile, tokens, authorize } = options;
+  const { enforceAcls = 'auto', virtualTopicAcls = false } = options;
   checkSetting('node id', nodeId, 1, MAX_NODE_ID);
   checkClusterId(clusterId);
-  if (dataDirectory === '') throw invalid('the data directory path is empty');
   checkAddress('listen', listen, 0);
-
-  const peers = options.peers ?? [{ id: nodeId, ...listen }];
-  for (const peer of peers) {
-    checkSetting('peer id', peer.id, 1, MAX_NODE_ID);
-    if (peer.id !== nodeId) checkAddress(`peer ${peer.id}`, peer, 1);
-  }
-  const twin = firstTwin(peers.map((peer) => peer.id));
-  if (twin !== undefined) throw invalid(`two peers have the same id, ${twin}`);
-  const self = peers.find((peer) => peer.id === nodeId);
-  if (self === undefined) {
-    throw invalid(`the peer list does not include this node (${nodeId}): it must list all nodes of the cluster`);
-  }
-  const advertise = resolveListeners(options.advertise ?? {});
-  const isMapped = sameAddress(self, advertise[NATIVE_LISTENER] ?? listen);
-  // A different host may be an alias of this machine, but a different port on the same host is a mistake unless it is
-  // advertised.
-  if (self.host === listen.host && !isMapped && self.port !== listen.port && listen.port !== 0) {
-    throw invalid(
-      `this node (${nodeId}) listens on ${listen.host}:${listen.port}, but the peer list has it at port ${self.port}: use the same port in both`,
-    );
-  }
-
-  const { queueShards, memoryLimitBytes } = options;
-  if (memoryLimitBytes !== undefined) checkSetting('memoryLimitBytes', memoryLimitBytes, 64 * 1024, 1024 ** 4);
-  if (queueShards !== undefined) checkSetting('queueShards', queueShards, 1, MAX_QUEUE_SHARDS);
-  const rack = options.rack ?? '';
-  if (typeof rack !== 'string' || rack.length > MAX_RACK)
-    throw invalid(`the rack name is longer than ${MAX_RACK} characters`);
-  const allowPlaintext = options.allowPlaintext ?? false;
-  if (options.tls === undefined && !allowPlaintext && !isLoopback(listen.host)) {
-    throw invalid(
-      `listening on ${listen.host} without TLS exposes all traffic in plain text. Configure certificates (--tls-cert-file …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
-    );
-  }
-
-  for (const name of ['onEvent', 'authorize'] as const) {
-    if (options[name] != null) asConfig(name, () => checkCallback('callback', options[name]));
-  }
-  if (options.accessFile !== undefined && options.authorize !== undefined) {
-    throw invalid('accessFile and authorize are both set: use only one source of ACLs');
-  }
-  const { enforceAcls = 'auto', virtualTopicAcls = false } = options;
-  if (!['auto', 'on', 'off'].includes(enforceAcls))
-    throw invalid(`invalid enforceAcls "${enforceAcls}": expected "auto", "on" or "off"`);
-  if (enforceAcls === 'off' && (options.accessFile ?? options.authorize) !== undefined)
-    throw invalid('enforceAcls is "off", but accessFile or authorize sets ACLs: remove one of the settings');
-  if (typeof virtualTopicAcls !== 'boolean') throw invalid('virtualTopicAcls must be true or false');
-  if (options.tokens !== undefined) checkTokenOptions(options.tokens, options.allowPlaintext === true);
-
-  const topics = (options.topics ?? []).map(resolveTopic);
-  const namesake = firstTwin(topics.map((topic) => topic.name));
-  if (namesake !== undefined) throw invalid(`two topics have the same name, ${namesake}`);
-  const store = options.store ?? {};
-  asConfig('store', () => resolveStoreOptions(store));
-
-  const heartbeatMs = options.heartbeatMs ?? 100;
-  const electionMs = options.electionMs ?? 1000;
-  checkSetting('heartbeatMs', heartbeatMs, 10, 60_000);
-  checkSetting('electionMs', electionMs, 50, 600_000);
-  const uncleanRecovery = options.uncleanRecovery ?? 'never';
-  if (!['never', 'longest-log'].includes(uncleanRecovery)) {
-    throw invalid(
-      `invalid uncleanRecovery "${uncleanRecovery}": expected "never", or "longest-log", which may lose acknowledged records`,
-    );
-  }
-  if (electionMs < 5 * heartbeatMs) {
-    throw invalid(
-      `electionMs ${electionMs} must be at least 5 × heartbeatMs ${heartbeatMs}, or a late heartbeat starts an election`,
-    );
-  }
-  const balanceAfterMs = options.balanceAfterMs ?? 30_000;
-  checkSetting('balanceAfterMs', balanceAfterMs, 0, MAX_TIMER_MS);
-  const healAfterMs = options.healAfterMs ?? 0;
-  if (healAfterMs !== 0) checkSetting('healAfterMs', healAfterMs, 1000, MAX_TIMER_MS);
-  const replicaLagMs = options.replicaLagMs ?? 30_000;
-  checkSetting('replicaLagMs', replicaLagMs, 100, MAX_TIMER_MS);
-  const { featureLevel } = options;
-  if (featureLevel !== undefined) checkSetting('featureLevel', featureLevel, 1, FEATURE_LEVEL);
-  const long = topics.find(({ name }) => isLongTopic(name));
-  if (long !== undefined && !supports(featureLevel ?? FEATURE_LEVEL, 'long-topic-names')) {
-    throw invalid(`topic ${long.name}: a name of over 200 characters needs feature level 4`);
-  }
-  const replicationMaxInflightBytes = options.replicationMaxInflightBytes ?? 8 * 1024 * 1024;
-  checkSetting('replicationMaxInflightBytes', replicationMaxInflightBytes, DATA_FRAME_BYTES, 2 ** 30);
-  const replicationMaxInflightMessages = options.replicationMaxInflightMessages ?? 64;
-  checkSetting('replicationMaxInflightMessages', replicationMaxInflightMessages, 1, 10_000);
-  const peerMaxInflightBytes = options.peerMaxInflightBytes ?? 32 * MIB;
-  checkSetting('peerMaxInflightBytes', peerMaxInflightBytes, DATA_FRAME_BYTES, 2 ** 30);
-  const peerMaxInflightMessages = options.peerMaxInflightMessages ?? 1024;
-  checkSetting('peerMaxInflightMessages', peerMaxInflightMessages, 1, 100_000);
-  const clientMaxInflightBytes = options.clientMaxInflightBytes ?? 32 * 1024 * 1024;
-  checkSetting('clientMaxInflightBytes', clientMaxInflightBytes, MAX_BATCH_BYTES, 2 ** 30);
-  const maxConnections = options.maxConnections ?? 4096;
-  checkSetting('maxConnections', maxConnections, 1, 1_000_000);
-  const scrubIntervalMs = options.scrubIntervalMs ?? 7 * 24 * 3600 * 1000;
-  checkSetting('scrubIntervalMs', scrubIntervalMs, 0, MAX_TIMER_MS);
-  const scrubBytesPerSecond = options.scrubBytesPerSecond ?? DISK_RATES.scrubBytesPerSecond;
-  checkSetting('scrubBytesPerSecond', scrubBytesPerSecond, 64 * 1024, 1024 ** 4);
-  const repairBytesPerSecond = options.repairBytesPerSecond ?? DISK_RATES.repairBytesPerSecond;
-  checkSetting('repairBytesPerSecond', repairBytesPerSecond, 0, 1024 ** 4);
-
-  const tiered = topics.find(({ partitionSettings = {} }) => isTiered(partitionSettings));
-  if (tiered !== undefined && options.objectStore === undefined)
-    throw invalid(`topic ${tiered.name} is tiered, which needs an object store: add --object-store`);
-  return Object.freeze({
+  checkCallbacks(options);
+  const resolved = {
     nodeId,
     clusterId,
     dataDirectory,
     listen,
-    advertise,
-    peers,
-    topics,
+    peers: resolvePeers(options),
+    advertise: resolveListeners(options.advertise ?? {}),
+    topics: (options.topics ?? []).map(resolveTopic),
     machines: asConfig('machines', () => resolveMachineKinds(options.machines ?? {})),
-    tls: options.tls,
-    accessFile: options.accessFile,
-    usersFile: options.usersFile,
-    tokens: options.tokens,
+    ...resolveIntegers(options),
+    tls,
+    accessFile,
+    usersFile,
+    tokens,
     enforceAcls,
     virtualTopicAcls,
-    authorize: options.authorize,
-    rack,
-    allowPlaintext,
-    heartbeatMs,
-    electionMs,
-    uncleanRecovery,
-    balanceAfterMs,
-    healAfterMs,
-    queueShards,
-    memoryLimitBytes,
-    replicaLagMs,
-    featureLevel,
-    replicationMaxInflightBytes,
-    replicationMaxInflightMessages,
-    peerMaxInflightBytes,
-    peerMaxInflightMessages,
-    clientMaxInflightBytes,
-    maxConnections,
-    scrubIntervalMs,
-    scrubBytesPerSecond,
-    repairBytesPerSecond,
+    authorize,
+    rack: options.rack ?? '',
+    allowPlaintext: options.allowPlaintext ?? false,
+    uncleanRecovery: options.uncleanRecovery ?? 'never',
     formatIfMissing: options.formatIfMissing ?? false,
     manualFounding: options.manualFounding ?? false,
-    store,
-    objectStore: options.objectStore === undefined ? undefined : openObjectStore(options.objectStore),
+    store: options.store ?? {},
     onEvent: options.onEvent ?? (() => {}),
+  };
+  for (const problemOf of Object.values(RULES)) {
+    const problem = problemOf(resolved, options);
+    if (problem) throw invalid(problem);
+  }
+  if (tokens !== undefined) checkTokenOptions(tokens, options.allowPlaintext === true);
+  asConfig('store', () => resolveStoreOptions(resolved.store));
+  const objectStore = options.objectStore === undefined ? undefined : openObjectStore(options.objectStore);
+  return Object.freeze({ ...resolved, objectStore });
+}
+
+function resolveIntegers(options: NodeOptions): Pick<ResolvedNodeOptions, IntegerName> {
+  const rows = Object.entries(INTEGER_OPTIONS) as [IntegerName, IntegerOption][];
+  const values = rows.map(([name, row]) => {
+    const value = row.default === undefined ? options[name] : (options[name] ?? row.default);
+    const isOff = value === undefined || (row.isOffByDefault === true && value === row.default);
+    if (!isOff) checkSetting(name, value, row.min, row.max);
+    return [name, value];
   });
+  return Object.fromEntries(values) as Pick<ResolvedNodeOptions, IntegerName>;
+}
+
+function resolvePeers({ nodeId, listen, peers }: NodeOptions): readonly PeerOptions[] {
+  const all = peers ?? [{ id: nodeId, ...listen }];
+  for (const peer of all) {
+    checkSetting('peer id', peer.id, 1, MAX_NODE_ID);
+    if (peer.id !== nodeId) checkAddress(`peer ${peer.id}`, peer, 1);
+  }
+  return all;
+}
+
+function checkCallbacks(options: NodeOptions): void {
+  for (const name of ['onEvent', 'authorize'] as const) {
+    if (options[name] != null) asConfig(name, () => checkCallback('callback', options[name]));
+  }
 }
 
 /** A checked copy of `NodeOptions.advertise`. @throws VarveError INVALID_CONFIG */

@@ -49,7 +49,8 @@ export async function interruptRecovery(cluster, stage) {
   await nodes.get(2).close();
   if (stage === 'fenced') {
     await new Promise((resolve) => {
-      survivor.takeOver = () => new Promise(() => resolve());
+      // Up to release 0.5.0, the method belonged to the replica itself.
+      (survivor.recovery ?? survivor).takeOver = () => new Promise(() => resolve());
     });
     return { onBoth, onSurvivor: [] };
   }

@@ -351,7 +351,7 @@ export const clusterMutants = [
     name: 'deferred-commit-never-sent',
     says: "followers never learn that an idle group's last records are committed",
     file: 'src/cluster/clock/group-clock.ts',
-    changes: [['for (const replica of due) replica.announceCommit();', 'due.clear();']],
+    changes: [['for (const replica of due) replica.quiescence.announceCommit();', 'due.clear();']],
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'travels with the next record' },
   },
   {
@@ -364,8 +364,8 @@ export const clusterMutants = [
   {
     name: 'deletion-deferred',
     says: 'followers keep deleted records until the next append or the deferred commit',
-    file: 'src/cluster/replica/replica.ts',
-    changes: [['untoldFollowers(this.log.controlEnd!)', 'untoldFollowers(0)']],
+    file: 'src/cluster/replica/quiescence.ts',
+    changes: [['untoldFollowers(this.#log.controlEnd!)', 'untoldFollowers(0)']],
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'deletion is not deferred' },
   },
   {
@@ -379,7 +379,12 @@ export const clusterMutants = [
     name: 'left-groups-sleep-on',
     says: 'followers whose leader gave the group up wait for ever to hear from it',
     file: 'src/cluster/clock/group-clock.ts',
-    changes: [['      this.wake(replica);\n      replica.leaderHeard(0);', '      replica.leaderHeard(0);']],
+    changes: [
+      [
+        '      this.wake(replica);\n      replica.quiescence.leaderHeard(0);',
+        '      replica.quiescence.leaderHeard(0);',
+      ],
+    ],
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'gave the group up' },
   },
   {
@@ -393,7 +398,7 @@ export const clusterMutants = [
     name: 'other-history-kept',
     says: 'after an unclean recovery a replica that knew more keeps its log, although an operator has allowed it to give that up',
     file: 'src/cluster/replica/replica.ts',
-    changes: [['if (isLeaderAlone || this.mayDiscardRecords) {', 'if (isLeaderAlone) {']],
+    changes: [['if (isLeaderAlone || this.recovery.mayDiscardRecords) {', 'if (isLeaderAlone) {']],
     killer: { files: ['test/cluster/replica/unclean-recovery.test.ts'] },
   },
   {

@@ -69,7 +69,7 @@ export const rollbackMutants = [
   {
     name: 'regained-term-has-no-vote',
     says: 'an older copy votes a second time in one term',
-    file: 'src/cluster/replica/replica.ts',
+    file: 'src/cluster/replica/replica-recovery.ts',
     changes: [['{ term, vote: leader }', '{ term, vote: 0 }']],
     killer: { files: ['test/cluster/node/rollback-guard.test.ts'], test: 'regains' },
   },

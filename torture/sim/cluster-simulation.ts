@@ -386,7 +386,7 @@ export class ClusterSimulation {
   /** Whether all Raft groups are quiescent. */
   get #areResting(): boolean {
     const partitions = [...this.#referees.keys()];
-    return this.#nodes.every(({ node }) => partitions.every((each) => !node!.replica(TOPIC, each).isAwake));
+    return this.#nodes.every(({ node }) => partitions.every((each) => !node!.replica(TOPIC, each).quiescence.isAwake));
   }
 
   /** Whether every node reports the actual leader and epoch, and all replicas as in sync. */
@@ -577,7 +577,9 @@ export class ClusterSimulation {
           return `${topic}-${partition} ${role} of ${leader} term ${term} end ${logEnd} durable ${durable} hw ${highWatermark} ${stopped}`;
         },
       );
-      const awake = partitions.filter(({ topic, partition }) => node.node!.replica(topic, partition).isAwake).length;
+      const awake = partitions.filter(
+        ({ topic, partition }) => node.node!.replica(topic, partition).quiescence.isAwake,
+      ).length;
       const links = peers.map((peer) => `${peer.nodeId}:${peer.control ? 'c' : '-'}${peer.data ? 'd' : '-'}`);
       return `node ${node.id}: ${diskFailure} ${links.join(' ')} ${awake} awake | ${states.join(' | ')}`;
     });

@@ -124,7 +124,7 @@ export class SimOperator {
         `${place.referee.name}: the operator lets the longest log lead, up to ${end} in epoch ${lastEpoch}`,
       );
       place.referee.isLedByWord = true;
-      for (const voter of voters) voter.allowUncleanRecovery({ lastEpoch, end });
+      for (const voter of voters) voter.recovery.allowUnclean({ lastEpoch, end });
     }
   }
 

@@ -75,9 +75,9 @@ export class GroupClock {
       if (defers) this.#deferring.add(replica);
       if (defers || this.#mayRest(replica)) {
         this.#awake.delete(replica);
-        replica.isAwake = false;
+        replica.quiescence.isAwake = false;
       } else {
-        replica.ticksSinceFollowerReads++;
+        replica.quiescence.ticksSinceFollowerReads++;
         replica.tick();
       }
     }
@@ -91,12 +91,12 @@ export class GroupClock {
 
   /** Makes the replica receive ticks until it is quiet again. */
   wake(replica: Replica): void {
-    if (replica.isAwake) return;
-    replica.isAwake = true;
+    if (replica.quiescence.isAwake) return;
+    replica.quiescence.isAwake = true;
     this.#awake.add(replica);
     if (!this.#deferring.delete(replica)) this.#deferred.delete(replica);
     const roll = this.#rolls.get(replica.leader);
-    if (roll?.covers(replica)) replica.leaderHeard(roll.silentFor(this.#ticks));
+    if (roll?.covers(replica)) replica.quiescence.leaderHeard(roll.silentFor(this.#ticks));
   }
 
   /**
@@ -104,7 +104,8 @@ export class GroupClock {
    * Always false for state machines and follower reads, which must learn of each commit at once.
    */
   speaksFor(replica: Replica, follower: Member): boolean {
-    if (replica.isMachine || replica.host.now() < replica.followerReadsUntil || this.#isAbsent(follower)) return false;
+    if (replica.isMachine || replica.host.now() < replica.quiescence.followerReadsUntil || this.#isAbsent(follower))
+      return false;
     const roll = this.#rolls.get(follower.id)!;
     return !this.#isUnanswered(roll) && roll.speakFor(replica);
   }
@@ -112,8 +113,8 @@ export class GroupClock {
   /** Makes the group's leader announce each commit at once. A follower asks for that with its next heartbeat. */
   expectFollowerReads(replica: Replica): void {
     if (replica.isLeader) {
-      replica.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
-      replica.ticksSinceFollowerReads = 0;
+      replica.quiescence.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
+      replica.quiescence.ticksSinceFollowerReads = 0;
       this.wake(replica);
     } else if (supports(this.#host.links.get(replica.leader)?.supportedLevel ?? 0, 'deferred-commits')) {
       this.#rolls.get(replica.leader)?.noteRead(replica, replica.host.now());
@@ -152,7 +153,7 @@ export class GroupClock {
     const silentFor = Math.max(this.#silenceTicks, roll.silentFor(this.#ticks));
     for (const replica of roll.followed) {
       this.wake(replica);
-      replica.leaderHeard(silentFor);
+      replica.quiescence.leaderHeard(silentFor);
     }
     this.#rolls.delete(id);
     this.#watch.disconnected(id);
@@ -166,7 +167,7 @@ export class GroupClock {
     const { left, refused, read } = roll.take(header, this.#ticks, follows);
     for (const replica of left) {
       this.wake(replica);
-      replica.leaderHeard(0);
+      replica.quiescence.leaderHeard(0);
     }
     // The peer does not follow this node in these groups, so they resume their own Raft heartbeats to find out why.
     for (const replica of refused) replica.peerUnreachable(id);
@@ -181,7 +182,7 @@ export class GroupClock {
   }
 
   #mayDefer(replica: Replica): boolean {
-    const followers = replica.isLeader ? replica.untoldFollowers() : undefined;
+    const followers = replica.isLeader ? replica.quiescence.untoldFollowers() : undefined;
     return followers?.every((follower) => this.speaksFor(replica, follower)) === true;
   }
 
@@ -189,12 +190,12 @@ export class GroupClock {
     const due = this.#deferred;
     this.#deferred = this.#deferring;
     this.#deferring = new Set();
-    for (const replica of due) replica.announceCommit();
+    for (const replica of due) replica.quiescence.announceCommit();
   }
 
   #mayRest(replica: Replica): boolean {
     if (replica.stopped !== undefined) return true;
-    if (replica.ticksSinceFollowerReads < TICKS_PER_HEARTBEAT) return false;
+    if (replica.quiescence.ticksSinceFollowerReads < TICKS_PER_HEARTBEAT) return false;
     if (replica.isLeader) return this.#mayLeaderRest(replica);
     if (replica.leader === 0) return this.#host.hasLeft(replica);
     const roll = this.#rolls.get(replica.leader);
@@ -203,7 +204,7 @@ export class GroupClock {
   }
 
   #mayLeaderRest(replica: Replica): boolean {
-    const followers = replica.quietFollowers((member) => this.#isAbsent(member));
+    const followers = replica.quiescence.quietFollowers((member) => this.#isAbsent(member));
     if (followers === undefined) return false;
     for (const { id } of followers) {
       if (this.#isUnanswered(this.#rolls.get(id)!)) return false;

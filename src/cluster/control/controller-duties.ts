@@ -5,10 +5,9 @@
  *
  * Every change rechecks all unsettled items. Failures are retried after a delay.
  */
-import { isDeepStrictEqual } from 'node:util';
 import type { ControllerCommand } from '../../controller/commands.js';
 import type { StoredMember } from '../../controller/records.js';
-import { levelCommands, TIER_SETTINGS } from '../../controller/command-features.js';
+import { levelCommands } from '../../controller/command-features.js';
 import { isLater } from '../../controller/placements.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../environment.js';
@@ -19,6 +18,7 @@ import type { Member, NodeId } from '../../raft/types.js';
 import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
 import type { Controller } from './controller.js';
 import type { NodeAddresses } from './node-addresses.js';
+import { adoptionOf, hasSettings, usableSettings } from './topic-adoption.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import type { PeerLink } from '../wire/peer-link.js';
@@ -161,53 +161,78 @@ export class ControllerDuties {
     );
   }
 
+  /** The commands that the controller's state lacks, in the order in which they are submitted. Settled items are forgotten. */
   #missing(): ControllerCommand[] {
-    const { controller, options, self, addresses, initialVoters } = this.#parts;
+    const own = [this.#parts.addresses.moveCommand(), this.#registration()].filter((command) => command !== undefined);
+    const initialVoters = this.#parts.initialVoters();
+    if (initialVoters === undefined) return own;
+    return [
+      ...own,
+      ...this.#levelCommands(initialVoters),
+      ...this.#adoptions(initialVoters),
+      ...this.#protections(),
+      ...this.#placements(),
+    ];
+  }
+
+  #registration(): ControllerCommand | undefined {
+    const { controller, options, self, addresses } = this.#parts;
     const { state } = controller;
-    const commands: ControllerCommand[] = [];
-    const move = addresses.moveCommand();
-    if (move !== undefined) commands.push(move);
     const location =
       supports(state.begunLevel, 'disk-locations') && options.rack !== '' ? this.#parts.location : undefined;
     const node = { ...self, ...addresses.own, rack: options.rack, ...(location && { location }) };
     const known = state.nodes.find(({ id }) => id === self.id);
-    if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
-    const members = initialVoters();
-    if (members === undefined) return commands;
+    return JSON.stringify(known) === JSON.stringify(node) ? undefined : { type: 'register-node', node };
+  }
+
+  #levelCommands(initialVoters: readonly Member[]): ControllerCommand[] {
+    const { state, replica, commonLevel } = this.#parts.controller;
+    if (!replica.isLeader) return [];
     // The identity is not random, so that a copy of the disks that is upgraded separately gets the same one, and is recognized.
-    const identity = state.identity || members[0]!.directory;
-    if (controller.replica.isLeader)
-      commands.push(...levelCommands(state.begunLevel, controller.commonLevel, identity));
+    return levelCommands(state.begunLevel, commonLevel, state.identity || initialVoters[0]!.directory);
+  }
+
+  #adoptions(initialVoters: readonly Member[]): ControllerCommand[] {
+    const { state, commonLevel } = this.#parts.controller;
+    const founders = initialVoters.map(({ id, directory }): [number, string] => [id, directory]);
+    const commands: ControllerCommand[] = [];
     for (const configured of this.#unsettled) {
-      const { name, topicId, partitions, log, partitionSettings } = configured;
-      const isSupported = partitionSettings !== undefined && supports(controller.commonLevel, 'topic-properties');
-      const wanted = Object.entries(isSupported ? { ...log, ...partitionSettings } : log);
-      const usable = wanted.filter(
-        ([setting]) => supports(state.begunLevel, 'tiered-topics') || !TIER_SETTINGS.includes(setting),
-      );
-      const settings = Object.fromEntries(usable);
-      const topic = state.topics.get(name);
+      const { name, topicId, partitions } = configured;
+      const usable = usableSettings(configured, state, commonLevel);
+      const { settings } = usable;
       const key = toldKey({ topicId, settings });
-      const isKnown = [settings, { ...log, ...partitionSettings }].some((each) =>
-        isDeepStrictEqual(topic?.settings, each),
-      );
-      if (isKnown) this.#told.add(key);
-      const lacksMachine = partitionSettings?.machine !== undefined && topic?.settings['machine'] === undefined;
-      const isTold = !lacksMachine && (topic?.isAltered === true || this.#told.has(key));
-      const isThere =
-        topic?.topicId === topicId && topic.isConfigured && topic.partitions.length >= partitions && isTold;
-      const isOther = topic !== undefined && topic.topicId !== topicId;
-      const isFinal = (isSupported || partitionSettings === undefined) && usable.length === wanted.length;
-      if ((isThere && isFinal) || state.isDeleted(topicId)) this.#unsettled.delete(configured);
-      if (isThere || isOther || state.isDeleted(topicId)) continue;
-      const all = members.map(({ id, directory }): [number, string] => [id, directory]);
-      commands.push({ type: 'adopt-topic', name, topicId, partitions, founders: all, settings });
+      if (hasSettings(configured, usable, state)) this.#told.add(key);
+      switch (adoptionOf(configured, usable, state, this.#told.has(key))) {
+        case 'due':
+          commands.push({ type: 'adopt-topic', name, topicId, partitions, founders, settings });
+          break;
+        case 'deleted':
+        case 'done':
+          this.#unsettled.delete(configured);
+          break;
+        case 'name-taken':
+        case 'awaits-level':
+          break;
+      }
     }
+    return commands;
+  }
+
+  #protections(): ControllerCommand[] {
+    const { state, commonLevel } = this.#parts.controller;
+    const commands: ControllerCommand[] = [];
     for (const topicId of this.#machines) {
-      if (state.topicOf(topicId)?.holdsMachine || state.isDeleted(topicId)) this.#machines.delete(topicId);
-      else if (state.topicOf(topicId) !== undefined && supports(controller.commonLevel, 'state-machines'))
+      const topic = state.topicOf(topicId);
+      if (topic?.holdsMachine || state.isDeleted(topicId)) this.#machines.delete(topicId);
+      else if (topic !== undefined && supports(commonLevel, 'state-machines'))
         commands.push({ type: 'protect-machine', topicId });
     }
+    return commands;
+  }
+
+  #placements(): ControllerCommand[] {
+    const { state } = this.#parts.controller;
+    const commands: ControllerCommand[] = [];
     for (const replica of this.#led) {
       const { topicId } = replica.log;
       // Keep the replica pending until the controller's state knows its topic.

@@ -51,7 +51,7 @@ export class HistoryGuard {
     const fence = this.#controller.state.fences.of(replica.log);
     if (!holdsGivenUpRecords(replica, fence)) return false;
     // While an attempt is under way, this log can still take its place.
-    return fence?.attempt !== undefined || !replica.mayDiscardRecords;
+    return fence?.attempt !== undefined || !replica.recovery.mayDiscardRecords;
   }
 
   /** A node that cannot apply the controller's log would wait for ever. */
@@ -92,7 +92,7 @@ export class HistoryGuard {
     const { log, membership } = replica;
     const fence = fences.of(log);
     // Attempts follow each other closely, so any term after that of an unconfirmed one may belong to the next.
-    const own = membership.configuration.isProvisional ? replica.provisionalEpoch : undefined;
+    const own = membership.configuration.isProvisional ? replica.recovery.provisionalEpoch : undefined;
     const begun = fence?.attempt?.epoch ?? own;
     if (begun !== undefined && begun > (fence?.epoch ?? 0)) return term > termOfAttempt(begun);
     return isOfLaterHistory(term, { lastEpoch: Math.max(log.lastEpoch, fences.epochOf(log)) });

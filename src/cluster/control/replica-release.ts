@@ -123,7 +123,7 @@ export class ReplicaRelease {
     const { log, host } = replica;
     const fence = fences.of(log);
     if (fence?.attempt !== undefined) return { kind: 'recovering' };
-    if (holdsGivenUpRecords(replica, fence) && !replica.mayDiscardRecords) return { kind: 'other-history' };
+    if (holdsGivenUpRecords(replica, fence) && !replica.recovery.mayDiscardRecords) return { kind: 'other-history' };
     const isRefilling = isSuperseded(log, fence) && (moves.requestOf(log)?.to.length ?? 0) > members.length;
     if (isRefilling || moves.recoveringReplicasOf(log) > 0) return { kind: 'recovering' };
     if (this.#hasFewerDisks(replica, members)) return { kind: 'fewer-disks' };
@@ -164,7 +164,7 @@ export class ReplicaRelease {
       // An earlier release does not serve the channel, so the log stays until that node is upgraded.
       const proof = await this.#channel.request(node, { ...request, from }).catch(() => undefined);
       if (proof?.state !== 'intact') return { kind: proof?.state ?? 'unreachable', node };
-      if (!proof.isSameHistory && !replica.mayDiscardRecords) return { kind: 'other-history' };
+      if (!proof.isSameHistory && !replica.recovery.mayDiscardRecords) return { kind: 'other-history' };
       from = proof.next;
     } while (from < placement.offset);
     return undefined;

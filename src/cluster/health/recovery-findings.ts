@@ -104,7 +104,7 @@ export function electionFindings(plane: ControlPlane, offline: readonly Replica[
 export function recoveryFindings(plane: ControlPlane, replicas: readonly Replica[]): Finding[] {
   const active = plane.recoverer.unfinished.filter(({ isActive }) => isActive);
   const copying = active.filter(({ obstacle }) => obstacle === undefined).map(({ replica }) => replica);
-  const refilling = replicas.filter((replica) => replica.mayRead && replica.awaitsCopies);
+  const refilling = replicas.filter((replica) => replica.mayRead && replica.recovery.awaitsCopies);
   const kinds = new Set(active.flatMap(({ obstacle }) => obstacle?.kind ?? []));
   const waiting = [...kinds].flatMap((kind) => {
     const blocked = active.filter(({ obstacle }) => obstacle?.kind === kind);

@@ -1,7 +1,7 @@
 /**
  * Direct takeovers (docs/internals/recovery.md). A cluster below feature level 9 cannot store a recovery, and neither can one without a
  * controller. A dead node holds the level back, so an operator must still be able to go on there. The survivor then takes over as the
- * only voter, and an ordinary move adds the others. It refuses acks=all until that is done: see `Replica.awaitsCopies`.
+ * only voter, and an ordinary move adds the others. It refuses acks=all until that is done: see `ReplicaRecovery.awaitsCopies`.
  */
 import type { Fence } from '../../controller/fences.js';
 import { supports } from '../../features.js';
@@ -83,7 +83,7 @@ export async function takeOverDirectly(
   };
   const learners = membersOf(membership.configuration).filter(host.isConnected);
   const configuration = { voters: [self], outgoing: [], learners };
-  await replica.takeOver({ configuration, epoch, term: epoch, lostFrom: isLossless ? undefined : log.end });
+  await replica.recovery.takeOver({ configuration, epoch, term: epoch, lostFrom: isLossless ? undefined : log.end });
   event('warn', 'survivor-continued', { partition: name, lost: request.lost, epoch, message: describeLoss(outcome) });
   return outcome;
 }
@@ -124,7 +124,7 @@ export function describeTakeover(parts: MoveParts, replica: Replica): PartitionS
   const { fences, moves } = controller.state;
   const { log } = replica;
   const fence = withoutUnusedTakeover(parts, log);
-  if (replica.isLeader && replica.awaitsCopies)
+  if (replica.isLeader && replica.recovery.awaitsCopies)
     return { survivor: self.id, obstacle: moves.requestOf(log)!.obstacle ?? '', mayLose: false };
   const wasInterrupted = log.lastEpoch < fences.of(log)!.epoch && !isSuperseded(log, fence);
   if (!wasInterrupted) return undefined;

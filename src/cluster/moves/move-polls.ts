@@ -39,7 +39,7 @@ export interface Poll {
   readonly isComplete: boolean;
   /** The operator's move that this leader has finished last. */
   readonly finished: Move | undefined;
-  /** @see Replica.awaitsCopies */
+  /** @see ReplicaRecovery.awaitsCopies */
   readonly awaitsCopies: boolean;
 }
 

@@ -155,7 +155,7 @@ export class Mover {
       canStore: supports(this.parts.controller.state.begunLevel, 'stored-moves'),
       isComplete: assignment.has(wanted),
       finished: this.#finished.get(replica),
-      awaitsCopies: replica.awaitsCopies,
+      awaitsCopies: replica.recovery.awaitsCopies,
     });
     const describe = `see "varve partition describe ${name}"`;
     switch (poll.case) {
@@ -371,7 +371,7 @@ export class Mover {
     const { members: chosen } = chooseSuccessors(controller.state, {
       partition,
       // Any second copy is better than the one that an operator has chosen to go on with.
-      former: membership.configuration.voters.length === 1 && !replica.awaitsCopies ? [host.self.id] : move.to,
+      former: membership.configuration.voters.length === 1 && !replica.recovery.awaitsCopies ? [host.self.id] : move.to,
       mayLoseRacks: true,
       present,
       links: areLinked,

@@ -184,13 +184,13 @@ export class Recoverer {
         return;
       case 'fenced':
       case 'confirmed':
-        return replica.takeOver(step.takeover);
+        return replica.recovery.takeOver(step.takeover);
       case 'copying':
         return memory.receivers.recheckRoom();
       case 'copied':
         return this.#confirm(replica, memory, step.voters);
       case 'overtaken':
-        return replica.endAttempt();
+        return replica.recovery.endAttempt();
       case 'blocked':
       case 'following':
       case 'over':
@@ -274,7 +274,7 @@ export class Recoverer {
       mayContinueAlone: memory.mayContinueAlone,
       role,
       term,
-      provisionalEpoch: replica.provisionalEpoch,
+      provisionalEpoch: replica.recovery.provisionalEpoch,
       history: historyOf(replica, fence),
       holdsEverything: holdsEverything(replica, this.fenceOf(replica)),
       isCorrupted: log.health === 'damaged',

@@ -39,7 +39,7 @@ export async function recoverFromSurvivor(
 /** Carries out an operator's choice not to wait for a second copy. @throws VarveError CHANGE_FAILED */
 export async function continueOnOneCopy(recoverer: Recoverer, replica: Replica): Promise<UncleanRecovery> {
   await catchUp(recoverer.parts);
-  if (replica.isLeader && replica.awaitsCopies) return stopAwaitingCopies(recoverer.parts, replica);
+  if (replica.isLeader && replica.recovery.awaitsCopies) return stopAwaitingCopies(recoverer.parts, replica);
   const outcome = outcomeOf(recoverer, replica);
   recoverer.continueAlone(replica);
   return outcome;

@@ -326,7 +326,7 @@ export class Peers {
     if (isOut()) return;
     readRaftFrame(frame, (topicId, partition, packed, body) => {
       const replica = partitions.find(topicId, partition);
-      if (replica?.hasLostTerms && isFromLeader(packed)) this.#terms.ask(link, replica);
+      if (replica?.recovery.hasLostTerms && isFromLeader(packed)) this.#terms.ask(link, replica);
       else if (replica !== undefined) this.#step(link, replica, packed, body);
       else if (isFromLeader(packed)) plane().invited(topicId, partition);
     });

@@ -67,7 +67,9 @@ export class RollbackGuard {
   get findings(): Finding[] {
     if (this.#lineage.rollback === 'none') return [];
     const { partitions, links } = this.#parts;
-    const names = partitions.replicas.flatMap((each) => (each.hasLostTerms && this.#isVoter(each) ? each.name : []));
+    const names = partitions.replicas.flatMap((each) =>
+      each.recovery.hasLostTerms && this.#isVoter(each) ? each.name : [],
+    );
     const nodes = [...links.values()].flatMap((link) => (link.isUp('control') ? [] : link.id));
     return found(
       'disk-rolled-back',
@@ -90,7 +92,7 @@ export class RollbackGuard {
     const message = `the data directory lacks writes that it had reported as durable to node ${link.id}: it is an older copy, or its disk lost them. Its replicas abstain until they have caught up`;
     this.#parts.event('error', 'disk-rolled-back', { peer: link.id, run, lsn, message });
     this.#lineage.noteLost(lost);
-    for (const replica of this.#parts.partitions.replicas) replica.loseTerms();
+    for (const replica of this.#parts.partitions.replicas) replica.recovery.loseTerms();
   }
 
   /** Called for each replica before it gets a message. */
@@ -98,7 +100,7 @@ export class RollbackGuard {
     const { rollback } = this.#lineage;
     // A replica that was moved here after the copy was made is opened only when a leader contacts it, which may be at any time.
     const mayBeMovedHere = rollback === 'recorded' && replica.term === 0 && !this.#isVoter(replica);
-    if (rollback === 'pending' || mayBeMovedHere) replica.loseTerms();
+    if (rollback === 'pending' || mayBeMovedHere) replica.recovery.loseTerms();
   }
 
   /** Takes a peer's announcement. @returns false for a frame of another type */

@@ -43,7 +43,7 @@ export async function allowLongestLog(
   const { lastEpoch, end } = longest;
   const allow = async (node: NodeId): Promise<unknown> =>
     node === self
-      ? partition.replica.allowUncleanRecovery({ lastEpoch, end })
+      ? partition.replica.recovery.allowUnclean({ lastEpoch, end })
       : forwarder.request(node, FrameType.AllowUncleanRecovery, [topic, index, lastEpoch, end], ANSWER_MS);
   await Promise.all(voters.map(({ node }) => allow(node).catch(unreachable)));
 }

@@ -2,12 +2,14 @@
 import type { LogProgress } from '../../raft/types.js';
 import type { Replica } from './replica.js';
 
+type Throttled = Pick<Replica, 'log' | 'throttled' | 'isLeader' | 'watchers'>;
+
 export class Backpressure {
-  readonly #replica: Replica;
+  readonly #replica: Throttled;
   #generation = -1;
   #written = 0;
 
-  constructor(replica: Replica) {
+  constructor(replica: Throttled) {
     this.#replica = replica;
   }
 

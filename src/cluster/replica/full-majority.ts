@@ -7,8 +7,10 @@ import type { NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../topic-name.js';
 import type { Replica } from './replica.js';
 
+type Group = Pick<Replica, 'log' | 'host' | 'isMachine' | 'membership'>;
+
 /** The full voters, which may include this node; undefined unless they are a majority. */
-export function fullVotersOf(replica: Replica, except: NodeId = 0): NodeId[] | undefined {
+export function fullVotersOf(replica: Group, except: NodeId = 0): NodeId[] | undefined {
   const nodes = replica.host.fullNodes?.();
   if (!nodes?.size || replica.isMachine || isInternalTopic(replica.log.topic)) return undefined;
   const { voters } = replica.membership.configuration;
@@ -17,6 +19,6 @@ export function fullVotersOf(replica: Replica, except: NodeId = 0): NodeId[] | u
 }
 
 /** The full followers; undefined unless they are a majority, and so could elect one of themselves. */
-export function fullFollowersOf(leader: Replica): NodeId[] | undefined {
+export function fullFollowersOf(leader: Group): NodeId[] | undefined {
   return fullVotersOf(leader, leader.host.self.id);
 }

@@ -7,81 +7,99 @@ import { encodeEmptyBatch, hasRemovedMarkersAt } from '../../record/empty-batch.
 import { LOSS_GAP } from '../../record/loss-gap.js';
 import { encodeConfiguration } from '../wire/control-batches.js';
 import type { ReceivedAppend } from '../wire/raft-codec.js';
+import type { CoreAccess } from './core-access.js';
 import type { MissedDeletions } from './missed-deletions.js';
 import { storedConfiguration } from './raft-options.js';
 import type { Replica } from './replica.js';
 import type { ReplicaDeletion } from './replica-deletion.js';
+import type { ReplicaReports } from './replica-reports.js';
 
 const NO_VALUE = Buffer.alloc(0);
 
-/**
- * Stores a leader's batches, or this leader's own control batches.
- * @param lostFrom for an own batch that follows an accepted loss: the end of the kept log
- * @throws VarveError as the log does, except for a refused append, which counts as a lost message
- */
-export function storeWrite(
-  replica: Replica,
-  deletion: ReplicaDeletion,
-  missed: MissedDeletions,
-  write: LogWrite,
-  lostFrom?: number,
-): void {
-  const { log, host, policy } = replica;
-  // An earlier step or attempt of the same recovery may have left the gap already.
-  const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets?.() === true;
-  switch (write.type) {
-    case 'truncate':
-      host.onDeleted(replica, 'truncation', replica.describeCut(write.to));
-      deletion.truncate(write.to);
-      log.truncate(write.to);
-      crashPoint('truncate');
-      break;
-    case 'reset':
-      host.warn(
-        replica,
-        'reset',
-        new Error(`this replica is behind the leader's log start: its log was reset to offset ${write.logStart}`),
-        replica.describeCut(),
-      );
-      deletion.truncate(0);
-      log.reset(write.logStart, write.prevEpoch, storedConfiguration(write.configuration), write.hiddenBelow);
-      break;
-    case 'append': {
-      const message = write.message as ReceivedAppend;
-      if (!missed.admits(message, write.from)) break;
-      try {
-        storeReceived(log, message, write.from, replica.name);
-      } catch (error) {
-        // Treat a refused append as a lost message, which the leader sends again.
-        if (!(error instanceof VarveError) || (error.code !== 'DISK_FULL' && error.code !== 'OVERLOADED')) throw error;
-        host.warn(replica, 'append-refused', error);
+export interface LogWritesParts {
+  readonly core: CoreAccess;
+  readonly deletion: ReplicaDeletion;
+  readonly missed: MissedDeletions;
+  readonly reports: ReplicaReports;
+}
+
+export class LogWrites {
+  readonly #replica: Pick<Replica, 'log' | 'name' | 'policy'>;
+  readonly #parts: LogWritesParts;
+
+  constructor(replica: Pick<Replica, 'log' | 'name' | 'policy'>, parts: LogWritesParts) {
+    this.#replica = replica;
+    this.#parts = parts;
+  }
+
+  /**
+   * Stores a leader's batches, or this leader's own control batches.
+   * @param lostFrom for an own batch that follows an accepted loss: the end of the kept log
+   * @throws VarveError as the log does, except for a refused append, which counts as a lost message
+   */
+  store(write: LogWrite, lostFrom?: number): void {
+    const { log } = this.#replica;
+    const { deletion, reports } = this.#parts;
+    switch (write.type) {
+      case 'truncate':
+        reports.onDeleted('truncation', this.describeCut(write.to));
+        deletion.truncate(write.to);
+        log.truncate(write.to);
+        crashPoint('truncate');
+        break;
+      case 'reset': {
+        const why = `this replica is behind the leader's log start: its log was reset to offset ${write.logStart}`;
+        reports.warn('reset', new Error(why), this.describeCut());
+        deletion.truncate(0);
+        log.reset(write.logStart, write.prevEpoch, storedConfiguration(write.configuration), write.hiddenBelow);
         break;
       }
-      deletion.noteStored(message, write.from);
-      if (message.tombstonesRemovedTo !== undefined) log.noteTombstonesRemoved!(message.tombstonesRemovedTo);
-      break;
+      case 'append':
+        this.#append(write.message as ReceivedAppend, write.from);
+        break;
+      case 'leader-change':
+        this.#appendControl(ControlKind.LeaderChange, NO_VALUE, write.epoch, lostFrom);
+        break;
+      case 'configuration':
+        this.#appendControl(ControlKind.Configuration, encodeConfiguration(write.configuration), write.epoch, lostFrom);
+        crashPoint('membership');
+        break;
     }
-    case 'leader-change':
-      log.appendControl(
-        ControlKind.LeaderChange,
-        NO_VALUE,
-        write.epoch,
-        policy.hidesControlBatches(),
-        undefined,
-        needsGap,
-      );
-      break;
-    case 'configuration':
-      log.appendControl(
-        ControlKind.Configuration,
-        encodeConfiguration(write.configuration),
-        write.epoch,
-        policy.hidesControlBatches(),
-        undefined,
-        needsGap,
-      );
-      crashPoint('membership');
-      break;
+  }
+
+  /** For the node's log: the offsets that a cut at `from` discards, and the leader on whose word that happens. */
+  describeCut(from = this.#replica.log.start): Readonly<Record<string, number>> {
+    const { end, lastEpoch, highWatermark } = this.#replica.log;
+    const { leader, term } = this.#parts.core.current();
+    return { from, to: end, lastEpoch, highWatermark, leader, term };
+  }
+
+  #append(message: ReceivedAppend, from: number): void {
+    const { log, name } = this.#replica;
+    const { deletion, missed, reports } = this.#parts;
+    if (!missed.admits(message, from)) return;
+    try {
+      storeReceived(log, message, from, name);
+    } catch (error) {
+      // Treat a refused append as a lost message, which the leader sends again.
+      if (!(error instanceof VarveError) || (error.code !== 'DISK_FULL' && error.code !== 'OVERLOADED')) throw error;
+      reports.warn('append-refused', error);
+      return;
+    }
+    deletion.noteStored(message, from);
+    if (message.tombstonesRemovedTo !== undefined) log.noteTombstonesRemoved!(message.tombstonesRemovedTo);
+  }
+
+  #appendControl(
+    kind: Parameters<Log['appendControl']>[0],
+    value: Buffer,
+    epoch: number,
+    lostFrom: number | undefined,
+  ): void {
+    const { log, policy } = this.#replica;
+    // An earlier step or attempt of the same recovery may have left the gap already.
+    const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets?.() === true;
+    log.appendControl(kind, value, epoch, policy.hidesControlBatches(), undefined, needsGap);
   }
 }
 

@@ -13,14 +13,18 @@ import { hasRemovedMarkersAt } from '../../record/empty-batch.js';
 import { OpenTransactions } from '../../record/open-transactions.js';
 import type { ReceivedAppend } from '../wire/raft-codec.js';
 import type { Replica } from './replica.js';
+import type { ReplicaReports } from './replica-reports.js';
 
 /** The pause after a failed check of the leader's copy. */
 const RETRY_MS = 5000;
 
 export class MissedDeletionError extends Error {}
 
+type Follower = Pick<Replica, 'log' | 'term' | 'stopped' | 'host'>;
+
 export class MissedDeletions {
-  readonly #replica: Replica;
+  readonly #replica: Follower;
+  readonly #reports: ReplicaReports;
   /**
    * No record of this log is deleted by a tombstone below this offset, since every leader that it was copied from had applied them.
    * A restart forgets this, and so repeats an unfinished copy.
@@ -30,7 +34,8 @@ export class MissedDeletions {
   #check: { readonly term: number; hasPassed: boolean; retryAt: number } | undefined;
   #delayedTerm = -1;
 
-  constructor(replica: Replica) {
+  constructor(replica: Follower, reports: ReplicaReports) {
+    this.#reports = reports;
     this.#replica = replica;
   }
 
@@ -66,7 +71,7 @@ export class MissedDeletions {
     if (this.#check?.term === term && host.now() < this.#check.retryAt) return this.#check.hasPassed;
     const check = { term, hasPassed: false, retryAt: Number.POSITIVE_INFINITY };
     this.#check = check;
-    host.checkCopy(replica, leader.id).then(
+    this.#reports.checkCopy(leader.id).then(
       () => {
         check.hasPassed = true;
       },
@@ -75,7 +80,7 @@ export class MissedDeletions {
         this.#delayedTerm = term;
         check.retryAt = host.now() + RETRY_MS;
         const kept = `${missed}, but its log is kept until the copy of node ${leader.id} can be read: ${error.message}`;
-        if (replica.stopped === undefined) host.warn(replica, 'reset-delayed', new Error(kept));
+        if (replica.stopped === undefined) this.#reports.warn('reset-delayed', new Error(kept));
       },
     );
     return false;

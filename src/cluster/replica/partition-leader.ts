@@ -18,11 +18,13 @@ import type { TransactionMarker } from '../../record/transaction-marker.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
 import { isInternalTopic } from '../../topic-name.js';
 import { COPYING } from '../partition-settings.js';
+import type { CoreAccess } from './core-access.js';
 import { fullFollowersOf } from './full-majority.js';
 import { type FollowerProgress, InSyncReplicas } from './in-sync-replicas.js';
 import { ProduceRequest, WaitingProduces } from './produce-request.js';
 import type { Replica } from './replica.js';
 import type { ReplicaDeletion } from './replica-deletion.js';
+import type { ReplicaReports } from './replica-reports.js';
 
 /** Interval of retention checks. All leaders of a node check in the same turn. */
 const RETENTION_CHECK_MS = 10_000;
@@ -37,15 +39,32 @@ export interface Marker extends TransactionMarker {
   readonly producerEpoch: number;
 }
 
+/** The replica's state that its leader's duties depend on. */
+type LeadingReplica = Pick<
+  Replica,
+  | 'log'
+  | 'name'
+  | 'host'
+  | 'policy'
+  | 'recovery'
+  | 'stopped'
+  | 'term'
+  | 'isLeader'
+  | 'mayRead'
+  | 'notLeader'
+  | 'highWatermark'
+  | 'firstOffset'
+  | 'membership'
+  | 'minInSyncReplicas'
+  | 'isMachine'
+>;
+
 export interface PartitionLeaderParts {
+  readonly core: CoreAccess;
   readonly deletion: ReplicaDeletion;
-  /** The current Raft core, which may be replaced. */
-  core(): Raft;
+  readonly reports: ReplicaReports;
+  /** Tells the replica that its log has grown. */
   appended(): void;
-  /** Runs an action that calls the Raft core or the log, and handles their errors. */
-  guard(action: () => void): void;
-  /** Processes the Raft core's pending `Ready` output. */
-  drain(): void;
 }
 
 interface Waiter<T = void> {
@@ -54,7 +73,7 @@ interface Waiter<T = void> {
 }
 
 export class PartitionLeader {
-  readonly #replica: Replica;
+  readonly #replica: LeadingReplica;
   readonly #log: Log;
   readonly #parts: PartitionLeaderParts;
   readonly #produces: WaitingProduces;
@@ -75,7 +94,7 @@ export class PartitionLeader {
   /** The end of the last records that this leader may have acknowledged before their commit. */
   #unreplicatedAckEnd = 0;
 
-  constructor(replica: Replica, parts: PartitionLeaderParts) {
+  constructor(replica: LeadingReplica, parts: PartitionLeaderParts) {
     this.#replica = replica;
     this.#log = replica.log;
     this.#parts = parts;
@@ -88,7 +107,7 @@ export class PartitionLeader {
 
   /** Whether writes wait for a follower to catch up. A node that lags in an internal topic holds up the writes of others. */
   get needsCatchUp(): boolean {
-    if (this.#isProvisional || this.#replica.awaitsCopies) return true;
+    if (this.#isProvisional || this.#replica.recovery.awaitsCopies) return true;
     const needed = Math.max(
       this.#replica.minInSyncReplicas,
       majority(this.#replica.membership.configuration.voters.length),
@@ -106,11 +125,11 @@ export class PartitionLeader {
    * are kept until a deletion waits behind them. Others go sooner, since they can keep retention from reaching their segment.
    */
   get blocksDeletion(): boolean {
-    const { mayRead, highWatermark, remote } = this.#replica;
+    const { mayRead, highWatermark } = this.#replica;
     // A leader that has not committed in its term serves neither reads nor deletions.
     if (!mayRead || this.#parts.deletion.isWaiting) return true;
     const { retentionMs, retentionBytes } = this.#log.options;
-    const hasRetention = retentionMs >= 0 || retentionBytes >= 0 || remote !== undefined;
+    const hasRetention = retentionMs >= 0 || retentionBytes >= 0 || this.#parts.deletion.remote !== undefined;
     return hasRetention && this.#unreplicatedAckEnd <= highWatermark;
   }
 
@@ -158,7 +177,7 @@ export class PartitionLeader {
       replica.highWatermark,
       false,
     );
-    replica.host.setAlarm(replica, request.deadline);
+    this.#parts.reports.setAlarm(request.deadline);
   }
 
   /** Appends a transaction marker, as the only part of the request. @throws VarveError as `produce`; COORDINATOR_FENCED */
@@ -192,7 +211,7 @@ export class PartitionLeader {
   #refuseWhileRecovering({ acks }: ProduceRequest): void {
     const replica = this.#replica;
     if (this.#isProvisional) throw replica.notLeader();
-    if (acks === -1 && replica.awaitsCopies)
+    if (acks === -1 && replica.recovery.awaitsCopies)
       throw new VarveError(
         'NOT_LEADER',
         `${replica.name} is being recovered, and takes writes once enough nodes have a copy`,
@@ -230,7 +249,7 @@ export class PartitionLeader {
     try {
       range = append(replica.term);
     } catch (error) {
-      if (error instanceof VarveError && error.code === 'DISK_FULL') replica.host.onHindered(replica, 'space');
+      if (error instanceof VarveError && error.code === 'DISK_FULL') this.#parts.reports.onLackOfSpace();
       if (log.end === before || !(error instanceof VarveError) || error.code !== 'DISK_FAILED') throw error;
       // The batches are in the log but not in the journal, so they may or may not survive a restart. The client must
       // not resend them.
@@ -241,7 +260,7 @@ export class PartitionLeader {
     if (request.acks !== -1) this.#unreplicatedAckEnd = log.end;
     this.#parts.appended();
     this.#produces.add(request, part, range, replica.highWatermark, needsMore);
-    replica.host.setAlarm(replica, request.deadline);
+    this.#parts.reports.setAlarm(request.deadline);
   }
 
   /**
@@ -354,7 +373,7 @@ export class PartitionLeader {
 
   updateInSync(followers?: readonly FollowerProgress[]): void {
     const { host } = this.#replica;
-    if (this.#inSync?.update(host.now(), this.#log.end, followers ?? this.#followers())) host.onInSync(this.#replica);
+    if (this.#inSync?.update(host.now(), this.#log.end, followers ?? this.#followers())) this.#parts.reports.onInSync();
   }
 
   completeCommitted(highWatermark: number): void {
@@ -364,26 +383,26 @@ export class PartitionLeader {
   /** Times out waiting produces, and runs the periodic in-sync and retention checks. */
   expire(now: number): void {
     const replica = this.#replica;
-    replica.host.setAlarm(replica, this.#produces.expire(now));
+    this.#parts.reports.setAlarm(this.#produces.expire(now));
     if (replica.stopped !== undefined || !replica.isLeader) return;
     if (now >= this.#nextInSyncCheck) this.#sampleInSync(now);
-    else replica.host.setAlarm(replica, this.#nextInSyncCheck);
+    else this.#parts.reports.setAlarm(this.#nextInSyncCheck);
     if (replica.mayRead && now >= this.#nextRetentionCheck) {
-      const isSure = replica.host.mayCleanUp(replica);
+      const isSure = this.#parts.reports.mayCleanUp();
       const next = (Math.floor(now / RETENTION_CHECK_MS) + 1) * RETENTION_CHECK_MS;
       this.#nextRetentionCheck = isSure ? next : now + SETTINGS_CHECK_MS;
       const mayExpire = isSure && replica.policy.migration?.() === undefined;
       if (mayExpire && replica.policy.wasRestored?.()) this.#dateByRecords();
       // Check the retention point before calling `guard`, which would wake a quiesced group.
       if (mayExpire && this.#parts.deletion.retentionPoint() > this.#log.start)
-        this.#parts.guard(() => this.#enforceRetention());
+        this.#parts.core.guard(() => this.#enforceRetention());
     }
-    replica.host.setAlarm(replica, Math.max(now, this.#nextRetentionCheck));
+    this.#parts.reports.setAlarm(Math.max(now, this.#nextRetentionCheck));
   }
 
   begin(): void {
     const { host } = this.#replica;
-    host.setAlarm(this.#replica, this.#nextRetentionCheck);
+    this.#parts.reports.setAlarm(this.#nextRetentionCheck);
     this.#inSync ??= new InSyncReplicas(host.self.id, host.replicaLagMs, this.#log.end, host.now());
   }
 
@@ -412,7 +431,7 @@ export class PartitionLeader {
     const { mayRead, name } = this.#replica;
     this.#isMembershipRecorded = this.#log.configurations.length > 0;
     if (!mayRead || this.#isMembershipRecorded) return false;
-    const raft = this.#parts.core();
+    const raft = this.#parts.core.current();
     // During a leadership transfer, leave recording the membership to the next leader, or retry if the transfer is aborted.
     if (raft.isTransferring) return false;
     const { voters, learners } = raft.membership.configuration;
@@ -424,7 +443,7 @@ export class PartitionLeader {
   /** The voters among the followers that are connected and do not abstain. */
   #followers(): FollowerProgress[] {
     const { host } = this.#replica;
-    const peers = this.#parts.core().peers();
+    const peers = this.#parts.core.current().peers();
     const eligible = peers.filter((peer) => peer.voter && !peer.forgetful && host.isConnected(peer));
     const isSync = this.#log.options.flush === 'sync';
     return eligible.map(({ id, durable, written }) => ({ id, reached: isSync ? durable : written }));
@@ -445,7 +464,7 @@ export class PartitionLeader {
     const { host } = this.#replica;
     const intervalMs = Math.min(IN_SYNC_CHECK_MS, host.replicaLagMs / 2);
     this.#nextInSyncCheck = (Math.floor(now / intervalMs) + 1) * intervalMs;
-    host.setAlarm(this.#replica, this.#nextInSyncCheck);
+    this.#parts.reports.setAlarm(this.#nextInSyncCheck);
   }
 
   /**
@@ -478,8 +497,8 @@ export class PartitionLeader {
     const { stopped, isLeader } = this.#replica;
     if (stopped !== undefined) throw stopped;
     if (!isLeader || this.#isProvisional) throw this.#replica.notLeader();
-    const answer = question(this.#parts.core());
-    this.#parts.guard(() => this.#parts.drain());
+    const answer = question(this.#parts.core.current());
+    this.#parts.core.guard(() => this.#parts.core.drain());
     return answer;
   }
 
@@ -502,27 +521,27 @@ export class PartitionLeader {
     this.#change = undefined;
   }
 
-  /** Applies the topic's retention settings. Only the leader does this, and moves the log start of all replicas. */
   /** Runs in the background. The next retention check uses what it has found. */
   #dateByRecords(): void {
     this.#dating ??= this.#log
       .dateByRecords?.(this.#log.options.retentionMs)
-      .catch((error: unknown) => this.#replica.host.warn(this.#replica, 'retention-failed', error))
+      .catch((error: unknown) => this.#parts.reports.warn('retention-failed', error))
       .finally(() => {
         this.#dating = undefined;
       });
   }
 
+  /** Applies the topic's retention settings. Only the leader does this, and moves the log start of all replicas. */
   #enforceRetention(): void {
     const replica = this.#replica;
-    if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core().isTransferring) return;
-    const refused = (error: unknown): void => replica.host.warn(replica, 'retention-failed', error);
+    if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core.current().isTransferring) return;
+    const refused = (error: unknown): void => this.#parts.reports.warn('retention-failed', error);
     const point = this.#parts.deletion.retentionPoint();
     if (point <= this.#log.start) return;
     try {
       this.deleteBefore(point).catch(refused);
       // The decision is logged before its commit, which may happen under another leader.
-      replica.host.onDeleted(replica, 'retention', this.#parts.deletion.describeRetention(point));
+      this.#parts.reports.onDeleted('retention', this.#parts.deletion.describeRetention(point));
     } catch (error) {
       // A full disk has no room for the control batch, so retention is retried at the next check.
       if (!(error instanceof VarveError) || error.code !== 'DISK_FULL') throw error;
@@ -532,7 +551,7 @@ export class PartitionLeader {
 
   /** Refuses appends during a leadership transfer, since the log must not grow while the target catches up. */
   #refuseWhileTransferring(): void {
-    if (!this.#parts.core().isTransferring) return;
+    if (!this.#parts.core.current().isTransferring) return;
     throw new VarveError('NOT_LEADER', `${this.#replica.name}: a leadership transfer is in progress`);
   }
 }

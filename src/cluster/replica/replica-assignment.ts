@@ -22,14 +22,19 @@ const FINAL: ReadonlySet<string> = new Set(['CHANGE_FAILED', 'INVALID_ARGUMENT']
  */
 const TOLD_WITHIN_MS = 5000;
 
+type Leader = Pick<
+  Replica,
+  'log' | 'host' | 'membership' | 'mayRead' | 'notLeader' | 'changeMembership' | 'abandonChange'
+>;
+
 export class ReplicaAssignment {
-  readonly #replica: Replica;
+  readonly #replica: Leader;
   #isChanging = false;
   #isAbandoned = false;
   /** The last step's failure, kept until it is reported. */
   #failure: { readonly error: VarveError; readonly atMs: number } | undefined;
 
-  constructor(replica: Replica) {
+  constructor(replica: Leader) {
     this.#replica = replica;
   }
 

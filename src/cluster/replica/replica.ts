@@ -1,6 +1,10 @@
 /**
  * One replica: drives one Raft group over one log. The Raft core decides, the log stores, and this class executes each
- * `Ready` in the required order. The leader's duties are in partition-leader.ts, and the writes in log-writes.ts.
+ * `Ready` in the required order. The other jobs of a replica each have a file:
+ *
+ *   partition-leader   appends and requests on the leader     log-writes         the writes that the core decides
+ *   replica-recovery   lost terms and lost majorities          replica-deletion   the log start
+ *   quiescence         sleeping while idle                     replica-assignment moves, step by step
  *
  * Each event-loop turn has two phases. Messages are stepped as they arrive, because the core must see each write done
  * before its next input; produced batches are only appended. At the end of the turn the node calls `pass`, which tells
@@ -11,8 +15,7 @@
  * cannot store its first batch restarts as a follower from what its log holds. The node handles a failed disk or a
  * broken invariant (`ReplicaHost`).
  */
-import { termOfAttempt } from '../../controller/fences.js';
-import { invariant, VarveError } from '../../errors.js';
+import { VarveError } from '../../errors.js';
 import { supports } from '../../features.js';
 import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
@@ -23,7 +26,6 @@ import type { Raft } from '../../raft/raft.js';
 import type {
   Configuration,
   HardState,
-  LogEnd,
   LoggedConfiguration,
   Member,
   Membership,
@@ -34,24 +36,27 @@ import type {
   Sender,
 } from '../../raft/types.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
-import type { PartitionStatus, UncleanRecovery } from '../status.js';
+import type { PartitionStatus } from '../status.js';
 import { encodeConfiguration } from '../wire/control-batches.js';
 import { Backpressure } from './backpressure.js';
-import { storeWrite } from './log-writes.js';
+import type { CoreAccess } from './core-access.js';
+import { LogWrites } from './log-writes.js';
 import { MessageSender } from './message-sender.js';
 import { MissedDeletionError, MissedDeletions } from './missed-deletions.js';
 import { type Marker, PartitionLeader } from './partition-leader.js';
 import { inTurn, turnOf } from './preferred-leaders.js';
 import type { ProduceRequest } from './produce-request.js';
+import { Quiescence } from './quiescence.js';
 import { configurationsOf, raftOptions } from './raft-options.js';
 import { ReadAhead } from './read-ahead.js';
 import { ReplicaAssignment } from './replica-assignment.js';
 import { ReplicaDeletion } from './replica-deletion.js';
 import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
+import { ReplicaRecovery } from './replica-recovery.js';
+import { ReplicaReports } from './replica-reports.js';
 import { statusOf } from './replica-status.js';
 import { GroupBudget, LearnerThrottle } from './replication-budget.js';
-import { commitsAsSafely, type Takeover } from './takeover.js';
-import { describeLoss, fenced, uncleanRecoveryOf } from './unclean-recovery.js';
+import { fenced } from './unclean-recovery.js';
 import type { Watchers } from './watchers.js';
 
 /** How many ticks a replica pauses after a full disk kept it from storing its first batch as leader. */
@@ -67,16 +72,12 @@ export class Replica {
   /** Notified when the high watermark, the log start, the leadership or the log's health has changed. */
   readonly watchers: Watchers;
   readonly assignment = new ReplicaAssignment(this);
+  readonly quiescence: Quiescence;
+  readonly recovery: ReplicaRecovery;
   /** Set by the node while this replica's `pass` is scheduled. */
   scheduled = false;
-  /** Set by the node's clock while this replica gets ticks; otherwise it is quiesced (group-clock.ts). */
-  isAwake = false;
   /** A state machine runs on this log: clients may read it, and nobody else writes to it. */
   isMachine = false;
-  /** Until this monotonic time, clients may be reading from followers, so the leader announces each commit at once. */
-  followerReadsUntil = Number.NEGATIVE_INFINITY;
-  /** Ticks since `followerReadsUntil` was set. The replica keeps ticking until the Raft core picks that up at its next heartbeat. */
-  ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
   /** The monotonic time at which the replica last lost its leader, or was opened. */
   leaderLostAt: number;
   /** Set while a backup copies this log, to keep its state machine from trimming it. */
@@ -96,9 +97,6 @@ export class Replica {
   #stopped: VarveError | undefined;
   #isFenced = false;
   #standsAside = false;
-  #uncleanRecovery: UncleanRecovery | null = null;
-  /** @see RaftOptions.provisionalTerm */
-  #provisionalTerm: number | undefined;
   /** The number of pending writes that save the hard state or discard the log. */
   #unsaved = 0;
   readonly #firstGeneration: number;
@@ -106,7 +104,8 @@ export class Replica {
   readonly #initialVoters: readonly Member[] | undefined;
   readonly #deletion: ReplicaDeletion;
   readonly #backpressure = new Backpressure(this);
-  readonly #missed = new MissedDeletions(this);
+  readonly #missed: MissedDeletions;
+  readonly #writes: LogWrites;
   readonly #leading: PartitionLeader;
   readonly #messages: MessageSender;
   readonly #readAhead: ReadAhead;
@@ -144,13 +143,26 @@ export class Replica {
       this.#appended = true;
       host.schedule(this);
     };
-    this.#leading = new PartitionLeader(this, {
-      deletion: this.#deletion,
-      core: () => this.#raft,
-      appended: lookAgain,
+    const core: CoreAccess = {
+      current: () => this.#raft,
       guard: (action) => this.#guard(action),
       drain: () => this.#drain(),
+      tell: (input) => this.#tell(input),
+    };
+    const reports = new ReplicaReports(host, this);
+    this.quiescence = new Quiescence(log, core);
+    this.#missed = new MissedDeletions(this, reports);
+    this.#writes = new LogWrites(this, { core, deletion: this.#deletion, missed: this.#missed, reports });
+    this.recovery = new ReplicaRecovery(this, {
+      core,
+      writes: this.#writes,
+      reports,
+      isOut: () => this.#isOut,
+      isSaving: () => this.#unsaved > 0,
+      restartWith: (state, onSaved) => this.#restartWith(state, onSaved),
+      whileSaving: (work) => this.#whileSaving(work),
     });
+    this.#leading = new PartitionLeader(this, { core, deletion: this.#deletion, reports, appended: lookAgain });
     this.#messages = new MessageSender(log, host, (run) => {
       if (this.#isOut) return;
       this.#guard(run);
@@ -271,11 +283,6 @@ export class Replica {
     return this.#raft.isAbstaining || (this.#isOut && this.log.hardState.forgot !== undefined);
   }
 
-  /** True from `loseTerms` until `regainTerm` or an unclean recovery. No leader's message may be stepped meanwhile (term-recovery.ts). */
-  get hasLostTerms(): boolean {
-    return this.log.hardState.forgot === UNKNOWN_TERM;
-  }
-
   get stopped(): VarveError | undefined {
     return this.#stopped;
   }
@@ -287,13 +294,7 @@ export class Replica {
 
   status(): PartitionStatus {
     const { waitingProduces } = this.#leading;
-    return statusOf(this, { waitingProduces, uncleanRecovery: this.#uncleanRecovery, followers: this.#raft.peers() });
-  }
-
-  /** For the node's log: the offsets that a cut at `from` discards, and the leader on whose word that happens. */
-  describeCut(from = this.log.start): Readonly<Record<string, number>> {
-    const { end, lastEpoch, highWatermark } = this.log;
-    return { from, to: end, lastEpoch, highWatermark, leader: this.#raft.leader, term: this.#raft.term };
+    return statusOf(this, { waitingProduces, uncleanRecovery: this.recovery.lastLoss, followers: this.#raft.peers() });
   }
 
   /** Passes an already validated Raft message to this group's core. */
@@ -339,27 +340,6 @@ export class Replica {
     return (ticks & (ticks - 1)) === 0;
   }
 
-  quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
-    return this.#raft.quietFollowers(isAbsent);
-  }
-
-  /** The commit of a control batch is not deferred, since followers act on it: a deletion frees their disks. */
-  untoldFollowers(): readonly Member[] | undefined {
-    return this.#raft.untoldFollowers(this.log.controlEnd!);
-  }
-
-  announceCommit(): void {
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.announceCommit();
-      this.#drain();
-    });
-  }
-
-  leaderHeard(ticksAgo: number): void {
-    this.#raft.leaderHeard(ticksAgo);
-  }
-
   /** Called when an alarm is due. */
   expire(now: number): void {
     this.#leading.expire(now);
@@ -374,20 +354,13 @@ export class Replica {
 
   /** Called when the peer's address refuses connections. @see Raft.leaderGone */
   peerGone(peer: NodeId): void {
-    if (this.#isOut || (this.#leader !== peer && this.#leader !== 0 && !this.#raft.isTransferring)) return;
-    this.#guard(() => {
-      this.#raft.leaderGone(peer, turnOf(this.log.topicId, this.log.partition));
-      this.#drain();
-    });
+    if (this.#leader !== peer && this.#leader !== 0 && !this.#raft.isTransferring) return;
+    this.#tell((raft) => raft.leaderGone(peer, turnOf(this.log.topicId, this.log.partition)));
   }
 
   /** Resets a peer's progress after a reconnection, since it may be a new process. */
   peerReset(peer: Sender): void {
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.peerReset(peer);
-      this.#drain();
-    });
+    this.#tell((raft) => raft.peerReset(peer));
   }
 
   /** Whether producers should wait for the disk. Only a leader throttles them; any other replica must answer NOT_LEADER. */
@@ -448,11 +421,7 @@ export class Replica {
 
   /** @see Raft.abandonChange */
   abandonChange(): void {
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.abandonChange();
-      this.#drain();
-    });
+    this.#tell((raft) => raft.abandonChange());
   }
 
   readIndex(): Promise<number> {
@@ -460,11 +429,7 @@ export class Replica {
   }
 
   holdCommits(isHeld: boolean): void {
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.holdCommits(isHeld);
-      this.#drain();
-    });
+    this.#tell((raft) => raft.holdCommits(isHeld));
   }
 
   get standsAside(): boolean {
@@ -475,74 +440,11 @@ export class Replica {
   standAside(isAside: boolean): void {
     if (isAside === this.#standsAside) return;
     this.#standsAside = isAside;
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.standAside(isAside);
-      this.#drain();
-    });
+    this.#tell((raft) => raft.standAside(isAside));
   }
 
   transferLeadership(nodeId: NodeId): Promise<void> {
     return this.#leading.transferLeadership(nodeId);
-  }
-
-  /**
-   * Permits an unclean recovery: the log ending at `longest` may lead, and the new leader reports the loss in
-   * `status().uncleanRecovery`. The permission must reach the voters. It ends once used, and has no effect while there is a
-   * leader.
-   */
-  allowUncleanRecovery(longest: LogEnd): void {
-    if (this.#stopped !== undefined) throw this.#stopped;
-    if (this.#isOut) return;
-    this.#guard(() => {
-      this.#raft.allowUnclean(longest);
-      this.#drain();
-    });
-  }
-
-  /**
-   * Appends a configuration without an election: moves/recovery-steps.ts has the conditions. It is one batch, so a crash leaves all or
-   * nothing. The term is stored first, so that no crash lets the replica campaign in an epoch that is reserved for another.
-   * @throws VarveError CHANGE_FAILED, DISK_FULL, DISK_FAILED
-   */
-  async takeOver({ configuration, epoch, term, lostFrom }: Takeover): Promise<void> {
-    const { log, host } = this;
-    if (this.#isOut || this.#unsaved > 0)
-      throw new VarveError('CHANGE_FAILED', `${this.name}: the replica is stopped or busy: try again`);
-    invariant(log.lastEpoch < epoch && epoch <= term, `${this.name}: a takeover begins a new epoch`);
-    const state = term > log.hardState.term ? { ...log.hardState, term, vote: host.self.id } : log.hardState;
-    // The core stays paused, and is rebuilt once both writes are durable.
-    this.#unsaved++;
-    try {
-      await new Promise<void>((resolve) => this.#restartWith(state, resolve));
-      if (this.#stopped !== undefined) throw this.#stopped;
-      storeWrite(this, this.#deletion, this.#missed, { type: 'configuration', epoch, configuration }, lostFrom);
-      this.#provisionalTerm = configuration.isProvisional ? termOfAttempt(epoch) : undefined;
-      await log.flush();
-    } finally {
-      this.#unsaved--;
-    }
-    if (lostFrom !== undefined)
-      this.#uncleanRecovery = uncleanRecoveryOf(log, { end: lostFrom, isAlone: false }, state.term + 1);
-  }
-
-  /** Stops leading under a provisional configuration. */
-  endAttempt(): void {
-    if (!this.#isOut) this.#guard(() => this.#restartWith(this.log.hardState));
-  }
-
-  /** The epoch of the log's last configuration, if that is provisional. */
-  get provisionalEpoch(): number | undefined {
-    const { offset, configuration } = this.loggedConfigurations.at(-1)!;
-    return configuration.isProvisional ? this.log.epochAt(offset) : undefined;
-  }
-
-  /** Whether a direct takeover has left so few voters that a commit would rest on fewer copies than before. */
-  get awaitsCopies(): boolean {
-    const owed = this.policy.owedReplicas?.() ?? 0;
-    if (owed === 0) return false;
-    const { voters, isProvisional } = this.membership.configuration;
-    return !isProvisional && !commitsAsSafely(voters.length, owed);
   }
 
   /** The replicas that a write under acks=all needs. The setting is capped at the number of voters that the partition should have. */
@@ -552,11 +454,6 @@ export class Replica {
     if (wanted === 1) return 1;
     const { length } = this.membership.configuration.voters;
     return wanted <= length ? wanted : Math.min(wanted, Math.max(length, this.policy.recoveringReplicas?.() ?? 0));
-  }
-
-  /** Whether an operator's setting lets this replica discard acknowledged records that the leader lacks. */
-  get mayDiscardRecords(): boolean {
-    return this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery();
   }
 
   /** Whether the replica has stopped because the leader's log lacks records that were committed here. */
@@ -638,19 +535,6 @@ export class Replica {
     return true;
   }
 
-  /** Records that the disk may have lost any terms, votes and records of this replica. */
-  loseTerms(): void {
-    if (!this.hasLostTerms) this.#guard(() => this.#restartWith({ ...this.log.hardState, forgot: UNKNOWN_TERM }));
-  }
-
-  /** Takes the term of a leader that a majority without this replica has confirmed. Its own vote in that term may be lost, so it counts as given. */
-  regainTerm(term: number, leader: NodeId): void {
-    if (!this.hasLostTerms || this.#stopped !== undefined) return;
-    const own = this.log.hardState;
-    const state = term > own.term ? { term, vote: leader } : { term: own.term, vote: own.vote || leader };
-    this.#guard(() => this.#restartWith({ ...state, forgot: term }));
-  }
-
   /** Resolves when all deletions in progress have finished. */
   idle(): Promise<void> {
     return this.#deletion.idle();
@@ -682,7 +566,7 @@ export class Replica {
         (follower) => host.speaksFor(this, follower),
         // Require current settings: after a restart, this node may not know yet that `uncleanRecovery` was turned off.
         () => this.policy.allowsUncleanRecovery() && host.hasItsSettings(this),
-        this.#provisionalTerm,
+        this.recovery.provisionalTerm,
       ),
       log,
     );
@@ -718,8 +602,8 @@ export class Replica {
         return;
       }
       for (const write of ready.writes) {
-        const lostFrom = write.type === 'leader-change' ? this.#lossOfElection(ready) : undefined;
-        storeWrite(this, this.#deletion, this.#missed, write, lostFrom);
+        const lostFrom = write.type === 'leader-change' ? this.recovery.lossOfElection(ready) : undefined;
+        this.#writes.store(write, lostFrom);
         if (write.type === 'leader-change') this.#leaderChangeEnd = this.log.end;
       }
       if (ready.hardState !== undefined) this.#save(ready.hardState);
@@ -728,15 +612,7 @@ export class Replica {
       if (ready.leadership !== undefined) this.#setLeadership(ready.leadership);
       if (ready.membership !== undefined) this.host.onMembership(this);
       if (ready.abstaining !== undefined) this.host.onAbstention(this, ready.abstaining);
-      // A recovery records its loss itself.
-      if (
-        ready.unclean !== undefined &&
-        this.#raft.term !== this.#provisionalTerm &&
-        this.#uncleanRecovery?.epoch !== this.#raft.term
-      ) {
-        this.#uncleanRecovery = uncleanRecoveryOf(this.log, ready.unclean, this.#raft.term);
-        this.host.warn(this, 'unclean-recovery', new Error(describeLoss(this.#uncleanRecovery)));
-      }
+      if (ready.unclean !== undefined) this.recovery.noteUncleanElection(ready.unclean);
       if (ready.membership ?? ready.changeFailed ?? ready.transferFailed ?? ready.reads) this.#leading.take(ready);
       if (ready.writes.length > 0) {
         if (ready.writes.some(({ type }) => type === 'leader-change' || type === 'configuration'))
@@ -744,15 +620,6 @@ export class Replica {
         this.#reportProgress();
       }
     }
-  }
-
-  /**
-   * The offset from which the election that this replica has just won gives up records. A survivor leaves its gap in the provisional
-   * term, so that every receiver has it before anything commits.
-   */
-  #lossOfElection({ unclean }: Ready): number | undefined {
-    if (this.#raft.term === this.#provisionalTerm) return this.policy.keptEnd?.();
-    return unclean?.isAlone === false ? unclean.end : undefined;
   }
 
   #save(state: HardState, onSaved?: () => void): void {
@@ -810,6 +677,15 @@ export class Replica {
     }
   }
 
+  /** @see CoreAccess.tell */
+  #tell(input: (raft: Raft) => void): void {
+    if (this.#isOut) return;
+    this.#guard(() => {
+      input(this.#raft);
+      this.#drain();
+    });
+  }
+
   /**
    * Wakes a quiesced replica before it takes input.
    * @param isRoutine true for the leader's records and for log progress, which do not wake a follower. It wakes when
@@ -817,7 +693,7 @@ export class Replica {
    */
   #enter(isRoutine: boolean): void {
     if (isRoutine && this.#role === 'follower' && this.#leader !== 0) return;
-    if (!this.isAwake) this.host.wake(this);
+    if (!this.quiescence.isAwake) this.host.wake(this);
     this.#leading.watchInSync();
   }
 
@@ -850,8 +726,8 @@ export class Replica {
   #onOtherHistory(error: OtherHistoryError): void {
     const { leader, committedConfiguration: committed } = this.#raft;
     const isLeaderAlone = committed.voters.some((voter) => voter.id === leader && isSoleVoter(committed, voter));
-    if (isLeaderAlone || this.mayDiscardRecords) {
-      this.host.warn(this, 'log-given-up', error, this.describeCut());
+    if (isLeaderAlone || this.recovery.mayDiscardRecords) {
+      this.host.warn(this, 'log-given-up', error, this.#writes.describeCut());
       this.#giveUp(committed);
       return;
     }
@@ -868,7 +744,7 @@ export class Replica {
    * a majority has all of it, and the leader's copy has just been read (missed-deletions.ts).
    */
   #copyAnew(error: MissedDeletionError): void {
-    this.host.warn(this, 'reset', error, this.describeCut());
+    this.host.warn(this, 'reset', error, this.#writes.describeCut());
     this.#giveUp(this.#raft.committedConfiguration);
   }
 
@@ -879,7 +755,7 @@ export class Replica {
   #giveUp(members: Configuration): void {
     const { log } = this;
     // Record the data loss first: an empty replica that does not abstain would vote for any candidate.
-    this.#restartWith({ ...log.hardState, forgot: this.hasLostTerms ? UNKNOWN_TERM : log.hardState.term });
+    this.#restartWith({ ...log.hardState, forgot: this.recovery.hasLostTerms ? UNKNOWN_TERM : log.hardState.term });
     this.#deletion.truncate(0);
     this.#unsaved++;
     log
@@ -900,6 +776,16 @@ export class Replica {
     this.#pauseTicks = 1;
     this.#setLeadership({ role: 'follower', term: this.#term, leader: 0 });
     this.#save(state, onSaved);
+  }
+
+  /** Keeps a paused replica from rebuilding its core until `work` has ended. */
+  async #whileSaving(work: () => Promise<void>): Promise<void> {
+    this.#unsaved++;
+    try {
+      await work();
+    } finally {
+      this.#unsaved--;
+    }
   }
 
   /** Rebuilds the core from the log, as after a restart. */

@@ -39,7 +39,7 @@ export class TermRecovery {
     void leader
       .ask(FrameType.ConfirmTerm, [topicId, partition], TIMEOUT_MS)
       .then(
-        ([term]) => Number.isSafeInteger(term) && replica.regainTerm(term as number, leader.id),
+        ([term]) => Number.isSafeInteger(term) && replica.recovery.regainTerm(term as number, leader.id),
         // The next message of a leader causes another request.
         () => {},
       )
@@ -60,7 +60,7 @@ export class TermRecovery {
 async function confirmedTerm(replica: Replica | undefined, readFence: ReadFence): Promise<number> {
   if (replica === undefined) throw new VarveError('NOT_LEADER', 'this node has no replica of that partition');
   const { term } = replica;
-  const attempt = replica.isLeader ? replica.provisionalEpoch : undefined;
+  const attempt = replica.isLeader ? replica.recovery.provisionalEpoch : undefined;
   if (attempt === undefined) await replica.readIndex();
   // A recovery has no majority to ask. No later term has had a leader while its attempt is the fence.
   else if ((await readFence(replica)) !== attempt) throw replica.notLeader();

@@ -83,7 +83,7 @@ async function transferLeadership(host: ReplicaRequestHost, header: Buffer): Pro
 
 function allowUncleanRecovery(host: ReplicaRequestHost, header: Buffer): AllowUncleanRecoveryReplyHeader {
   const [topic, partition, lastEpoch, end] = allowUncleanRecoveryHeader(header);
-  host.replica(topic, partition).allowUncleanRecovery({ lastEpoch, end });
+  host.replica(topic, partition).recovery.allowUnclean({ lastEpoch, end });
   return [];
 }
 

@@ -25,10 +25,12 @@ function followerOf2(): { clock: GroupClock; link: PeerLink; ticks: number[]; el
     term: 1,
     leader: 2,
     isLeader: false,
-    isAwake: false,
     tick: () => ticks.push(++elapsed),
-    leaderHeard: (ago: number) => {
-      elapsed = ago;
+    quiescence: {
+      isAwake: false,
+      leaderHeard: (ago: number) => {
+        elapsed = ago;
+      },
     },
   };
   const replica = group as unknown as Replica;
@@ -67,9 +69,7 @@ test('a leader whose heartbeat is refused for a group treats that peer as unreac
     term: 1,
     leader: 1,
     isLeader: true,
-    isAwake: false,
-    untoldFollowers: () => undefined,
-    quietFollowers: () => [{ id: 2, directory: 'd' }],
+    quiescence: { isAwake: false, untoldFollowers: () => undefined, quietFollowers: () => [{ id: 2, directory: 'd' }] },
     peerUnreachable: (id: number) => lost.push(id),
   };
   const replica = group as unknown as Replica;
@@ -145,7 +145,7 @@ test('a leader that defers a commit notices the loss of its followers', async ()
   await client.produce(batchOf('second'));
   await sleep(cluster.optionsOf(1).heartbeatMs);
   const replica = cluster.node(leader).replica('events', 0);
-  expect([replica.isAwake, replica.untoldFollowers()?.length]).toEqual([false, 2]);
+  expect([replica.quiescence.isAwake, replica.quiescence.untoldFollowers()?.length]).toEqual([false, 2]);
   await Promise.all([1, 2, 3].filter((id) => id !== leader).map((id) => cluster.stopNode(id)));
   await until('the leader steps down', () => !replica.isLeader);
 });

@@ -163,7 +163,7 @@ test('a node whose partitions were moved away is ready, and waits for none of th
   const missing = (): string[] => notReadyBecause(cluster.node(left).figures());
   await until('it is ready', () => missing().length === 0, missing);
 
-  await until('the removed replica rests', () => !replicas[1]!.isAwake);
+  await until('the removed replica rests', () => !replicas[1]!.quiescence.isAwake);
 
   // Under a leader of an earlier release, it campaigns after each of three election timeouts instead, and is refused. It may still
   // learn of one new term.

@@ -26,7 +26,7 @@ test('the internal logs of three hosts keep five voters that outlast any host, a
     await cluster.sleep(5000);
     for (const { node } of cluster.nodes) {
       expect(node.figures().checked).toMatchObject({ reasons: [], warnings: [] });
-      expect(node.replica('__positions', 0).isAwake).toBe(false);
+      expect(node.replica('__positions', 0).quiescence.isAwake).toBe(false);
     }
   }));
 

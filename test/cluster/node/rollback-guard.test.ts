@@ -91,7 +91,7 @@ test('a replica that regains a term counts its vote in that term as given', asyn
   await cluster.leader();
   const replica = cluster.replicas().find(({ isLeader }) => !isLeader);
   const { term, leader } = replica;
-  replica.loseTerms();
-  replica.regainTerm(term + 1, leader);
+  replica.recovery.loseTerms();
+  replica.recovery.regainTerm(term + 1, leader);
   expect(replica.log.hardState).toMatchObject({ term: term + 1, vote: leader });
 });

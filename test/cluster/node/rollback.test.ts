@@ -59,7 +59,7 @@ test('the replica of a topic that was created after the copy abstains, although 
   cluster.node(1).replica('later', 0).stop(new Error('stopped'));
   const node = await startCopy();
   await sleep(5000);
-  expect(node.replica('later', 0)).toMatchObject({ hasLostTerms: true, leader: 0 });
+  expect(node.replica('later', 0)).toMatchObject({ recovery: { hasLostTerms: true }, leader: 0 });
 });
 
 test('a replica that was moved to the node after its copy was made abstains when it is opened again', async () => {
@@ -83,7 +83,7 @@ test('a replica that was moved to the node after its copy was made abstains when
     await cluster.startNode(other);
   }
   await until('the replica is open', () => node.replicas.some(({ name }) => name === 'moved-0'));
-  expect(node.replica('moved', 0).hasLostTerms).toBe(true);
+  expect(node.replica('moved', 0).recovery.hasLostTerms).toBe(true);
   await untilWhole(cluster);
 });
 

@@ -75,7 +75,7 @@ test('a partition whose majority may have lost data is offline until longest-log
   expect(cluster.node(1).status().partitions[0]).toMatchObject({ forgetful: true });
 
   const { lastEpoch, end } = cluster.replicas()[0]!.log;
-  for (const replica of cluster.replicas()) replica.allowUncleanRecovery({ lastEpoch, end });
+  for (const replica of cluster.replicas()) replica.recovery.allowUnclean({ lastEpoch, end });
   const leader = await cluster.leader();
   const said = cluster.events.filter(({ event }) => event === 'unclean-recovery');
   expect(said).toMatchObject([

@@ -134,8 +134,8 @@ test('a leader keeps the tombstones that a connected follower has not received',
 
 test("a log is not discarded for a new leader because the last leader's copy was intact", async () => {
   const checked = [];
-  const host = { now: () => 0, checkCopy: async (_, leader) => void checked.push(leader) };
-  const missed = new MissedDeletions({ host, log: { start: 0, end: 5 } });
+  const reports = { checkCopy: async (leader) => void checked.push(leader) };
+  const missed = new MissedDeletions({ host: { now: () => 0 }, log: { start: 0, end: 5 } }, reports);
   const admits = async (term, id) => missed.admits({ term, from: { id }, tombstonesRemovedTo: 9 }, 5);
   expect([await admits(1, 2), await admits(2, 3)]).toEqual([false, false]);
   expect(checked).toEqual([2, 3]);

@@ -61,7 +61,7 @@ test('one of two replicas that is an older copy continues only once the loss is 
 
 test('a replica refuses to take over from one that is connected', () =>
   withTopic([1, 3], {}, async (cluster) => {
-    replicaOn(cluster, 3).loseTerms();
+    replicaOn(cluster, 3).recovery.loseTerms();
     await cluster.until(() => replicaOn(cluster, 1).leader === 0);
     const client = cluster.clusterClient();
     await client.refresh('t');
@@ -109,9 +109,9 @@ test('the dry run says what one of three replicas lacks, and the other two elect
 /** Calls `strike` when node `id` is about to append its provisional configuration, or its final one. */
 function beforeTakeover(cluster: SimulatedCluster, id: number, kind: 'provisional' | 'final', strike: () => void) {
   const replica = replicaOn(cluster, id);
-  const takeOver = replica.takeOver.bind(replica);
+  const takeOver = replica.recovery.takeOver.bind(replica.recovery);
   return new Promise<void>((resolve) => {
-    vi.spyOn(replica, 'takeOver').mockImplementation((takeover) => {
+    vi.spyOn(replica.recovery, 'takeOver').mockImplementation((takeover) => {
       if ((takeover.configuration.isProvisional ? 'provisional' : 'final') !== kind) return takeOver(takeover);
       void cluster.sleep(0).then(strike).then(resolve);
       return new Promise(() => {});
@@ -132,7 +132,7 @@ function holdCopies(cluster: SimulatedCluster, from: number, ...to: number[]) {
 }
 
 const isCopying = (cluster: SimulatedCluster, id: number) =>
-  replicaOn(cluster, id).isLeader && replicaOn(cluster, id).provisionalEpoch !== undefined;
+  replicaOn(cluster, id).isLeader && replicaOn(cluster, id).recovery.provisionalEpoch !== undefined;
 
 const findingOn = (cluster: SimulatedCluster, id: number, wanted: string) =>
   cluster
@@ -388,7 +388,7 @@ test('a receiver whose disk went back in time learns its term from the recovery'
     cluster.sim(3).kill();
     await cluster.until(() => isCopying(cluster, 1));
     await cluster.sleep(1000);
-    replicaOn(cluster, 2).loseTerms();
+    replicaOn(cluster, 2).recovery.loseTerms();
     release();
     expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
   }));

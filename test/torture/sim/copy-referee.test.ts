@@ -42,7 +42,7 @@ test('a configuration that bypasses Raft does not lower the copies that an ackno
     const replica = cluster.sim(1).node.replica('events', 0);
     await cluster.until(() => replica.leader === 0);
     const configuration = { voters: [replica.host.self], outgoing: [], learners: [] };
-    await replica.takeOver({ configuration, epoch: 100, term: 100 });
+    await replica.recovery.takeOver({ configuration, epoch: 100, term: 100 });
     await write(cluster, 'events', 'b');
   };
   await expect(SimulatedCluster.run(1, scenario, NO_QUEUES)).rejects.toThrow(
