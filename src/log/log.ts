@@ -313,9 +313,17 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * Appends a leader's batches on a follower. The first must start at the log end. Checks structure, CRC, contiguous
    * offsets, and that epochs never decrease or exceed `maxEpoch`.
    * @param isValidated the caller has just checked each batch's structure and CRC
+   * @param isCatchUp has no effect; released programs may pass it
    * @internal
    */
-  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated?: boolean): AppendedRange;
+  appendReplicated(
+    bytes: Buffer,
+    start: number,
+    end: number,
+    maxEpoch: number,
+    isValidated?: boolean,
+    isCatchUp?: boolean,
+  ): AppendedRange;
   /**
    * Truncates the log at offset `to`. Throws INVARIANT_BROKEN below the high watermark. The truncation is journalled
    * before any new byte is stored.

@@ -40,7 +40,7 @@ export async function startHealing(varve, directory, ports, ids, options) {
  */
 export async function interruptRecovery(cluster, stage) {
   const { nodes, admin } = cluster;
-  while ([...nodes.values()].some((node) => node.cluster.view.featureLevel < 8)) await sleep(50);
+  while ([...nodes.values()].some((node) => node.cluster.view.featureLevel < 9)) await sleep(50);
   await admin.createTopic(TOPIC, { ...LOG_OPTIONS, assignments: [[1, 2]] });
   for (let i = 0; i < 30; i++) await produce(cluster, TOPIC, [largeRecord(`record ${i}`)]);
   await inSync(admin, TOPIC, 0);
@@ -49,15 +49,13 @@ export async function interruptRecovery(cluster, stage) {
   await nodes.get(2).close();
   if (stage === 'fenced') {
     await new Promise((resolve) => {
-      // Up to release 0.5.0, the method belonged to the replica itself.
-      (survivor.recovery ?? survivor).takeOver = () => new Promise(() => resolve());
+      survivor.takeOver = () => new Promise(() => resolve());
     });
     return { onBoth, onSurvivor: [] };
   }
   const copied = () => nodes.get(3).replicas.find(({ log }) => log.topic === TOPIC)?.log.durable ?? 0;
   while (copied() < 10) await sleep(20);
-  await produce(cluster, TOPIC, [{ value: 'after the takeover' }]);
-  const { records } = await readPartition(cluster, TOPIC, 0);
   assert(copied() < 25);
-  return { onBoth, onSurvivor: records.slice(onBoth.length) };
+  // A survivor takes no writes until its copy is complete. In the fixture of 0.4.0, it has taken one.
+  return { onBoth, onSurvivor: [] };
 }

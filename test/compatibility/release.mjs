@@ -6,9 +6,9 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 
-export const RELEASE = 'ff6b3ee6';
+export const RELEASE = 'bd36b829';
 /** The releases whose names, embedded stores and clusters are among the fixtures. */
-export const RELEASES = ['606fd5a', 'adf4a5a2', 'bd50aefe', 'cf3264a6', RELEASE];
+export const RELEASES = ['606fd5a', 'adf4a5a2', 'bd50aefe', 'cf3264a6', 'ff6b3ee6', RELEASE];
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 export const FIXTURES = join(ROOT, 'test/compatibility/fixtures');
 

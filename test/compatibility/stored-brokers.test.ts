@@ -58,7 +58,13 @@ test.each([
   ['bd50aefe', 'killed', 6, FEATURE_LEVEL],
   ['cf3264a6', 'killed', 7, FEATURE_LEVEL],
   ['ff6b3ee6', 'killed', 8, FEATURE_LEVEL],
-  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6']).map((release) => [release, 'clean', FEATURE_LEVEL, FEATURE_LEVEL]),
+  ['bd36b829', 'killed', 9, FEATURE_LEVEL],
+  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829']).map((release) => [
+    release,
+    'clean',
+    FEATURE_LEVEL,
+    FEATURE_LEVEL,
+  ]),
   ...sized([], [4, FEATURE_LEVEL]).map((level) => ['6c923a3', 'killed', level, level]),
 ])('data of release %s (%s) is served at feature level %i, and then at %i', async (release, how, ...levels) => {
   const hasLevel5 = release !== '6c923a3';

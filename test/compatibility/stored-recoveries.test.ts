@@ -1,4 +1,4 @@
-// Partitions that 0.4.0 has left in the middle of a recovery come out whole. recovery-data.mjs describes the fixtures.
+// Partitions that a release has left in the middle of a recovery come out whole. recovery-data.mjs describes the fixtures.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -9,13 +9,14 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { lead, produce, readPartition } from './cluster-data.mjs';
 import { startHealing, TOPIC } from './recovery-data.mjs';
 import { unpackFixture } from './release.mjs';
+import { onRequest } from '../requirements.js';
 
 const [SURVIVOR, PARTNER] = [1, 2];
 const eventually = (check) => vi.waitFor(check, { timeout: 45_000, interval: 200 });
 
-async function upgraded(stage, { emptied, absent } = {}) {
+async function upgraded(stage, { emptied, absent, release = 'ff6b3ee6' } = {}) {
   const folder = temporaryDirectory();
-  const expected = unpackFixture('ff6b3ee6', `recovery-${stage}-killed`, folder);
+  const expected = unpackFixture(release, `recovery-${stage}-killed`, folder);
   if (emptied) rmSync(join(folder, `node-${emptied}`), { recursive: true });
   const ids = [1, 2, 3].filter((id) => id !== absent);
   // A transfer of leadership fails after one election timeout, which a busy machine's fsyncs can exceed.
@@ -52,12 +53,15 @@ async function recover({ admin }, allow, without = []) {
 test.each([
   ['fenced', 'the partner returns', {}],
   ['refilling', 'the partner returns', {}],
+  ['refilling', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
   ...sized(
     [],
     [
       ['fenced', 'the partner has lost its disk', { emptied: PARTNER }],
       ['refilling', 'the partner has lost its disk', { emptied: PARTNER }],
       ['refilling', 'the partner stays away', { absent: PARTNER }],
+      ['fenced', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
+      ['refilling', 'the partner stays away from an attempt of 0.5.0', { release: 'bd36b829', absent: PARTNER }],
     ],
   ),
 ])('a partition that was %s heals by itself when %s', async (stage, _, faults) => {
@@ -65,7 +69,7 @@ test.each([
   await expectWhole(cluster, [...cluster.onBoth, ...cluster.onSurvivor]);
 });
 
-test.runIf(sized(false, true))('a fenced partition whose partner stays away is recovered without a loss', async () => {
+test('a fenced partition whose partner stays away is recovered without a loss', onRequest('FULL_SIZE'), async () => {
   const cluster = await upgraded('fenced', { absent: PARTNER });
   await recover(cluster, 'no-loss', [PARTNER]);
   await expectWhole(cluster, cluster.onBoth);
