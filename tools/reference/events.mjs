@@ -147,6 +147,7 @@ const SITES = [
   String.raw`(?:event|emit|#log)\((?:[^,()]+ : )?${LEVEL},\s+(?:\w+ \? )?`,
   String.raw`emit\(.*, \w+ \? '[a-z-]+' : `,
   String.raw`host\.warn\(\s*\w+,\s+`,
+  String.raw`reports\.warn\(\s*`,
   String.raw`#pause\(error, `,
   String.raw`\blog\.(?:info|warn|error)\((?:.*, )?(?=\S+\))`,
   'unavailableEvent(?::| =) ',
