@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
 import { SOURCE_FOLDERS } from './test/global-setup.js';
+import { SkipReporter } from './test/skip-reporter.js';
 import { memoryFlags } from './torture/memory-flags.js';
 
 const root = import.meta.dirname;
@@ -77,6 +78,7 @@ export default defineConfig({
   test: {
     // Tests often wait for a disk, a timer or an election, so one worker for each core would leave the cores idle.
     maxWorkers: availableParallelism() + 2,
+    reporters: ['minimal', new SkipReporter()],
     globalSetup: 'test/global-setup.ts',
     projects: [...projects('product', ['test/**/*.test.ts'], TOOLS), ...projects('tools', TOOLS, [])],
   },

@@ -73,7 +73,7 @@ start_background() {
 
 # tests FILE... [-t 'NAME|NAME']: vitest, which here fails unless every file and name matches a test.
 tests() {
-  npx vitest run --reporter=default --reporter="$FILTER_REPORTER" "$@"
+  npx vitest run --reporter=minimal --reporter="$FILTER_REPORTER" "$@"
 }
 export FILTER_REPORTER=$(realpath "$(dirname "${BASH_SOURCE[0]}")")/filter-reporter.mjs
 export -f tests

@@ -9,6 +9,7 @@ import { beforeAll, describe, expect, test } from 'vitest';
 import { problemsOfAddons } from '../scripts/addon-targets.mjs';
 import { commitWorkingTree, copyProject, pathWithoutCompiler, RUNNERS, root, run } from './package/workspace.mjs';
 import { sharedDirectory } from './temporary-directory.js';
+import { onRequest } from './requirements.js';
 
 async function expectReadmeExample(project: string): Promise<void> {
   const example = /```ts\n([\s\S]*?)```/.exec(readFileSync(join(root, 'README.md'), 'utf8'))![1]!;
@@ -32,7 +33,7 @@ async function expectBenchReport(project: string): Promise<void> {
   expect(readFileSync(join(project, 'report.html'), 'utf8')).toContain('orders.jsonl');
 }
 
-describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_000 }, () => {
+describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => {
   const folder = sharedDirectory();
   const origin = join(folder, 'origin');
   const release = process.env['TARBALL'];

@@ -15,3 +15,21 @@ export const hasAddon = optionalAddon() !== null;
 export function requireAddon(): void {
   running.skip(!hasAddon, 'needs the native addon');
 }
+
+/** Options for a test or suite that is skipped if there is a reason. The run's summary prints that reason (skip-reporter.ts). */
+export function skippedFor(reason: string | undefined): { skip: boolean; meta: object } {
+  return { skip: reason !== undefined, meta: { skipReason: reason } };
+}
+
+/** What each environment variable adds to a run. These tests take minutes, or need more than a clone. */
+const REQUESTS = {
+  FULL_SIZE: 'the largest sizes; part of "npm run release"',
+  PACKAGE: 'installs the package; part of .ci/run',
+  ROTTEN: 'corrupts the files of real nodes; partly in .ci/run',
+  UPGRADE: 'builds the last release from the git history; part of "npm run release"',
+};
+
+/** Options for a test or suite that runs only if this environment variable is set. */
+export function onRequest(variable: keyof typeof REQUESTS): ReturnType<typeof skippedFor> {
+  return skippedFor(process.env[variable] ? undefined : `needs ${variable}=1 (${REQUESTS[variable]})`);
+}

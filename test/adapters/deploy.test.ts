@@ -4,8 +4,9 @@ import { Table } from '../../src/table/main.js';
 import { eventually, startCluster, until } from '../cluster/harness.js';
 import { buildRelease, loadPackage } from '../compatibility/release.mjs';
 import { startBroker, startServer } from './applications.js';
+import { onRequest } from '../requirements.js';
 
-describe.runIf(process.env['UPGRADE'])('a deploy', () => {
+describe('a deploy', onRequest('UPGRADE'), () => {
   let release: string;
   beforeAll(() => {
     release = buildRelease();

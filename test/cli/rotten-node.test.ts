@@ -24,9 +24,9 @@ import { FrameType } from '../../src/rpc/protocol.js';
 import { openStore } from '../../src/store/store.js';
 import { CLIENT, freePorts, TestClient, until } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
+import { onRequest } from '../requirements.js';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
-const IS_WANTED = process.env['ROTTEN'] === '1';
 const ROTTEN = 2;
 const BEHIND = 3;
 const OTHER = 1;
@@ -77,7 +77,7 @@ const KINDS: readonly Rot[] = [
 ];
 
 beforeAll(() => {
-  if (IS_WANTED && !existsSync(PROGRAM))
+  if (process.env['ROTTEN'] && !existsSync(PROGRAM))
     throw new Error(`${PROGRAM} is missing: run "npm run build" first ("npm test" does)`);
 });
 
@@ -287,9 +287,9 @@ async function rotAndLead(
   await cluster.settled();
 }
 
-test.runIf(IS_WANTED).each(KINDS)(
+test.each(KINDS)(
   'a bit of $what flips: the node leads only after its repair, and has the same bytes as the others',
-  { timeout: 120_000 },
+  { ...onRequest('ROTTEN'), timeout: 120_000 },
   async ({ pick, at, says }) => {
     const cluster = await startCluster();
     await abortTransaction(cluster);
@@ -301,8 +301,9 @@ test.runIf(IS_WANTED).each(KINDS)(
   },
 );
 
-test.runIf(IS_WANTED)(
+test(
   'a bit of a compacted segment flips: the node leads only after its repair, and all nodes serve the same state',
+  onRequest('ROTTEN'),
   async () => {
     const cluster = await startCluster(200, ',cleanup=compact,minCleanableDirtyRatio=0.1');
     const isCompacted = (id: number): boolean => cluster.filesOf(id).some((file) => COMPACTED_FILE.test(file));
@@ -326,8 +327,9 @@ function lastValues(batches: Buffer): Map<string, string> {
   return new Map([...values].sort());
 }
 
-test.runIf(IS_WANTED)(
+test(
   'a bit of the journal flips: the node refuses to start, and inspect says where',
+  onRequest('ROTTEN'),
   async () => {
     // The long interval keeps checkpoints from covering the journal.
     const cluster = await startCluster(3_600_000);

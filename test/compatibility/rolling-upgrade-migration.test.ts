@@ -11,6 +11,7 @@ import { batch, commit, inTransaction, marker, partitionOf } from '../migration/
 import { SMALL_STORE } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
+import { onRequest } from '../requirements.js';
 
 const IDS = [1, 2, 3];
 /** Each is named after the state in which the release leaves it. */
@@ -56,7 +57,7 @@ async function committedRecords(node, topic: string): Promise<string[]> {
   return found;
 }
 
-describe.runIf(process.env.UPGRADE)('a migration that the release has begun', () => {
+describe('a migration that the release has begun', onRequest('UPGRADE'), () => {
   const source = useKafka();
 
   test('continues during a rolling upgrade, and is finished after it', { timeout: 600_000 }, async () => {

@@ -7,8 +7,9 @@ import { SMALL_STORE } from '../store/small-store.js';
 import { codeOf, keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
+import { onRequest } from '../requirements.js';
 
-test.runIf(process.env.UPGRADE)('a table works throughout a rolling upgrade', { timeout: 600_000 }, async () => {
+test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), timeout: 600_000 }, async () => {
   const release = buildRelease();
   const folder = temporaryDirectory();
   const peers = (await freePorts(3)).map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));

@@ -13,9 +13,10 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { inSync, lead, produce, readPartition } from './cluster-data.mjs';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
 import { CODECS, largeRecord } from './workload.mjs';
+import { onRequest } from '../requirements.js';
 
 const IDS = [1, 2, 3];
-const RELEASE_FEATURE_LEVEL = 8;
+const RELEASE_FEATURE_LEVEL = 9;
 const LOADED = [
   { topic: 'sync', partition: 0 },
   { topic: 'sync', partition: 1 },
@@ -122,7 +123,7 @@ async function caughtUp(admin, topic: string, partition: number) {
   }, 30_000);
 }
 
-test.runIf(process.env.UPGRADE)('a rolling upgrade from the release loses nothing', { timeout: 600_000 }, async () => {
+test('a rolling upgrade from the release loses nothing', { ...onRequest('UPGRADE'), timeout: 600_000 }, async () => {
   const release = buildRelease();
   const ports = await freePorts(3);
   const brokers = ports.map((port) => `127.0.0.1:${port}`);
@@ -224,133 +225,134 @@ test.runIf(process.env.UPGRADE)('a rolling upgrade from the release loses nothin
   expect(nodes.problems).toEqual([]);
 });
 
-test.runIf(process.env.UPGRADE)(
-  'a move and a repair go on through a rolling upgrade',
-  { timeout: 600_000 },
-  async () => {
-    const [release, folder, ports] = [buildRelease(), temporaryDirectory(), await freePorts(3)];
-    const nodes = nodeProcesses(folder, ports);
-    const start = (id: number, root: string) =>
-      nodes.start(id, root, '--heal-after-ms', '15m', '--repair-bytes-per-second', '1MiB');
-    const [varve, brokers] = [loadPackage(release), ports.map((port) => `127.0.0.1:${port}`)];
-    const admin = new varve.Admin({ brokers });
-    onTestFinished(() => admin.close());
-    const old = { varve, brokers, admin };
-    const eventually = (check) => vi.waitFor(check, { timeout: 200_000, interval: 500 });
-    await Promise.all(IDS.map((id) => start(id, release)));
-    await eventually(() => admin.createTopic('repaired', { assignments: [[1, 2, 3]] }));
-    await admin.createTopic('moved', { assignments: [[2, 1]] });
-    const acknowledged = { repaired: [], moved: [] };
-    const write = async (count: number, bytes: number) => {
-      for (const [topic, known] of Object.entries(acknowledged)) {
-        const records = Array.from({ length: count }, (_, i) => ({
-          key: `${known.length + i}`,
-          value: 'x'.repeat(bytes),
-        }));
-        known.push(...(await produce(old, topic, records)).map((offset, i) => `${offset} ${records[i].key}`));
-      }
-    };
-    // Each copy takes two minutes.
-    for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
-
-    await nodes.stop(3, 'SIGKILL');
-    rmSync(join(folder, 'node-3'), { recursive: true });
-    await start(3, release);
-    const repairing = { running: [{ topic: 'repaired', to: 3 }], planned: [] };
-    await eventually(async () => expect(await admin.describeHealing()).toMatchObject(repairing));
-    // The command gives up while a node is down for long, and the operator then repeats it.
-    const interrupt = new AbortController();
-    const { signal } = interrupt;
-    onTestFinished(() => interrupt.abort());
-    const command = (async () => {
-      while (!signal.aborted)
-        await Promise.allSettled([admin.moveReplicas('moved', 0, [2, 3], { throttle: 2 ** 20, signal }), sleep(500)]);
-    })();
-    await eventually(async () => expect((await admin.describePartition('moved', 0)).replicas).toHaveLength(3));
-
-    for (const id of [1, 3, 2]) {
-      await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
-      await start(id, ROOT);
-      await write(5, 100);
-      for (const topic of INTERNAL) await caughtUp(admin, topic, 0);
-    }
-    // Both are still under way, and the move no longer needs its command.
-    await eventually(async () =>
-      expect(await admin.describeHealing()).toMatchObject({ ...repairing, requested: [{ topic: 'moved' }] }),
-    );
-    interrupt.abort();
-    await command;
-    await eventually(async () => {
-      const { running, planned, requested = [] } = await admin.describeHealing();
-      expect([...running, ...planned, ...requested]).toEqual([]);
-    });
-    expect((await inSync(admin, 'moved', 0)).replicas.map(({ node }) => node)).toEqual([2, 3]);
-    for (const [topic, known] of Object.entries(acknowledged)) {
-      await lead(admin, topic, 0, 3);
-      expect((await readPartition(old, topic, 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(known);
-    }
-    expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal|reassignment-dropped/.test(line))).toEqual(
-      [],
-    );
-  },
-);
-
-test.runIf(process.env.UPGRADE).each([
-  ['the survivor', [1, 3, 4, 2]],
-  ['the returning partner', [2, 1, 4, 3]],
-])('a recovery goes on through a rolling upgrade that begins with %s', { timeout: 600_000 }, async (_, order) => {
-  const [release, ports] = [buildRelease(), await freePorts(4)];
-  // The release does not throttle this refill. Over the survivor's slow link it takes at least 30 s.
-  const nodes = nodeProcesses(temporaryDirectory(), ports, (id, root) =>
-    id === 1 && root === release ? { linkMbps: 32 } : {},
-  );
+test('a move and a repair go on through a rolling upgrade', { ...onRequest('UPGRADE'), timeout: 600_000 }, async () => {
+  const [release, folder, ports] = [buildRelease(), temporaryDirectory(), await freePorts(3)];
+  const nodes = nodeProcesses(folder, ports);
   const start = (id: number, root: string) =>
-    nodes.start(id, root, '--heal-after-ms', '10s', '--repair-bytes-per-second', '1MiB');
+    nodes.start(id, root, '--heal-after-ms', '15m', '--repair-bytes-per-second', '1MiB');
   const [varve, brokers] = [loadPackage(release), ports.map((port) => `127.0.0.1:${port}`)];
   const admin = new varve.Admin({ brokers });
   onTestFinished(() => admin.close());
   const old = { varve, brokers, admin };
   const eventually = (check) => vi.waitFor(check, { timeout: 200_000, interval: 500 });
-  const replicas = async () => (await admin.describePartition('pair', 0)).replicas;
-  const roles = async () => (await replicas()).map(({ role }) => role);
-  await Promise.all(order.map((id) => start(id, release)));
-  await eventually(() => admin.createTopic('pair', { assignments: [[1, 2]] }));
-  const acknowledged = [];
-  const write = async (count: number, bytes: number, options?) => {
-    const records = Array.from({ length: count }, (_, i) => ({
-      key: `${acknowledged.length + i}`,
-      value: 'x'.repeat(bytes),
-    }));
-    acknowledged.push(
-      ...(await produce(old, 'pair', records, options)).map((offset, i) => `${offset} ${records[i].key}`),
-    );
+  await Promise.all(IDS.map((id) => start(id, release)));
+  await eventually(() => admin.createTopic('repaired', { assignments: [[1, 2, 3]] }));
+  await admin.createTopic('moved', { assignments: [[2, 1]] });
+  const acknowledged = { repaired: [], moved: [] };
+  const write = async (count: number, bytes: number) => {
+    for (const [topic, known] of Object.entries(acknowledged)) {
+      const records = Array.from({ length: count }, (_, i) => ({
+        key: `${known.length + i}`,
+        value: 'x'.repeat(bytes),
+      }));
+      known.push(...(await produce(old, topic, records)).map((offset, i) => `${offset} ${records[i].key}`));
+    }
   };
-  // The refill lasts until the first node is restarted. stored-recoveries.test.ts has those that outlast the whole upgrade.
+  // Each copy takes two minutes.
   for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
 
-  await nodes.stop(2, 'SIGKILL');
-  await eventually(async () => expect(await roles()).toEqual(['voter', 'learner']));
-  // The release acknowledges these on one copy.
-  await write(5, 100);
-  const partnersEnd = async () => (await admin.status(2)).partitions.find(({ topic }) => topic === 'pair')?.logEnd ?? 0;
-  expect(await roles(), 'the refill is under way').toEqual(['voter', 'learner']);
-  for (const id of order) {
-    if (id !== 2) await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
-    await start(id, ROOT);
-    await write(5, 100, { acks: 1, idempotence: false });
-  }
-  await eventually(async () =>
-    expect((await admin.describeCluster()).featureLevel).toBeGreaterThan(RELEASE_FEATURE_LEVEL),
-  );
+  await nodes.stop(3, 'SIGKILL');
+  rmSync(join(folder, 'node-3'), { recursive: true });
+  await start(3, release);
+  const repairing = { running: [{ topic: 'repaired', to: 3 }], planned: [] };
+  await eventually(async () => expect(await admin.describeHealing()).toMatchObject(repairing));
+  // The command gives up while a node is down for long, and the operator then repeats it.
+  const interrupt = new AbortController();
+  const { signal } = interrupt;
+  onTestFinished(() => interrupt.abort());
+  const command = (async () => {
+    while (!signal.aborted)
+      await Promise.allSettled([admin.moveReplicas('moved', 0, [2, 3], { throttle: 2 ** 20, signal }), sleep(500)]);
+  })();
+  await eventually(async () => expect((await admin.describePartition('moved', 0)).replicas).toHaveLength(3));
 
-  await eventually(async () => expect(await roles()).toEqual(['voter', 'voter']));
-  await write(5, 100);
-  for (const { node } of await replicas()) {
-    await lead(admin, 'pair', 0, node);
-    expect((await readPartition(old, 'pair', 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(
-      acknowledged,
-    );
+  for (const id of [1, 3, 2]) {
+    await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
+    await start(id, ROOT);
+    await write(5, 100);
+    for (const topic of INTERNAL) await caughtUp(admin, topic, 0);
   }
-  await eventually(async () => expect(await partnersEnd()).toBe(0));
-  expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal/.test(line))).toEqual([]);
+  // Both are still under way, and the move no longer needs its command.
+  await eventually(async () =>
+    expect(await admin.describeHealing()).toMatchObject({ ...repairing, requested: [{ topic: 'moved' }] }),
+  );
+  interrupt.abort();
+  await command;
+  await eventually(async () => {
+    const { running, planned, requested = [] } = await admin.describeHealing();
+    expect([...running, ...planned, ...requested]).toEqual([]);
+  });
+  expect((await inSync(admin, 'moved', 0)).replicas.map(({ node }) => node)).toEqual([2, 3]);
+  for (const [topic, known] of Object.entries(acknowledged)) {
+    await lead(admin, topic, 0, 3);
+    expect((await readPartition(old, topic, 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(known);
+  }
+  expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal|reassignment-dropped/.test(line))).toEqual(
+    [],
+  );
 });
+
+test.each([
+  ['the survivor', [1, 3, 4, 2]],
+  ['the returning partner', [2, 1, 4, 3]],
+])(
+  'a recovery goes on through a rolling upgrade that begins with %s',
+  { ...onRequest('UPGRADE'), timeout: 600_000 },
+  async (_, order) => {
+    const [release, ports] = [buildRelease(), await freePorts(4)];
+    // The release does not throttle this refill. Over the survivor's slow link it takes at least 30 s.
+    const nodes = nodeProcesses(temporaryDirectory(), ports, (id, root) =>
+      id === 1 && root === release ? { linkMbps: 32 } : {},
+    );
+    const start = (id: number, root: string) =>
+      nodes.start(id, root, '--heal-after-ms', '10s', '--repair-bytes-per-second', '1MiB');
+    const [varve, brokers] = [loadPackage(release), ports.map((port) => `127.0.0.1:${port}`)];
+    const admin = new varve.Admin({ brokers });
+    onTestFinished(() => admin.close());
+    const old = { varve, brokers, admin };
+    const eventually = (check) => vi.waitFor(check, { timeout: 200_000, interval: 500 });
+    const replicas = async () => (await admin.describePartition('pair', 0)).replicas;
+    const roles = async () => (await replicas()).map(({ role }) => role);
+    await Promise.all(order.map((id) => start(id, release)));
+    await eventually(() => admin.createTopic('pair', { assignments: [[1, 2]] }));
+    const acknowledged = [];
+    const write = async (count: number, bytes: number, options?) => {
+      const records = Array.from({ length: count }, (_, i) => ({
+        key: `${acknowledged.length + i}`,
+        value: 'x'.repeat(bytes),
+      }));
+      acknowledged.push(
+        ...(await produce(old, 'pair', records, options)).map((offset, i) => `${offset} ${records[i].key}`),
+      );
+    };
+    // The refill lasts until the first node is restarted. stored-recoveries.test.ts has those that outlast the whole upgrade.
+    for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
+
+    await nodes.stop(2, 'SIGKILL');
+    await eventually(async () => expect(await roles()).toEqual(['voter', 'learner']));
+    // The release acknowledges these on one copy.
+    await write(5, 100);
+    const partnersEnd = async () =>
+      (await admin.status(2)).partitions.find(({ topic }) => topic === 'pair')?.logEnd ?? 0;
+    expect(await roles(), 'the refill is under way').toEqual(['voter', 'learner']);
+    for (const id of order) {
+      if (id !== 2) await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
+      await start(id, ROOT);
+      await write(5, 100, { acks: 1, idempotence: false });
+    }
+    await eventually(async () =>
+      expect((await admin.describeCluster()).featureLevel).toBeGreaterThan(RELEASE_FEATURE_LEVEL),
+    );
+
+    await eventually(async () => expect(await roles()).toEqual(['voter', 'voter']));
+    await write(5, 100);
+    for (const { node } of await replicas()) {
+      await lead(admin, 'pair', 0, node);
+      expect((await readPartition(old, 'pair', 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(
+        acknowledged,
+      );
+    }
+    await eventually(async () => expect(await partnersEnd()).toBe(0));
+    expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal/.test(line))).toEqual([]);
+  },
+);
