@@ -55,7 +55,7 @@ export interface StoreOptions {
   readonly directMarkMaxMs: number;
   /**
    * `append` waits once this many bytes are accepted but not yet durable (under 'sync'). At most `reserveBytes`, unless
-   * that is 0. Default 64 MiB, or `reserveBytes` if that is less.
+   * that is 0. Default 64 MiB, or `reserveBytes` if that is less. Unless sizes are given, it is at most a 32nd of the disk.
    */
   readonly pendingMaxBytes: number;
   /** The most idle segment file descriptors kept open. A mapped segment needs none. Default 1024. */

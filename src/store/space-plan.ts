@@ -42,6 +42,8 @@ interface Bounds {
 export interface SpaceBounds {
   readonly journalFileBytes: Bounds;
   readonly reserveBytes: Bounds;
+  /** Whether a small disk may lower `pendingMaxBytes`, so that the reserve need not outgrow its share. */
+  readonly limitsPending: boolean;
 }
 
 export function spaceBoundsOf(given: Partial<StoreOptions>, options: StoreOptions): SpaceBounds {
@@ -51,6 +53,7 @@ export function spaceBoundsOf(given: Partial<StoreOptions>, options: StoreOption
   return {
     journalFileBytes: { min: isJournalFixed ? journalFileBytes : MIN_JOURNAL_FILE_BYTES, max: journalFileBytes },
     reserveBytes: { min: isReserveFixed ? reserveBytes : RESERVE.bytes, max: reserveBytes },
+    limitsPending: !isReserveFixed && given.pendingMaxBytes === undefined,
   };
 }
 
@@ -174,7 +177,7 @@ export class SpacePlan {
       .then(({ freeBytes, totalBytes }) => {
         this.#diskBytes = totalBytes / storesOnDisk();
         this.#freeBytes = freeBytes / storesOnDisk();
-        if (!isFixed(bounds.reserveBytes)) queue.roomBytes = Math.max(MIB, (RESERVE.shareOfDisk * this.#diskBytes) / 2);
+        if (bounds.limitsPending) queue.roomBytes = Math.max(MIB, (RESERVE.shareOfDisk * this.#diskBytes) / 2);
       })
       // The next write meets a failed disk too, and reports it.
       .catch(() => {})

@@ -22,7 +22,7 @@ import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../topic-name.js';
 import { MAX_CALL_BYTES, type Replies, type Request } from './machine/table-calls.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from './machine/table-machine.js';
-import { DEFAULT_SEGMENT_BYTES } from './machine/value-reclaimer.js';
+import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from './machine/value-reclaimer.js';
 import type { TableOptions } from './table-options.js';
 
 export interface SendOptions {
@@ -289,8 +289,13 @@ function logSettingsOf({ segmentBytes = DEFAULT_SEGMENT_BYTES }: LinkOptions): {
 }
 
 function topicOf(options: LinkOptions): CreateTopicOptions {
-  const { replicas } = options;
-  return { machine: TABLE_MACHINE, ...logSettingsOf(options), ...(replicas !== undefined && { replicas }) };
+  const { replicas, segmentBytes } = options;
+  return {
+    machine: TABLE_MACHINE,
+    ...logSettingsOf(options),
+    ...(replicas !== undefined && { replicas }),
+    ...(segmentBytes === DEFAULT_SEGMENT_BYTES && { properties: { [FIXED_SEGMENTS]: 'true' } }),
+  };
 }
 
 function clientOptionsOf(options: LinkOptions): ClientOptions {

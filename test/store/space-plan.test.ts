@@ -102,6 +102,16 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
     expect(sizeOf(join(path, 'reserve'))).toBe(300 * KIB);
   });
 
+  test.skipIf(noSmallDisk).each([
+    [{}, true],
+    [{ pendingMaxBytes: 8 * MIB }, false],
+  ])('with %o, 4 MiB of pending appends on a small disk throttle: %s', async (options, throttled) => {
+    const { log } = await open(options, join(await smallDisk(64 * MIB), 'store'));
+    const appends = Array.from({ length: 32 }, () => log.append([{ value }]));
+    expect(log.throttled).toBe(throttled);
+    await Promise.all(appends);
+  });
+
   test.skipIf(noSmallDisk)('a burst that fills the disk is stored or refused, and never left waiting', async () => {
     const root = await smallDisk(64 * MIB);
     await leave(root, 12 * MIB);

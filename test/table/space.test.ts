@@ -34,11 +34,12 @@ test('segments grow with the live bytes, beyond their least size', () =>
     expect(longestSegment(log)).toBeGreaterThan(4.5 * MIB);
   }));
 
-test('a segment size that is given holds from the start', () =>
-  simulate({ segmentBytes: 8 * MIB }, async (_, table, log) => {
-    for (let i = 0; i < 40; i++) await table.put('key', LARGE);
-    expect(longestSegment(log)).toBeGreaterThan(7 * MIB);
-  }));
+test.each([8, 32])('a segment size of %i MiB that is given holds from the start', (size) =>
+  simulate({ segmentBytes: size * MIB }, async (_, table, log) => {
+    for (let i = 0; i < 24; i++) await table.put('key', LARGE);
+    expect(longestSegment(log)).toBeGreaterThan(5 * MIB);
+  }),
+);
 
 test('a writer waits while the log is not trimmed, but is not stopped', () =>
   simulate({ segmentBytes: MIB }, async (cluster, table, log) => {

@@ -17,7 +17,7 @@ import type { NodeEvent } from '../../node-event.js';
 import { membersOf } from '../../raft/membership.js';
 import type { NodeId, Sender } from '../../raft/types.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from '../../table/machine/table-machine.js';
-import { DEFAULT_SEGMENT_BYTES } from '../../table/machine/value-reclaimer.js';
+import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../../table/machine/value-reclaimer.js';
 import { TABLE_MACHINE } from '../../topic-name.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { type Finding, found } from '../finding.js';
@@ -277,14 +277,14 @@ export class HostedMachines {
 
   #createTable(replica: Replica): Hosted {
     const { environment, node, plane } = this.#options;
-    const { topic, options } = replica.log;
+    const { topic, topicId, options } = replica.log;
+    const isFixed = plane.topicOf(topicId)?.properties[FIXED_SEGMENTS] !== undefined;
     const table = new TableMachine({
       name: topic,
       environment,
       memory: node.memory,
       segmentBytes: options.segmentBytes,
-      // A topic does not record whether its segment size was given.
-      growsSegments: options.segmentBytes === DEFAULT_SEGMENT_BYTES,
+      growsSegments: options.segmentBytes === DEFAULT_SEGMENT_BYTES && !isFixed,
       log: replica.log,
       pinIdleMs: TABLE_PIN_IDLE_MS,
       mayUpgrade: () => supports(plane.controller.commonLevel, 'large-table-batches'),

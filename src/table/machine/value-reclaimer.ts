@@ -17,6 +17,8 @@ import type { ValueReader } from './value-reader.js';
 
 /** The `segmentBytes` of a table that was given none. Its segments reach that size only as its data grows. */
 export const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
+/** The topic property of a table that was given `DEFAULT_SEGMENT_BYTES`, which its settings cannot tell from having been given none. */
+export const FIXED_SEGMENTS = 'varve.fixed-segments';
 const GROWING_SEGMENT = { minBytes: 4 * 1024 * 1024, shareOfLive: 1 / 16 };
 /** The dead bytes per live byte at which copying begins, and at which writers wait for it. */
 const DEAD = { copy: 0.8, copyIfLow: 0.2, wait: 1.1 };
