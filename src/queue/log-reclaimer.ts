@@ -13,6 +13,8 @@ import type { Shard } from './shards.js';
 
 /** The relative error of the live-byte estimates is below this fraction. */
 const NOISE = 1 / 256;
+/** Logs roll early on a low disk, so a shard that has lost most of its messages frees space with much less than a segment. */
+const EMPTIED_BYTES = 2 * 1024 * 1024;
 
 export interface ReclaimerOptions {
   readonly node: Node;
@@ -45,7 +47,8 @@ export class LogReclaimer {
     const span = space.spanOf(state);
     const least = Math.max(segmentBytes / 2, span * NOISE);
     // Take a snapshot if that would free enough, since the log is never trimmed beyond its last snapshot.
-    if (space.written - span - this.#snapshotAt > least) return [(running) => this.#snapshot(running)];
+    const freed = space.written - span - this.#snapshotAt;
+    if (freed > Math.min(least, Math.max(EMPTIED_BYTES, span))) return [(running) => this.#snapshot(running)];
     if (alarm.reaches('full', state.index)) return [];
     if (span - live <= least) {
       if (Math.abs(live - this.#counted.live) > least) return [(running) => this.#count(running)];

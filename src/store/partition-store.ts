@@ -529,6 +529,7 @@ export class Store {
       whyFull: (topic) => this.#headroom.refusalFor(topic),
       coverAppend: (topic, bytes) => this.#coverAppend(topic, bytes),
       usesHeadroom: (topic) => this.#headroom.isFor(topic),
+      isDiskLow: () => this.#headroom.level !== 'ample',
       releaseSpace: (claim, bytes) => this.#reserve.release(claim, bytes),
       spaceFreed: () => {
         this.#reclaimer.check();

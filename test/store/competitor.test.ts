@@ -1,11 +1,15 @@
-// A log, a local table and an adapter on a real full disk, with and without another program that takes whatever is free.
+// A log, a local table, a listener and the adapters on a real full disk, with and without another program that takes whatever is free.
 import { appendFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import amqp from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
 import { createPersistence } from '../../src/exports/aedes.js';
+import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
+import { openQueues } from '../../src/queue/main.js';
 import { openStore } from '../../src/store/store.js';
 import { Table } from '../../src/table/main.js';
-import { startCluster } from '../cluster/harness.js';
+import { startServer } from '../adapters/applications.js';
+import { startCluster, until } from '../cluster/harness.js';
 import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
 
 const MIB = 2 ** 20;
@@ -22,6 +26,32 @@ async function openLog(directory, remedy) {
     },
     free: () => remedy(log),
   };
+}
+
+/** The operator connects and logs in only when the resource is exhausted. */
+async function openAmqpQueue(options) {
+  const node = (await startCluster(1, { topics: [], machines: amqpMachines, queueShards: 1, ...options })).node(1);
+  const listener = await listenAmqp(node, { requireLogin: true });
+  onTestFinished(() => listener.close());
+  await node.access.change([{ type: 'set-user', name: 'ada', password: 'secret' }]);
+  const logIn = async () => {
+    const connection = await amqp.connect(`amqp://ada:secret@127.0.0.1:${listener.port}`);
+    connection.on('error', () => {});
+    onTestFinished(() => void connection.connection.stream.destroy());
+    return connection.createConfirmChannel();
+  };
+  const publisher = await logIn();
+  await publisher.assertQueue('q');
+  const engine = await openQueues(node);
+  const write = async (count, body) => {
+    // The listener would hold the publisher back.
+    if (engine.blocked !== undefined) throw Object.assign(new Error(engine.blocked), { code: 'DISK_FULL' });
+    for (let i = 0; i < count; i++) publisher.sendToQueue('q', body);
+    const isBlocked = new Promise((resolve) => publisher.connection.once('blocked', resolve));
+    await Promise.race([publisher.waitForConfirms().catch(() => {}), isBlocked]);
+    publisher.connection.removeAllListeners('blocked');
+  };
+  return { write, free: async () => (await logIn()).purgeQueue('q') };
 }
 
 const SUBJECTS = {
@@ -43,6 +73,26 @@ const SUBJECTS = {
       await Promise.all(retained.map(({ topic }) => retain(topic, Buffer.alloc(0))));
     };
     return { write: (i) => retain(`${i}`, value), free };
+  },
+  "Socket.IO's topic whose records are deleted": async (dataDirectory) => {
+    const cluster = await startCluster(1, { dataDirectory, topics: [], store: {} });
+    const node = cluster.node(1);
+    const { server, errors, knows } = await startServer({ node });
+    await knows(1);
+    const { log } = node.replica('socket.io', 0);
+    const write = async () => {
+      const { end } = log;
+      server.emit('m', value);
+      await until('it is stored or refused', () => log.end > end || node.status().full);
+      if (log.end === end) throw Object.assign(new Error(errors.join()), { code: 'DISK_FULL' });
+    };
+    const admin = cluster.admin();
+    const free = async () => admin.deleteRecords('socket.io', 0, (await admin.listOffsets('socket.io', 0, 'latest')).offset);
+    return { write, free };
+  },
+  'a queue that an AMQP client logs in to purge': async (dataDirectory) => {
+    const { write, free } = await openAmqpQueue({ dataDirectory, store: {} });
+    return { write: () => write(1, value), free };
   },
 };
 
@@ -82,6 +132,13 @@ test.skipIf(noSmallDisk).each(Object.keys(SUBJECTS).flatMap((name) => [false, tr
     for (let i = 0; i < 8; i++) await expect.poll(() => codeOf(write(count++))).toBe('ok');
   },
 );
+
+test('an AMQP client logs in and purges a queue during the memory alarm, and publishing resumes', async () => {
+  const { write, free } = await openAmqpQueue({ memoryLimitBytes: MIB / 16 });
+  while ((await codeOf(write(500, Buffer.of(1)))) === 'ok');
+  await free();
+  await expect.poll(() => codeOf(write(1, Buffer.of(1)))).toBe('ok');
+});
 
 test.skipIf(noSmallDisk)("a table's history gives way, so that overwrites never fill a small disk", async () => {
   const directory = await smallDisk(48 * MIB);

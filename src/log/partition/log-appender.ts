@@ -52,6 +52,7 @@ import type { LogParts } from './log-parts.js';
 
 /** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
 const DELETION_BYTES = 64 * 1024;
+const LOW_DISK_SEGMENT_BYTES = 4 * 1024 * 1024;
 
 interface Stored {
   readonly segment: Segment;
@@ -286,6 +287,21 @@ export class LogAppender {
     }
   }
 
+  /**
+   * A log that uses the headroom shrinks by being written to, and only rolled segments are deleted. On a low disk, a large active
+   * segment would thus keep whatever this append frees.
+   */
+  #rollIfDiskIsLow(): void {
+    const isLarge = this.#segments.list.active.length > LOW_DISK_SEGMENT_BYTES;
+    if (!isLarge || !this.#host.isDiskLow() || !this.#gate.usesHeadroom) return;
+    try {
+      withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation), 'headroom');
+    } catch (error) {
+      // The append may still fit into the active segment.
+      if (!isDiskFull(error)) throw error;
+    }
+  }
+
   /** Stores a run of stamped, checked batches that starts at the log end; all or nothing. */
   #store(
     bytes: Buffer,
@@ -297,6 +313,7 @@ export class LogAppender {
   ): void {
     const baseOffset = baseOffsetAt(bytes, start);
     this.#beginAt(baseOffset);
+    this.#rollIfDiskIsLow();
     const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, usesReserve);
     invariant(position === segment.length, () => `${segment.path}: stored at ${position}, expected ${segment.length}`);
     this.#index(segment, bytes, start, end);

@@ -37,6 +37,8 @@ export interface LogHost {
   coverAppend(topic: string, bytes: number): VarveError | undefined;
   /** Whether the topic's appends may use the headroom. */
   usesHeadroom(topic: string): boolean;
+  /** Whether the last check of the headroom has found the disk nearly full, or worse. */
+  isDiskLow(): boolean;
   /** Frees up to `bytes` of the space that is reserved for a full disk. Returns false if this claim has none left. */
   releaseSpace(claim: SpaceClaim, bytes: number): boolean;
   spaceFreed(): void;

@@ -41,6 +41,7 @@ const SUBJECTS = {
       const table = new Table(...cluster.client({ name: 'kv', valueEncoding: 'buffer', requestTimeoutMs: 3000 }));
       return {
         table,
+        admin: cluster.admin(),
         write: (i, small) => (small ? table.put(`${i}`.padEnd(4000), LARGE.subarray(0, 1)) : table.put(`${i}`, LARGE)),
       };
     },
@@ -49,6 +50,7 @@ const SUBJECTS = {
       async 'deleting its keys'({ table }) {
         for (const key of await table.keys().all()) await table.del(key);
       },
+      'deleting it': ({ admin }) => admin.deleteTopic('kv'),
     },
   },
   queue: {
@@ -156,8 +158,9 @@ async function run(cluster, { subject, remedy, resource, hasElection }) {
   }
 
   const operator = await subject.open(cluster);
-  // A state machine's deletions are appends, which need the journal's next file. So it follows the error's advice first.
-  cluster.isRemedied = resource !== 'descriptors' || subject !== SUBJECTS.topic;
+  // Deleting keys or messages frees no descriptor, and is an append. So the operator follows the error's advice first.
+  const deletesFiles = subject === SUBJECTS.topic || (subject === SUBJECTS.table && remedy === 'deleting it');
+  cluster.isRemedied = resource !== 'descriptors' || !deletesFiles;
   await subject.remedies[remedy](operator);
   cluster.isRemedied = true;
   if (remedy === 'deleting it') while ((await codeOf(subject.create(cluster))) !== 'ok') await cluster.sleep(1000);
@@ -189,3 +192,13 @@ test.each(CASES.filter(isChosen).map((each) => [each.name, each.size, each.resou
     return SimulatedCluster.run(1, (cluster) => run(cluster, each), options, { size, limitMs: 150_000 });
   },
 );
+
+test('a purge frees the disk although the queue has never filled a segment', () => {
+  const scenario = async (cluster) => {
+    const { queue } = SUBJECTS;
+    expect(cluster.sim(1).node.replica(queue.topic, 0).log.options.segmentBytes).toBeGreaterThan(DISK_BYTES);
+    useSmallDisks();
+    await run(cluster, { subject: queue, remedy: 'purging it', resource: 'the disk' });
+  };
+  return SimulatedCluster.run(1, scenario, { queueShards: 1, topics: [], store: {} }, { size: 1, limitMs: 150_000 });
+});
