@@ -4,6 +4,7 @@
  * It imports nothing of Varve's before it is timed.
  */
 import { randomBytes } from 'node:crypto';
+import { rm } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AbstractLevel } from 'abstract-level';
 
@@ -12,10 +13,12 @@ const SYNC: object = { sync: true };
 /** Overwrites go on for this many passes over the keys, or this many bytes if that is more. */
 const OVERWRITES = { passes: 4, bytes: 400 * 2 ** 20 };
 
+const RAMP = { idleMs: 1000, seconds: 5, partitions: 4, senders: 256, valueBytes: 16 * 1024 };
+
 const [part, module, directory, ...sizes] = process.argv.slice(2) as [string, string, string, ...string[]];
 const [keys = 0, valueBytes = 0] = sizes.map(Number);
 const began = { ms: performance.now(), cpu: process.cpuUsage() };
-const { openStore, Table, ClassicLevel } = await import(module);
+const { Node, Producer, openStore, Table, ClassicLevel } = await import(module);
 
 const keyOf = (i: number): string => `key-${String(i).padStart(12, '0')}`;
 const sampler = () => import('./level-comparison.js');
@@ -82,5 +85,33 @@ async function waits(): Promise<object> {
   return { batchWaitMs, clearWaitMs };
 }
 
-const PARTS: Record<string, () => Promise<object>> = { first, overwrites, waits };
+/** The rate of a node in each stretch of a full load that begins at once. A new store is as small as one that has shrunk. */
+async function ramp(): Promise<object> {
+  const node = await Node.start({
+    ...{ nodeId: 1, clusterId: 'ramp', dataDirectory: directory, formatIfMissing: true },
+    ...{ listen: { host: '127.0.0.1', port: 0 }, topics: [{ name: 't', partitions: RAMP.partitions }] },
+  });
+  const producer = new Producer({ node, acks: 'all' });
+  const value = randomBytes(RAMP.valueBytes);
+  await producer.send({ topic: 't', value });
+  await delay(RAMP.idleMs);
+  const mibs = new Array<number>(RAMP.seconds).fill(0);
+  const start = performance.now();
+  const send = async (sender: number): Promise<void> => {
+    for (;;) {
+      await producer.send({ topic: 't', partition: sender % RAMP.partitions, value });
+      const second = Math.floor((performance.now() - start) / 1000);
+      if (second >= RAMP.seconds) return;
+      mibs[second]! += value.length / 2 ** 20;
+    }
+  };
+  await Promise.all(range(0, RAMP.senders).map(send));
+  await producer.close();
+  await node.close();
+  await rm(directory, { recursive: true });
+  const [firstMibPerS, secondMibPerS, ...later] = mibs;
+  return { firstMibPerS, secondMibPerS, laterMibPerS: later.reduce((a, b) => a + b) / later.length };
+}
+
+const PARTS: Record<string, () => Promise<object>> = { first, overwrites, waits, ramp };
 console.log(JSON.stringify(await PARTS[part]!()));

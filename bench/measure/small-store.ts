@@ -13,11 +13,12 @@ import { integerArgument } from '../../src/input/argument.js';
 import { CLASSIC_LEVEL, installClassicLevel, shown, verdict } from './level-comparison.js';
 
 const command = script('measure small-store', 'start and disk of a small store, against classic-level')
-  .addArgument(new Argument('[parts...]', 'what to measure (default: all)').choices(['first', 'overwrites', 'waits']))
+  .addArgument(new Argument('[parts...]', 'what to measure (default: all)').choices(['first', 'overwrites', 'waits', 'ramp']))
   .option('--rounds <n>', 'rounds of each system', integerArgument(1, 100), 3)
   .option('--package <folder>', 'an installed package or a built checkout to measure, instead of this one')
+  .option('--against <folder>', "a built checkout with which to compare a node's ramp from idle to full load")
   .parse();
-const { rounds, package: root } = command.opts<{ rounds: number; package?: string }>();
+const { rounds, package: root, against } = command.opts<{ rounds: number; package?: string; against?: string }>();
 
 /** Keys and value sizes, for 5.5 MiB and 103 MiB of live data. */
 const TABLES = [
@@ -27,6 +28,8 @@ const TABLES = [
   [104_000, 1024],
 ] as const;
 const CLEARED_KEYS = 200_000;
+/** Rates that differ by less than this factor count as equal. */
+const RAMP_NOISE = 1.15;
 
 type Figures = Record<string, number>;
 
@@ -80,6 +83,12 @@ try {
     const title = `A read behind a batch and a clear of ${CLEARED_KEYS} keys`;
     const [own] = measure(title, 'waits', { table }, [CLEARED_KEYS, 100]);
     judge("the clear's wait as a multiple of the batch's", own!['clearWaitMs']! / own!['batchWaitMs']!, 1);
+  }
+  if (isWanted('ramp')) {
+    const modules = { node: log, ...(against !== undefined && { against: join(against, 'dist/src/main.js') }) };
+    const [own, other] = measure('A node from idle to full load', 'ramp', modules);
+    for (const figure of other === undefined ? [] : ['secondMibPerS', 'laterMibPerS'])
+      judge(`${figure}, the other's as a multiple of this one's`, other![figure]! / own![figure]!, RAMP_NOISE);
   }
 } finally {
   await cleanup.finish();
