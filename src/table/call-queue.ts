@@ -7,7 +7,7 @@
 import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
 import { ValueWriter } from '../machine/values.js';
-import { hasLargeValues, withLargeValues } from './large-values.js';
+import { type Answer, answerOf, fetchAnswer } from './answers.js';
 import {
   type Call,
   type CallsRequest,
@@ -69,8 +69,8 @@ export interface Task {
   readonly isAlone?: boolean;
   /** Gives the first call, when it is about to be sent. */
   first(): Prepared;
-  /** Takes a result, and gives the next call, if any. @param mayPin false if the leader keeps no pins */
-  next?(result: Result, mayPin: boolean): Prepared | undefined | Promise<Prepared | undefined>;
+  /** Takes an answer, and gives the next call, if any. @param mayPin false if the leader keeps no pins */
+  next?(answer: Answer, mayPin: boolean): Prepared | undefined | Promise<Prepared | undefined>;
 }
 
 /** The leader accepts or refuses all calls of one kind alike. */
@@ -84,9 +84,14 @@ function kindOf(call: Call): Kind {
 
 /** @param read its buffers must not change */
 export function prepareRead(read: Read, pin = 0): Prepared {
-  const keys = read[0] === 'get' ? read[1] : [read[1][0], read[1][1]];
-  const size = keys.reduce((sum, key) => sum + FRAMING_BYTES.key + (key?.length ?? 0), FRAMING_BYTES.call);
+  const size = keysOf(read).reduce((sum, key) => sum + FRAMING_BYTES.key + (key?.length ?? 0), FRAMING_BYTES.call);
   return { call: read, kind: 'read', size, pin };
+}
+
+function keysOf([kind, subject]: Read): readonly (Buffer | null)[] {
+  if (kind === 'get') return subject;
+  const [from, to] = subject;
+  return [from, to];
 }
 
 interface Pending {
@@ -94,7 +99,7 @@ interface Pending {
   /** The task's current call; undefined until it is asked for. */
   prepared: Prepared | undefined;
   rereads: number;
-  readonly resolve: (last: Result) => void;
+  readonly resolve: (last: Answer) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -129,12 +134,12 @@ export class CallQueue {
     return { call, kind: kindOf(call), size: bytes.length, bytes };
   }
 
-  add(call: Prepared): Promise<Result> {
+  add(call: Prepared): Promise<Answer> {
     return this.run({ first: () => call });
   }
 
-  /** @returns the result of the task's last call */
-  run(task: Task): Promise<Result> {
+  /** @returns the answer to the task's last call */
+  run(task: Task): Promise<Answer> {
     return new Promise((resolve, reject) => {
       this.#pending.push({ task, prepared: undefined, rereads: 0, resolve, reject });
       this.#sending ??= this.#sendAll();
@@ -182,8 +187,9 @@ export class CallQueue {
     try {
       const session = calls.some(({ kind }) => kind !== 'read') ? await this.#openSession() : undefined;
       const { results, mayPin } = await this.#exchange(calls, session);
-      const whole = results.some(hasLargeValues) ? await this.#fetchLarge(results, session) : results;
-      await this.#deliver(whole as (Result | Refusal)[], mayPin);
+      const answers = results.map((result) => ('code' in result ? result : answerOf(result)));
+      const isWhole = answers.every((answer) => answer !== undefined);
+      await this.#deliver(isWhole ? answers : await this.#fetchLarge(results, session), mayPin);
     } catch (error) {
       const { code, message } = error as VarveError;
       if (this.#session?.isInDoubt) {
@@ -255,10 +261,10 @@ export class CallQueue {
   async #fetchLarge(
     results: readonly (Result<Sent> | Refusal)[],
     session: Session | undefined,
-  ): Promise<(Result | Refusal)[]> {
-    const fetched: (Result | Refusal)[] = [];
+  ): Promise<(Answer | Refusal)[]> {
+    const fetched: (Answer | Refusal)[] = [];
     for (const [i, result] of results.entries()) {
-      const whole = await withLargeValues(this.link, result).catch((error: VarveError) => error);
+      const whole = await fetchAnswer(this.link, result).catch((error: VarveError) => error);
       if (whole === 'lost' && session === undefined && this.#pending[i]!.rereads++ < REREADS) break;
       const message = `table "${this.link.name}": a large value was replaced while it was read: read it again`;
       fetched.push(whole === 'lost' ? { code: 'SESSION_EXPIRED', message } : whole);
@@ -266,14 +272,14 @@ export class CallQueue {
     return fetched;
   }
 
-  async #deliver(results: readonly (Result | Refusal)[], mayPin: boolean): Promise<void> {
-    for (const [i, pending] of this.#pending.splice(0, results.length).entries()) {
-      const result = results[i]!;
+  async #deliver(answers: readonly (Answer | Refusal)[], mayPin: boolean): Promise<void> {
+    for (const [i, pending] of this.#pending.splice(0, answers.length).entries()) {
+      const answer = answers[i]!;
       try {
-        if ('code' in result) throw new VarveError(result.code, result.message);
-        const next = pending.task.next?.(result, mayPin);
+        if ('code' in answer) throw new VarveError(answer.code, answer.message);
+        const next = pending.task.next?.(answer, mayPin);
         pending.prepared = next instanceof Promise ? await next : next;
-        if (pending.prepared === undefined) pending.resolve(result);
+        if (pending.prepared === undefined) pending.resolve(answer);
         else this.#pending.unshift(pending);
       } catch (error) {
         pending.reject(error);

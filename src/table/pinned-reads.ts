@@ -6,9 +6,9 @@ import { AbstractSnapshot } from 'abstract-level';
 import { invalid } from '../arguments.js';
 import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
+import { type Answer, type Found, fetchAnswer } from './answers.js';
 import { type CallQueue, prepareRead } from './call-queue.js';
-import { withLargeValues } from './large-values.js';
-import { type Item, MAX_CALLS, PAGE_KEYS, type Read, type Result } from './machine/table-calls.js';
+import { MAX_CALLS, PAGE_KEYS, type Read } from './machine/table-calls.js';
 import { GOODBYE_MS, isOldLeader, randomId } from './table-link.js';
 
 export interface SnapshotOption {
@@ -53,7 +53,7 @@ export class PinnedReads {
   }
 
   /** Reads any number of keys at one revision. @param keys must not change */
-  get(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Result> {
+  get(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Answer> {
     const shared = this.pinOf(options);
     if (shared === undefined && keys.length <= 1) return this.queue.add(prepareRead(['get', keys, withValues]));
     options?.snapshot?.ref();
@@ -69,7 +69,7 @@ export class PinnedReads {
   }
 
   /** @throws VarveError SESSION_EXPIRED if the pin is lost */
-  async readAt(pin: number, revision: number, read: Read, mayBeText = false): Promise<Result> {
+  async readAt(pin: number, revision: number, read: Read, mayBeText = false): Promise<Answer> {
     const { link } = this.queue;
     if (++this.#reading > MAX_READS) await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
@@ -78,8 +78,8 @@ export class PinnedReads {
       const reply = await link.send(
         mayBeText && link.isLocal ? ['read', pin, revision, read, true] : ['read', pin, revision, read],
       );
-      const result = reply === 'lost' ? reply : await withLargeValues(link, reply);
-      if (result !== 'lost') return result;
+      const answer = reply === 'lost' ? reply : await fetchAnswer(link, reply);
+      if (answer !== 'lost') return answer;
     } catch (error) {
       if (!isOldLeader(error)) throw error;
     } finally {
@@ -104,7 +104,7 @@ export class PinnedReads {
     await this.#releasing;
   }
 
-  async #getInOrder(keys: readonly Buffer[], withValues: boolean): Promise<Result> {
+  async #getInOrder(keys: readonly Buffer[], withValues: boolean): Promise<Answer> {
     const first = pageOf(keys, 0);
     if (first.length < Math.min(keys.length, GET.keys)) {
       // The keys are so long that the first result may be complete, although keys are left.
@@ -112,15 +112,15 @@ export class PinnedReads {
       return getRest(keys, withValues, [], (page) => pin.read(page)).finally(() => pin.release());
     }
     const id = ++this.#lastId;
-    const found: Item[] = [];
-    const [revision] = await this.queue.run({
+    const found: Found[] = [];
+    const { revision } = await this.queue.run({
       first: () => prepareRead(['get', first, withValues], id),
-      next([, isPartial, items], mayPin) {
-        found.push(...items);
+      next({ isPartial, found: more }, mayPin) {
+        found.push(...more);
         return mayPin || !isPartial ? undefined : prepareRead(['get', pageOf(keys, found.length), withValues], id);
       },
     });
-    if (found.length === keys.length) return [revision, false, found];
+    if (found.length === keys.length) return { revision, isPartial: false, found };
     return getRest(keys, withValues, found, (page) => this.readAt(id, revision, page)).finally(() => this.release(id));
   }
 
@@ -141,7 +141,7 @@ export class Pin {
   readonly #isExplicit: boolean;
   /** The call that takes the pin. An iterator's first page takes its place, if it is asked for before the call is sent. */
   #call: Read | undefined;
-  readonly #taken: Promise<Result>;
+  readonly #taken: Promise<Answer>;
   #isSupported = true;
   #readAt = 0;
 
@@ -164,14 +164,14 @@ export class Pin {
   }
 
   /** @param mayBeText whether the caller only calls `toString` on the values, so that strings do as well as bytes */
-  async read(read: Read, mayBeText = false): Promise<Result> {
+  async read(read: Read, mayBeText = false): Promise<Answer> {
     this.#readAt = this.reads.queue.link.environment.monotonic();
     if (this.#call === undefined && read[0] === 'scan' && !this.#isExplicit) {
       this.#call = read;
       return this.#taken;
     }
     const { queue } = this.reads;
-    const [revision] = await this.#taken;
+    const { revision } = await this.#taken;
     if (this.#isSupported) return this.reads.readAt(this.#id, revision, read, mayBeText);
     // Iterators go on working through a rolling upgrade, as they did before it.
     if (!this.#isExplicit) return queue.add(prepareRead(read));
@@ -207,16 +207,16 @@ export class TableSnapshot extends AbstractSnapshot {
   }
 }
 
-/** Adds the items of the keys that are not yet found. */
+/** Adds the keys that are not yet found. */
 async function getRest(
   keys: readonly Buffer[],
   withValues: boolean,
-  found: Item[],
-  read: (page: Read) => Promise<Result>,
-): Promise<Result> {
+  found: Found[],
+  read: (page: Read) => Promise<Answer>,
+): Promise<Answer> {
   for (;;) {
-    const [revision, , items] = await read(['get', pageOf(keys, found.length), withValues]);
-    if (found.push(...items) === keys.length) return [revision, false, found];
+    const { revision, found: more } = await read(['get', pageOf(keys, found.length), withValues]);
+    if (found.push(...more) === keys.length) return { revision, isPartial: false, found };
   }
 }
 

@@ -1,7 +1,8 @@
 /** Iterates over a range of a table in pages, all of the revision at which the iterator or its snapshot was created. */
 import { AbstractIterator, type AbstractIteratorOptions } from 'abstract-level';
+import type { Answer, Found } from './answers.js';
 import { iterate } from './iteration.js';
-import { type Item, MAX_KEY_BYTES, PAGE_KEYS, type Range, type Read, type Result } from './machine/table-calls.js';
+import { MAX_KEY_BYTES, PAGE_KEYS, type Range, type Read } from './machine/table-calls.js';
 import type { Pin, PinnedReads } from './pinned-reads.js';
 import type { TableLink } from './table-link.js';
 
@@ -33,10 +34,10 @@ export function owned(link: TableLink, bytes: Buffer | null): Buffer | undefined
   return link.isLocal ? bytes : Buffer.from(bytes);
 }
 
-/** What is left of a range after these of its first items. */
-export function rangeAfter([from, to, isReverse, limit]: Range, items: readonly Item[]): Range {
-  const last = items.at(-1)![0]!;
-  const left = limit - items.length;
+/** What is left of a range after these of its first keys. */
+export function rangeAfter([from, to, isReverse, limit]: Range, found: readonly Found[]): Range {
+  const last = found.at(-1)!.key!;
+  const left = limit - found.length;
   return isReverse ? [from, boundAt(last), true, left] : [successor(last), to, false, left];
 }
 
@@ -57,7 +58,7 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
   /** The part of the range that has not been read. */
   #rest: Range | undefined;
   #pageKeys = FIRST_PAGE_KEYS;
-  #items: Item[] = [];
+  #items: Found[] = [];
   #nextItem = 0;
 
   constructor(table: object, reads: PinnedReads, options: RangeOptions) {
@@ -76,11 +77,8 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
     return iterate(this);
   }
 
-  async *pages(): AsyncGenerator<{ revision: number; items: Item[] }> {
-    while (this.#rest !== undefined) {
-      const [revision, , items] = await this.#readPage(PAGE_KEYS);
-      yield { revision, items };
-    }
+  async *pages(): AsyncGenerator<Answer> {
+    while (this.#rest !== undefined) yield await this.#readPage(PAGE_KEYS);
   }
 
   _next(): Entry | undefined | Promise<Entry | undefined> {
@@ -116,22 +114,22 @@ export class TableIterator extends AbstractIterator<object, Buffer, Buffer> {
   }
 
   #take(): Entry {
-    const item = this.#items[this.#nextItem++]!;
-    return [this.#withKeys ? owned(this.#link, item[0]) : undefined, owned(this.#link, item[1])];
+    const { key, value } = this.#items[this.#nextItem++]!;
+    return [this.#withKeys ? owned(this.#link, key) : undefined, owned(this.#link, value)];
   }
 
-  async #readPage(wantedKeys: number): Promise<Result> {
+  async #readPage(wantedKeys: number): Promise<Answer> {
     const rest = this.#rest!;
     const [from, to, isReverse, left] = rest;
     const keys = Math.min(Math.max(wantedKeys, this.#pageKeys), PAGE_KEYS, left);
     const read: Read = ['scan', [from, to, isReverse, keys], this.#withValues];
-    const result = await this.#pin.read(read, this.#isText);
-    const [, isPartial, items] = result;
-    const isLast = items.length === left || (!isPartial && items.length < keys);
-    this.#rest = isLast ? undefined : rangeAfter(rest, items);
+    const answer = await this.#pin.read(read, this.#isText);
+    const { isPartial, found } = answer;
+    const isLast = found.length === left || (!isPartial && found.length < keys);
+    this.#rest = isLast ? undefined : rangeAfter(rest, found);
     this.#pageKeys = Math.min(2 * keys, USUAL_PAGE_KEYS);
-    this.#items = items;
+    this.#items = found;
     this.#nextItem = 0;
-    return result;
+    return answer;
   }
 }

@@ -1,6 +1,7 @@
 /** Turns a handle's batches and clears into calls. One that takes several calls keeps its place in the handle's order. */
 import { buggify } from '../buggify.js';
 import { VarveError } from '../errors.js';
+import type { Answer } from './answers.js';
 import { type CallQueue, type Prepared, prepareRead } from './call-queue.js';
 import {
   type Condition,
@@ -11,7 +12,6 @@ import {
   type Operation,
   PAGE_KEYS,
   type Range,
-  type Result,
   type StagingCall,
 } from './machine/table-calls.js';
 import type { Pin } from './pinned-reads.js';
@@ -30,7 +30,7 @@ export function writeBatch(
   queue: CallQueue,
   operations: readonly Operation[],
   conditions: readonly Condition[],
-): Promise<Result> {
+): Promise<Answer> {
   const check = (count: number, limit: number, what: string): void => {
     if (count <= limit) return;
     const problem = `a batch with ${count} ${what} exceeds the limit of ${limit}`;
@@ -76,12 +76,12 @@ function* stage(
 }
 
 /** Below feature level 9, the leader deletes a page with each call. */
-export function clearRange(queue: CallQueue, [from, to, isReverse, limit]: Range): Promise<Result> {
+export function clearRange(queue: CallQueue, [from, to, isReverse, limit]: Range): Promise<Answer> {
   let left = limit;
   const call = (): Prepared => queue.prepare(['clear', [from, to, isReverse, left]]);
   return queue.run({
     first: call,
-    next([deleted, isPartial]) {
+    next({ revision: deleted, isPartial }) {
       left -= deleted;
       return isPartial ? call() : undefined;
     },
@@ -89,7 +89,7 @@ export function clearRange(queue: CallQueue, [from, to, isReverse, limit]: Range
 }
 
 /** Deletes the keys that a snapshot has in a range, a page at a time. Only the leader knows them, so the handle names them. */
-export function clearPinned(queue: CallQueue, range: Range, pin: Pin): Promise<Result> {
+export function clearPinned(queue: CallQueue, range: Range, pin: Pin): Promise<Answer> {
   let rest: Range | undefined = range;
   return queue.run({
     isAlone: true,
@@ -97,9 +97,9 @@ export function clearPinned(queue: CallQueue, range: Range, pin: Pin): Promise<R
     first: () => prepareRead(['get', [], false]),
     async next() {
       if (rest === undefined) return undefined;
-      const [, isPartial, items] = await pin.read(['scan', rest, false]);
-      rest = isPartial ? rangeAfter(rest, items) : undefined;
-      return items.length === 0 ? undefined : queue.prepare(['write', items.map(([key]) => [key!]), []]);
+      const { isPartial, found } = await pin.read(['scan', rest, false]);
+      rest = isPartial ? rangeAfter(rest, found) : undefined;
+      return found.length === 0 ? undefined : queue.prepare(['write', found.map(({ key }) => [key!]), []]);
     },
   });
 }

@@ -13,9 +13,10 @@ import { abortable, checkSignal } from '../abort.js';
 import { checkInteger, checkOptionNames, invalid, isObject } from '../arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
 import { VarveError } from '../errors.js';
+import type { Answer, Found } from './answers.js';
 import { CallQueue } from './call-queue.js';
 import { ChainedBatch, type EncodedOperation } from './chained-batch.js';
-import { type Condition, type Item, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from './machine/table-calls.js';
+import { type Condition, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from './machine/table-calls.js';
 import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.js';
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
 import { checkLocation, type LinkOptions, levelOptionsOf, openLink } from './table-link.js';
@@ -118,7 +119,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
 
   /** The table's current revision, which rises with each write, or that of a snapshot. */
   revision(options?: { readonly snapshot?: AbstractSnapshot | undefined }): Promise<number> {
-    return this.#whenOpen(async () => (await this.#reads.get([], false, options))[0]);
+    return this.#whenOpen(async () => (await this.#reads.get([], false, options)).revision);
   }
 
   /** Like `get`, with the key's revision and expiry. */
@@ -127,7 +128,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     options?: { readonly snapshot?: AbstractSnapshot | undefined },
   ): Promise<TableEntry<Value> | undefined> {
     return this.#whenOpen(async () => {
-      const [, value, revision, expiresAt] = (await this.#read([this.#encodeKey(key)], true, options))[0]!;
+      const { value, revision, expiresAt } = await this.#readOne(this.#encodeKey(key), true, options);
       return value === null
         ? undefined
         : { value: this.#decodeValue(value), revision, expiresAt: expiresAt || undefined };
@@ -189,7 +190,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   }
 
   /** Reads a range of encoded keys at one revision, with their expiries, in at least one page. @internal */
-  async *pages(range: RangeOptions): AsyncGenerator<{ revision: number; items: Item[] }> {
+  async *pages(range: RangeOptions): AsyncGenerator<Answer> {
     const iterator = await this.#whenOpen(async () => new TableIterator(this, this.#reads, range));
     try {
       yield* iterator.pages();
@@ -218,22 +219,23 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
 
   /** @internal */
   async _get(key: Buffer, options?: SnapshotOption): Promise<Buffer | undefined> {
-    return owned(this.#calls.link, (await this.#read([key], true, options))[0]![1]);
+    const { value } = await this.#readOne(key, true, options);
+    return owned(this.#calls.link, value);
   }
 
   /** @internal */
   async _getMany(keys: Buffer[], options?: SnapshotOption): Promise<(Buffer | undefined)[]> {
-    return (await this.#read(keys, true, options)).map(([, value]) => owned(this.#calls.link, value));
+    return (await this.#read(keys, true, options)).map(({ value }) => owned(this.#calls.link, value));
   }
 
   /** @internal */
   async _has(key: Buffer, options?: SnapshotOption): Promise<boolean> {
-    return (await this.#read([key], false, options))[0]![2] > 0;
+    return exists(await this.#readOne(key, false, options));
   }
 
   /** @internal */
   async _hasMany(keys: Buffer[], options?: SnapshotOption): Promise<boolean[]> {
-    return (await this.#read(keys, false, options)).map(([, , revision]) => revision > 0);
+    return (await this.#read(keys, false, options)).map(exists);
   }
 
   /** @internal */
@@ -249,7 +251,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   /** @internal */
   async _batch(operations: readonly EncodedOperation[], options: { readonly [ATTEMPT]?: Attempt }): Promise<void> {
     const attempt = options[ATTEMPT];
-    const [revision] = await writeBatch(this.#calls, operations.map(operationOf), attempt?.conditions ?? []);
+    const { revision } = await writeBatch(this.#calls, operations.map(operationOf), attempt?.conditions ?? []);
     if (attempt !== undefined) attempt.revision = revision;
     // Throwing keeps level from emitting a `write` event.
     if (revision === 0) throw attempt;
@@ -284,9 +286,14 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     return Promise.reject(Object.assign(new Error('Database is not open'), { code: 'LEVEL_DATABASE_NOT_OPEN' }));
   }
 
-  async #read(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Item[]> {
+  async #read(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Found[]> {
     const copies = keys.map((key) => Buffer.from(checkKey(key)));
-    return (await this.#reads.get(copies, withValues, options))[2];
+    return (await this.#reads.get(copies, withValues, options)).found;
+  }
+
+  async #readOne(key: Buffer, withValue: boolean, options: SnapshotOption | undefined): Promise<Found> {
+    const { found } = await this.#reads.get([Buffer.from(checkKey(key))], withValue, options);
+    return found[0]!;
   }
 
   async *#updates(
@@ -298,13 +305,13 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     const polls = this.#polls;
     while (!polls.isClosed) {
       signal?.throwIfAborted();
-      const [revision, , items] = await polls.changes(prefix, after, signal);
+      const { revision, found } = await polls.changes(prefix, after, signal);
       let changes: TableUpdate<Key, Value>['changes'] = [];
-      for (const [i, [bytes, value, at]] of items.entries()) {
-        // Watches share their items.
+      for (const [i, { key: bytes, value, revision: at }] of found.entries()) {
+        // Watches share their bytes.
         const key = this.keyEncoding().decode(Buffer.from(bytes!));
         changes.push(value === null ? { type: 'del', key } : { type: 'put', key, value: this.#decodeValue(value) });
-        if (items[i + 1]?.[2] === at) continue;
+        if (found[i + 1]?.revision === at) continue;
         yield { revision: at, changes };
         signal?.throwIfAborted();
         changes = [];
@@ -326,6 +333,10 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   #decodeValue(value: Buffer): Value {
     return this.valueEncoding().decode(Buffer.from(value));
   }
+}
+
+function exists({ revision }: Found): boolean {
+  return revision > 0;
 }
 
 function checkKey(key: Buffer): Buffer {

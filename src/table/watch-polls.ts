@@ -5,7 +5,7 @@
 import { abortable } from '../abort.js';
 import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
-import { withLargeValues } from './large-values.js';
+import { type Answer, type Found, fetchAnswer } from './answers.js';
 import {
   type Cursor,
   type Delivery,
@@ -64,23 +64,26 @@ export class WatchPolls {
   }
 
   /** @returns the next changes in whole revisions, and the revision up to which they are complete; none if the handle was closed */
-  async changes(prefix: Buffer, after: number, signal: AbortSignal | undefined): Promise<Result> {
-    const pages: Item[][] = [];
+  async changes(prefix: Buffer, after: number, signal: AbortSignal | undefined): Promise<Answer> {
+    const pages: Found[][] = [];
     for (let cursor: Cursor = [after, 0]; !this.isClosed; ) {
       try {
         const { result, steps } = await this.#nextPage(prefix, cursor, signal);
-        const whole = await abortable(withLargeValues(this.#link, result), signal);
+        const whole = await abortable(fetchAnswer(this.#link, result), signal);
         // The next poll tells whether the history still has the change.
         if (whole === 'lost') continue;
-        const [reached, , items] = whole;
-        pages.push(items);
-        if (reached > after || steps === 0) return [reached, false, pages.flat().filter((item) => item[2] <= reached)];
+        const { revision: reached } = whole;
+        pages.push(whole.found);
+        if (reached > after || steps === 0) {
+          const found = pages.flat().filter(({ revision }) => revision <= reached);
+          return { revision: reached, isPartial: false, found };
+        }
         cursor = [reached, steps];
       } catch (error) {
         if (signal?.aborted || !(this.isClosed || isTimeout(error))) throw error;
       }
     }
-    return [after, false, []];
+    return { revision: after, isPartial: false, found: [] };
   }
 
   close(): void {
@@ -144,7 +147,7 @@ export class WatchPolls {
     const [token, quietTo, deliveries] = reply;
     group.token = token;
     group.quietTo = quietTo;
-    group.lastWaiter = added.at(-1)?.[0] ?? group.lastWaiter;
+    for (const [id] of added) group.lastWaiter = id;
     for (const delivery of deliveries) this.#deliver(delivery);
   }
 
@@ -162,7 +165,7 @@ export class WatchPolls {
 
   #deliver([all, steps, receivers]: Delivery): void {
     for (const [ids, indexes] of receivers) {
-      const result: Page['result'] = 'code' in all ? all : [all[0], all[1], indexes.map((index) => all[2][index]!)];
+      const result = selected(all, (items) => indexes.map((index) => items[index]!));
       for (const id of ids) this.#take(id)?.resolve({ result, steps });
     }
   }
@@ -172,14 +175,15 @@ export class WatchPolls {
     this.#regroup();
     const waiters = [...this.#waiters.values()];
     if (waiters.length === 0) return;
-    const earliest = waiters.reduce((least, { cursor }) => Math.min(least, cursor[0]), Infinity);
+    const earliest = waiters.reduce((least, { cursor: [after] }) => Math.min(least, after), Infinity);
     const all = await this.#link.send(['watch', Buffer.alloc(0), earliest], WAIT);
+    const [reached] = 'code' in all ? [earliest] : all;
     for (const { id, prefix, cursor } of waiters) {
       const [after] = cursor;
-      if ('code' in all ? after > earliest : after > all[0]) continue;
+      if (after > reached) continue;
       const isWanted = ([key, , revision]: Item<Sent>): boolean =>
         revision > after && prefix.equals(key!.subarray(0, prefix.length));
-      this.#take(id)?.resolve({ result: 'code' in all ? all : [all[0], all[1], all[2].filter(isWanted)], steps: 0 });
+      this.#take(id)?.resolve({ result: selected(all, (items) => items.filter(isWanted)), steps: 0 });
     }
   }
 
@@ -187,7 +191,8 @@ export class WatchPolls {
   #regroup(): void {
     const { lastWaiter, quietTo } = this.#group;
     for (const waiter of this.#waiters.values()) {
-      if (waiter.id <= lastWaiter && quietTo > waiter.cursor[0]) waiter.cursor = [quietTo, 0];
+      const [after] = waiter.cursor;
+      if (waiter.id <= lastWaiter && quietTo > after) waiter.cursor = [quietTo, 0];
     }
     this.#unsent = new Set(this.#waiters.values());
     this.#group = this.#newGroup();
@@ -207,6 +212,13 @@ export class WatchPolls {
   #rejectAll(error: unknown): void {
     for (const id of this.#waiters.keys()) this.#take(id)!.reject(error);
   }
+}
+
+/** One watch's part of a result for several. */
+function selected(all: Page['result'], select: (items: Item<Sent>[]) => Item<Sent>[]): Page['result'] {
+  if ('code' in all) return all;
+  const [revision, isPartial, items] = all;
+  return [revision, isPartial, select(items)];
 }
 
 function isTimeout(error: unknown): boolean {

@@ -1,7 +1,7 @@
 /** A table's latest changes, for watches. It is replicated state, so a watch continues on the next leader. */
 import { invariant } from '../../errors.js';
 import { bytesOf, keyOf } from './key-map.js';
-import { type Cursor, type Item, isLarge, type Location } from './table-calls.js';
+import { type Cursor, type Item, isLarge, type Location, lengthOf, offsetOf, positionOf } from './table-calls.js';
 import { TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { countWhile } from './value-space.js';
 
@@ -12,23 +12,34 @@ const SWEEP_MS = 60_000;
 const CHANGE_BYTES = 128;
 const STEP_BYTES = 256;
 
-/** `position` and `length` locate the value in the command at the step's offset, unless it is `elsewhere`. A deletion has the length −1. */
-export type Change<Key = string> = readonly [
-  key: Key,
-  revision: number,
-  position: number,
-  length: number,
-  elsewhere?: Location,
-];
-/**
- * The changes of one log entry, or of one slice of a bulk revision; at least one. None has a value before `offset`. `input` is the bytes
- * that clients had written by then.
- */
-export type Step<Key = string> = readonly [offset: number, time: number, input: number, changes: Change<Key>[]];
-export type HistoryPart = readonly ['step', Step<Buffer>];
+export interface Change {
+  readonly key: string;
+  readonly revision: number;
+  /** Where the value is in the command at the step's offset, unless it is `elsewhere`. */
+  readonly position: number;
+  /** −1 for a deletion. */
+  readonly length: number;
+  readonly elsewhere: Location | undefined;
+}
 
-export function changeOf(key: string, revision: number, value: Location, stepOffset: number): Change {
-  return isLarge(value) || value[0] !== stepOffset ? [key, revision, 0, 0, value] : [key, revision, value[1], value[2]];
+/** The changes of one log entry, or of one slice of a bulk revision; at least one. */
+export interface Step {
+  /** No change has a value before this. */
+  readonly offset: number;
+  readonly time: number;
+  /** The bytes that clients had written by then. */
+  readonly input: number;
+  readonly changes: readonly Change[];
+}
+
+type StoredChange = readonly [key: Buffer, revision: number, position: number, length: number, elsewhere?: Location];
+export type HistoryPart = readonly ['step', readonly [offset: number, time: number, input: number, StoredChange[]]];
+
+/** @param value null for a deletion */
+export function changeOf(key: string, revision: number, value: Location | null, stepOffset = 0): Change {
+  if (value === null) return { key, revision, position: 0, length: -1, elsewhere: undefined };
+  if (isLarge(value) || offsetOf(value) !== stepOffset) return { key, revision, position: 0, length: 0, elsewhere: value };
+  return { key, revision, position: positionOf(value), length: lengthOf(value), elsewhere: undefined };
 }
 
 export class ChangeHistory {
@@ -41,21 +52,21 @@ export class ChangeHistory {
 
   /** No change refers to a value before this offset. A staged batch may have older values than the steps before it. */
   get firstOffset(): number {
-    return this.#steps.reduce((first, step) => Math.min(first, step?.[0] ?? Infinity), Infinity);
+    return this.#steps.reduce((first, step) => Math.min(first, step?.offset ?? Infinity), Infinity);
   }
 
   /** The offset of the oldest step, which `firstOffset` is never after. */
   get oldestOffset(): number {
-    return this.#steps[this.#first]?.[0] ?? Infinity;
+    return this.#steps[this.#first]?.offset ?? Infinity;
   }
 
   get oldestInput(): number {
-    return this.#steps[this.#first]?.[2] ?? Infinity;
+    return this.#steps[this.#first]?.input ?? Infinity;
   }
 
   /** When the oldest step is dropped for its age. */
   get sweepAt(): number {
-    return Math.ceil(((this.#steps[this.#first]?.[1] ?? Infinity) + KEEP_MS) / SWEEP_MS) * SWEEP_MS;
+    return Math.ceil(((this.#steps[this.#first]?.time ?? Infinity) + KEEP_MS) / SWEEP_MS) * SWEEP_MS;
   }
 
   add(step: Step): void {
@@ -66,7 +77,7 @@ export class ChangeHistory {
   /** Drops the oldest steps while they are too old, were made before `minInput`, or take too much memory. */
   trim(time: number, minInput: number, maxMemoryBytes: number): void {
     for (let step = this.#steps[this.#first]; step !== undefined; step = this.#steps[++this.#first]) {
-      if (this.sweepAt > time && step[2] >= minInput && this.memoryBytes <= maxMemoryBytes) break;
+      if (this.sweepAt > time && step.input >= minInput && this.memoryBytes <= maxMemoryBytes) break;
       this.floor = lastRevisionOf(step);
       this.memoryBytes -= memoryOf(step);
       this.#steps[this.#first] = undefined;
@@ -91,13 +102,13 @@ export class ChangeHistory {
     const items: Item<Location>[] = [];
     let work = 0;
     for (let i = this.#indexAfter(after) + seenSteps; i < this.#steps.length; i++) {
-      const [offset, , , changes] = this.#steps[i]!;
+      const { offset, changes } = this.#steps[i]!;
       if (work >= WORK) {
-        const complete = changes[0]![1] - 1;
+        const complete = changes[0]!.revision - 1;
         const steps = i - this.#indexAfter(complete);
         if (steps === 0 || mayCut) return { items, next: [complete, steps], work };
       }
-      for (const [key, revision, position, length, elsewhere] of changes) {
+      for (const { key, revision, position, length, elsewhere } of changes) {
         work += TOUCH_WORK;
         if (revision <= after || !isWanted(key, items.length)) continue;
         const value: Location | null = length < 0 ? null : (elsewhere ?? [offset, position, length]);
@@ -113,8 +124,8 @@ export class ChangeHistory {
     return partsOf(this.#steps.slice(this.#first) as Step[]);
   }
 
-  restore([, step]: HistoryPart): void {
-    this.add(withKeys(step, keyOf));
+  restore([, [offset, time, input, changes]]: HistoryPart): void {
+    this.add({ offset, time, input, changes: changes.map(decodeChange) });
   }
 
   /** The index of the first step that has a change after this revision. */
@@ -124,21 +135,21 @@ export class ChangeHistory {
 }
 
 function* partsOf(steps: readonly Step[]): Generator<HistoryPart> {
-  for (const step of steps) yield ['step', withKeys(step, bytesOf)];
+  for (const { offset, time, input, changes } of steps) yield ['step', [offset, time, input, changes.map(encodeChange)]];
 }
 
-function withKeys<From, To>([offset, time, input, changes]: Step<From>, convert: (key: From) => To): Step<To> {
-  const converted = changes.map(
-    ([key, revision, position, length, elsewhere]): Change<To> =>
-      elsewhere === undefined ? [convert(key), revision, position, length] : [convert(key), revision, 0, 0, elsewhere],
-  );
-  return [offset, time, input, converted];
+function encodeChange({ key, revision, position, length, elsewhere }: Change): StoredChange {
+  return elsewhere === undefined ? [bytesOf(key), revision, position, length] : [bytesOf(key), revision, 0, 0, elsewhere];
 }
 
-function lastRevisionOf(step: Step): number {
-  return step[3].at(-1)![1];
+function decodeChange([key, revision, position, length, elsewhere]: StoredChange): Change {
+  return { key: keyOf(key), revision, position, length, elsewhere };
 }
 
-function memoryOf(step: Step): number {
-  return step[3].reduce((bytes, change) => bytes + CHANGE_BYTES + change[0].length, STEP_BYTES);
+function lastRevisionOf({ changes }: Step): number {
+  return changes.at(-1)!.revision;
+}
+
+function memoryOf({ changes }: Step): number {
+  return changes.reduce((bytes, { key }) => bytes + CHANGE_BYTES + key.length, STEP_BYTES);
 }

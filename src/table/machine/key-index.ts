@@ -6,7 +6,7 @@
  */
 import { BTree, bytesOf, compareKeys, type KeyMap, keyMap, keyOf } from './key-map.js';
 import { KeyPage, PAGE_BYTES, type Row as PageRow } from './key-page.js';
-import { isLarge, type LargeValue, type Location, MAX_KEY_BYTES, type Place, type Range } from './table-calls.js';
+import { isLarge, type LargeValue, type Location, lengthOf, MAX_KEY_BYTES, type Place, type Range } from './table-calls.js';
 
 /** The memory of a key besides its bytes. Commands are refused by this estimate, so only a new machine version may change it. */
 const KEY_BYTES = 68;
@@ -22,7 +22,11 @@ const LARGE: Place = [0, 0, 0xff_ffff];
 
 export type Row = PageRow<Location>;
 export type IndexPart = readonly ['keys', Buffer] | readonly ['large', key: Buffer, LargeValue];
-type Expiry = readonly [at: number, key: string];
+
+interface Expiry {
+  readonly at: number;
+  readonly key: string;
+}
 
 /** The memory that a key takes in the index. */
 export function memoryOf(keyLength: number, expires: boolean): number {
@@ -103,7 +107,7 @@ export class KeyView {
 
   protected rowAt(page: KeyPage, index: number): Row {
     const row = page.rowAt(index);
-    return row.value[2] === LARGE[2] ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! } : row;
+    return lengthOf(row.value) === lengthOf(LARGE) ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! } : row;
   }
 }
 
@@ -112,7 +116,7 @@ export class KeyIndex extends KeyView {
   memoryBytes = 0;
   /** The memory of all pages that were left to views so far. It differs between replicas. */
   copiedBytes = 0;
-  readonly #expiries = new BTree<Expiry, undefined>(undefined, (a, b) => a[0] - b[0] || compareKeys(a[1], b[1]));
+  readonly #expiries = new BTree<Expiry, undefined>(undefined, (a, b) => a.at - b.at || compareKeys(a.key, b.key));
   #generation = 0;
 
   constructor() {
@@ -138,7 +142,7 @@ export class KeyIndex extends KeyView {
     if (found < 0) page.insert(index, key);
     page.setRow(index, isLarge(value) ? LARGE : value, revision, expiresAt);
     if (isLarge(value)) this.#addLarge(key, value);
-    if (expiresAt > 0) this.#expiries.set([expiresAt, key], undefined);
+    if (expiresAt > 0) this.#expiries.set({ at: expiresAt, key }, undefined);
     this.memoryBytes += memoryOf(key.length, expiresAt > 0);
     if (page.liveBytes > PAGE_BYTES && page.count > 1) this.#addPage(page.split());
     return old;
@@ -204,7 +208,7 @@ export class KeyIndex extends KeyView {
     this.#addPage(page);
     for (let i = 0; i < page.count; i++) {
       const { expiresAt } = page.rowAt(i);
-      if (expiresAt > 0) this.#expiries.set([expiresAt, keyOf(page.keyAt(i))], undefined);
+      if (expiresAt > 0) this.#expiries.set({ at: expiresAt, key: keyOf(page.keyAt(i)) }, undefined);
       this.memoryBytes += memoryOf(page.keyLengthAt(i), expiresAt > 0);
     }
   }
@@ -239,7 +243,7 @@ export class KeyIndex extends KeyView {
       this.largeValues.delete(key);
       this.memoryBytes -= key.length + PIECE_BYTES * row.value.pieces.length;
     }
-    if (row.expiresAt > 0) this.#expiries.delete([row.expiresAt, key]);
+    if (row.expiresAt > 0) this.#expiries.delete({ at: row.expiresAt, key });
     this.memoryBytes -= memoryOf(key.length, row.expiresAt > 0);
     return row;
   }

@@ -4,7 +4,7 @@
  */
 import { PIECE_BYTES } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
-import { isLarge, type Location, MAX_BATCH, type Piece, placesOf } from './table-calls.js';
+import { isLarge, type Location, lengthOf, MAX_BATCH, type Piece, placesOf } from './table-calls.js';
 import type { ValueSpace } from './value-space.js';
 
 /** The memory of a staged write besides two copies of its key. It is no less than the key will take in the index. */
@@ -14,8 +14,15 @@ const MAX_PIECES = 1024;
 /** A batch is dropped this long after it began, since the log cannot be trimmed past it. */
 const STAGING_MS = 10 * 60_000;
 
-/** A put, or with the value null a deletion. `ttlMs` is 0 for a key that does not expire. */
-export type Write<Key = string> = readonly [key: Key, value: Location | null, ttlMs: number];
+/** A put, or with the value null a deletion. */
+export interface Write {
+  readonly key: string;
+  readonly value: Location | null;
+  /** 0 for a key that does not expire. */
+  readonly ttlMs: number;
+}
+
+type StoredWrite = readonly [key: Buffer, value: Location | null, ttlMs: number];
 
 interface Progress {
   readonly firstOffset: number;
@@ -31,7 +38,7 @@ export interface StagedBatch extends Progress {
   readonly slices: (readonly Write[])[];
 }
 
-export type StagedPart = readonly ['staged', session: number, Progress, slice: Write<Buffer>[]];
+export type StagedPart = readonly ['staged', session: number, Progress, slice: StoredWrite[]];
 
 export class StagedBatches {
   memoryBytes = 0;
@@ -69,9 +76,9 @@ export class StagedBatches {
   addWrites(batch: StagedBatch, writes: readonly Write[]): void {
     batch.slices.push(writes);
     this.#count(batch, 0, WRITE_BYTES);
-    for (const [key, value] of writes) {
+    for (const { key, value } of writes) {
       if (value !== null) this.#space.add(key, value);
-      this.#count(batch, key.length + lengthOf(value), WRITE_BYTES + 2 * key.length);
+      this.#count(batch, key.length + valueBytes(value), WRITE_BYTES + 2 * key.length);
     }
   }
 
@@ -79,13 +86,13 @@ export class StagedBatches {
   addPiece(batch: StagedBatch, piece: Piece): boolean {
     const slice = batch.slices.at(-1)!;
     if (slice.length === 0) return false;
-    const [key, value, ttlMs] = slice.at(-1)!;
-    if (value === null || (isLarge(value) ? value.pieces.length === MAX_PIECES : lengthOf(value) > 0)) return false;
+    const { key, value, ttlMs } = slice.at(-1)!;
+    if (value === null || (isLarge(value) ? value.pieces.length === MAX_PIECES : valueBytes(value) > 0)) return false;
     this.#space.add(key, { pieces: [piece] });
     if (!isLarge(value)) this.#space.remove(key, value);
     const pieces = isLarge(value) ? [...value.pieces, piece] : [piece];
-    batch.slices[batch.slices.length - 1] = slice.with(-1, [key, { pieces }, ttlMs]);
-    this.#count(batch, piece[2], PIECE_BYTES);
+    batch.slices[batch.slices.length - 1] = slice.with(-1, { key, value: { pieces }, ttlMs });
+    this.#count(batch, lengthOf(piece), PIECE_BYTES);
     return true;
   }
 
@@ -98,7 +105,7 @@ export class StagedBatches {
   /** Removes the session's batch, if it has one, and gives the space of its values back. */
   drop(session: number): void {
     for (const slice of this.#batches.get(session)?.slices ?? []) {
-      for (const [key, value] of slice) if (value !== null) this.#space.remove(key, value);
+      for (const { key, value } of slice) if (value !== null) this.#space.remove(key, value);
     }
     this.remove(session);
   }
@@ -117,7 +124,7 @@ export class StagedBatches {
       this.#batches.set(session, { ...progress, slices: [] });
       this.memoryBytes += progress.memoryBytes;
     }
-    this.#batches.get(session)!.slices.push(slice.map(([key, value, ttlMs]) => [keyOf(key), value, ttlMs]));
+    this.#batches.get(session)!.slices.push(slice.map(([key, value, ttlMs]) => ({ key: keyOf(key), value, ttlMs })));
   }
 
   #count(batch: StagedBatch, bytes: number, memoryBytes: number): void {
@@ -130,10 +137,10 @@ export class StagedBatches {
 function* partsOf(batches: readonly (readonly [number, StagedBatch])[]): Generator<StagedPart> {
   for (const [session, { slices, ...progress }] of batches) {
     for (const slice of slices)
-      yield ['staged', session, progress, slice.map(([key, value, ttlMs]) => [bytesOf(key), value, ttlMs])];
+      yield ['staged', session, progress, slice.map(({ key, value, ttlMs }) => [bytesOf(key), value, ttlMs])];
   }
 }
 
-function lengthOf(value: Location | null): number {
+function valueBytes(value: Location | null): number {
   return placesOf(value).reduce((sum, [, , length]) => sum + length, 0);
 }

@@ -129,6 +129,23 @@ export function isLarge(value: Location | Sent): value is LargeValue {
   return (value as Partial<LargeValue>).pieces !== undefined;
 }
 
+// These cost less than destructuring, on the paths that every key takes.
+export const offsetOf = (place: Place): number => place[0];
+export const positionOf = (place: Place): number => place[1];
+export const lengthOf = (place: Place): number => place[2];
+
+/** The order of the log. */
+export function comparePlaces(a: Place, b: Place): number {
+  return offsetOf(a) - offsetOf(b) || positionOf(a) - positionOf(b);
+}
+
+/** The items of a result; none for a refusal. */
+export function itemsOf<Value>(result: Result<Value> | Refusal): Item<Value>[] {
+  if ('code' in result) return [];
+  const [, , items] = result;
+  return items;
+}
+
 export function placesOf(value: Location | null): readonly Place[] {
   if (value === null) return [];
   return isLarge(value) ? value.pieces : [value];
@@ -143,9 +160,9 @@ export function isStaging([kind]: Call): boolean {
 }
 
 /** The length of the largest value that a call writes; −1 if it writes none. */
-export function largestValue(call: Call): number {
-  if (call[0] === 'piece') return Infinity;
-  const operations = call[0] === 'write' ? call[1] : call[0] === 'stage' ? call[2] : [];
+export function largestValue([kind, first, second]: Call): number {
+  if (kind === 'piece') return Infinity;
+  const operations = kind === 'write' ? first : kind === 'stage' ? second : [];
   return operations.reduce((most, [, value]) => Math.max(most, value?.length ?? -1), -1);
 }
 

@@ -26,8 +26,10 @@ import {
   isLarge,
   isStaging,
   isWrite,
+  itemsOf,
   type Location,
   largestValue,
+  lengthOf,
   MAX_CALL_BYTES,
   needsLevel9,
   type Piece,
@@ -45,7 +47,7 @@ import {
   SMALL_VALUE_BYTES,
 } from './table-calls.js';
 import { readPage } from './table-reads.js';
-import { type Outcome, type TableCommand, TableState } from './table-state.js';
+import { encodeLimits, type Outcome, type TableCommand, TableState } from './table-state.js';
 import { ValueReader } from './value-reader.js';
 import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';
@@ -68,6 +70,8 @@ const MAX_SESSIONS = 4096;
 const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
 /** No handle chooses this nonce. */
 const LEADER_NONCE = 0;
+/** The index of an `Item`'s value, which the leader replaces in place. */
+const ITEM_VALUE = 1;
 const DUTIES_MS = 1000;
 const DISK_CHECK_MS = 100;
 /**
@@ -186,27 +190,41 @@ export class TableMachine extends TableState {
    */
   async respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
     switch (request[0]) {
-      case 'open':
-        return this.#running.openSession([request[1], 0, '']);
-      case 'end':
-        await this.#running.endSession([request[1], request[2]]);
+      case 'open': {
+        const [, nonce] = request;
+        return this.#running.openSession([nonce, 0, '']);
+      }
+      case 'end': {
+        const [, id, nonce] = request;
+        await this.#running.endSession([id, nonce]);
         return null;
+      }
       case 'calls':
         return this.#calls(request, encode);
-      case 'watch':
-        return this.#watchForOldHandle(request[1], request[2]);
+      case 'watch': {
+        const [, prefix, after] = request;
+        return this.#watchForOldHandle(prefix, after);
+      }
       case 'poll':
         return this.#poll(request);
-      case 'interrupt':
-        this.#watches.interrupt(request[1]);
+      case 'interrupt': {
+        const [, group] = request;
+        this.#watches.interrupt(group);
         return null;
-      case 'read':
-        return this.#readPinned(request[1], request[2], request[3], request[4]);
-      case 'unpin':
-        for (const pin of request[1]) this.pins.release(pin);
+      }
+      case 'read': {
+        const [, pin, revision, read, asText] = request;
+        return this.#readPinned(pin, revision, read, asText);
+      }
+      case 'unpin': {
+        const [, pins] = request;
+        for (const pin of pins) this.pins.release(pin);
         return null;
-      case 'fetch':
-        return this.#fetch(request[1]);
+      }
+      case 'fetch': {
+        const [, piece] = request;
+        return this.#fetch(piece);
+      }
     }
   }
 
@@ -237,7 +255,7 @@ export class TableMachine extends TableState {
 
   async #read(request: CallsRequest): Promise<Outcome[]> {
     const running = this.#running;
-    const isOverdue = (): boolean => (this.index.nextExpiry?.[0] ?? Infinity) <= this.#host.environment.now();
+    const isOverdue = (): boolean => (this.index.nextExpiry?.at ?? Infinity) <= this.#host.environment.now();
     const outcomes = await running.query(() => (isOverdue() ? undefined : this.run(request)));
     if (outcomes !== undefined) return outcomes;
     // The timer has not fired yet, as after a restart. A full disk delays the expiry, but not the read.
@@ -252,7 +270,8 @@ export class TableMachine extends TableState {
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
     if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
     await this.#reclaimer.backlog;
-    const command: TableCommand = ['calls', [memory.limitBytes, this.#statedSegmentBytes, memory.alarm === undefined]];
+    const limits = { memoryBytes: memory.limitBytes, segmentBytes: this.#statedSegmentBytes, mayAddKeys: memory.alarm === undefined };
+    const command: TableCommand = ['calls', encodeLimits(limits)];
     this.#builder.append(0, null, BLANK_REQUEST);
     this.#builder.append(0, request, encodeRecord(MachineRecord.Command, command));
     this.#submitted.add(id);
@@ -309,9 +328,9 @@ export class TableMachine extends TableState {
   /** Refuses a result that a handle of 0.4.0 would misread, or could not receive. */
   #forOldHandle(result: Result<Location> | Refusal): Result<Location> | Refusal {
     let bytes = 0;
-    for (const [key, value] of 'code' in result ? [] : result[2]) {
+    for (const [key, value] of itemsOf(result)) {
       bytes += OLD_REPLY.itemBytes + (key?.length ?? 0);
-      if (value !== null) bytes += isLarge(value) ? Infinity : value[2];
+      if (value !== null) bytes += isLarge(value) ? Infinity : lengthOf(value);
     }
     if (bytes <= OLD_REPLY.bytes) return result;
     const message = `table "${this.#host.name}": this client cannot read a large value or batch: upgrade it`;
@@ -326,8 +345,8 @@ export class TableMachine extends TableState {
     const items: Item<Location | Sent | string>[] = [];
     const places: Place[] = [];
     for (const result of results) {
-      for (const item of 'code' in result ? [] : result[2]) {
-        const value = item[1];
+      for (const item of itemsOf(result)) {
+        const value = item[ITEM_VALUE];
         if (value === null || isLarge(value)) continue;
         items.push(item);
         places.push(value);
@@ -335,7 +354,7 @@ export class TableMachine extends TableState {
     }
     try {
       const values = await (asText ? this.#values.readText(places) : this.#values.read(places));
-      for (let i = 0; i < items.length; i++) items[i]![1] = values[i]!;
+      for (let i = 0; i < items.length; i++) items[i]![ITEM_VALUE] = values[i]!;
       return results as (Result<Sent> | Refusal)[];
     } catch (error) {
       const refusal = this.#unreadable(error);

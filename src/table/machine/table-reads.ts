@@ -1,7 +1,7 @@
 /** Reads a page of keys, from the present index or a pinned one. Reads return locations, which the leader turns into bytes. */
 import type { KeyView, Row } from './key-index.js';
 import { keyOf } from './key-map.js';
-import { type Item, isLarge, type Location, PAGE_KEYS, type Read, type Result } from './table-calls.js';
+import { type Item, isLarge, type Location, lengthOf, PAGE_KEYS, type Read, type Result } from './table-calls.js';
 
 /** A call, a request and a round of expiry each stop after this much work. */
 export const WORK = 1024 * 1024;
@@ -10,12 +10,12 @@ export const TOUCH_WORK = 16;
 
 /** Weighs an item, so that `WORK` is 4,096 keys, 256 KiB of keys, 1 MiB of values or one large value. */
 export function workOf(keyLength: number, value: Location | null = null): number {
-  const valueWork = value === null ? 0 : isLarge(value) ? WORK : value[2];
+  const valueWork = value === null ? 0 : isLarge(value) ? WORK : lengthOf(value);
   return Math.max(WORK / PAGE_KEYS, 4 * keyLength, valueWork);
 }
 
 export function readPage(view: KeyView, revision: number, read: Read): { result: Result<Location>; work: number } {
-  const withValues = read[2];
+  const [kind, subject, withValues] = read;
   const items: Item<Location>[] = [];
   let work = 0;
   const add = (key: Buffer | null, row: Row | undefined): boolean => {
@@ -27,6 +27,6 @@ export function readPage(view: KeyView, revision: number, read: Read): { result:
   };
   // The caller of a `get` knows the keys, so they are not returned.
   const isComplete =
-    read[0] === 'scan' ? view.every(read[1], add) : read[1].every((key) => add(null, view.get(keyOf(key))));
+    kind === 'scan' ? view.every(subject, add) : subject.every((key) => add(null, view.get(keyOf(key))));
   return { result: [revision, !isComplete, items], work };
 }

@@ -24,7 +24,9 @@ import {
   type CallsRequest,
   type Condition,
   isLarge,
+  itemsOf,
   type Location,
+  lengthOf,
   type Operation,
   type Piece,
   type Place,
@@ -38,27 +40,36 @@ import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
-export type Limits = readonly [memoryBytes: number, segmentBytes: number, mayAddKeys: boolean];
+export interface Limits {
+  readonly memoryBytes: number;
+  readonly segmentBytes: number;
+  readonly mayAddKeys: boolean;
+}
+export type StoredLimits = readonly [memoryBytes: number, segmentBytes: number, mayAddKeys: boolean];
 /**
  * The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` lets time pass, and in a local table may count
  * the snapshot that follows it as dead bytes.
  */
-export type TableCommand = readonly ['calls', Limits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
+export type TableCommand = readonly ['calls', StoredLimits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
 /** A value, or one piece of a large value. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
 /** A string refuses a write: for want of memory, or because its staged batch is gone. */
 export type Outcome = Result<Location> | 'memory' | 'staging memory' | 'abandoned';
 
 /** What a session's last answer needs while it may be asked for again: the log from this offset, and its own memory. */
-type Hold = readonly [offset: number, bytes: number];
+interface AnswerHold {
+  readonly offset: number;
+  readonly bytes: number;
+}
+type StoredHold = readonly [session: number, hold: readonly [offset: number, bytes: number]];
 type Head = readonly [
   revision: number,
   floor: number,
   input: number,
   expireFrom: number,
-  limits: Limits,
+  limits: StoredLimits,
   space: SpaceSnapshot,
-  holds: [number, Hold][],
+  holds: StoredHold[],
   bulkUntil?: number,
 ];
 type Part = readonly ['head', Head] | IndexPart | HistoryPart | StagedPart;
@@ -81,14 +92,14 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   space = new ValueSpace();
   history = new ChangeHistory();
   staged = new StagedBatches(this.space);
-  #limits: Limits = [0, 0, false];
+  #limits: Limits = { memoryBytes: 0, segmentBytes: 0, mayAddKeys: false };
   /** The bytes of all `calls` commands so far. */
   #input = 0;
   /** The next round of expiry is no earlier than this, so that many keys expire over many entries. */
   #expireFrom = 0;
   /** `BULK_HISTORY` applies until this time; 0 if it does not. */
   #bulkUntil = 0;
-  #holds = new Map<number, Hold>();
+  #holds = new Map<number, AnswerHold>();
   #heldBytes = 0;
   /** The changes and the work of the request that is being run. */
   #changes: Change[] = [];
@@ -101,19 +112,20 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   /** Whether a command that states this segment size would shorten the history, which no command has done so far. */
   historyExceeds(segmentBytes: number): boolean {
-    return segmentBytes < this.#limits[1] && this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes;
+    return segmentBytes < this.#limits.segmentBytes && this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes;
   }
 
   apply(command: TableCommand, entry: Entry): Outcome[] | null {
     invariant(!this.isApplying, 'a bulk revision is finished before the next command');
-    if (command[0] === 'tick') {
-      this.space.written += command[1] ?? 0;
+    const [kind, detail] = command;
+    if (kind === 'tick') {
+      this.space.written += detail ?? 0;
       return null;
     }
     const body = entry.body!;
-    if (command[0] === 'calls') this.#limits = command[1];
-    this.space.record(entry.offset, body.length, this.#limits[1] / EXTENTS_PER_SEGMENT);
-    if (command[0] === 'copy') {
+    if (kind === 'calls') this.#limits = decodeLimits(detail);
+    this.space.record(entry.offset, body.length, this.#limits.segmentBytes / EXTENTS_PER_SEGMENT);
+    if (kind === 'copy') {
       for (const copy of unpack(body) as Copy[]) this.#move(copy, entry);
       return null;
     }
@@ -140,7 +152,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   wakeAt(): number | undefined {
     const at = Math.min(
-      this.index.nextExpiry?.[0] ?? Infinity,
+      this.index.nextExpiry?.at ?? Infinity,
       this.history.sweepAt,
       this.staged.nextExpiry,
       this.#bulkUntil || Infinity,
@@ -152,8 +164,8 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.#expireFrom = time + 1;
     this.#trimHistory(time);
     this.staged.dropExpired(time);
-    for (let work = 0; work < WORK && (this.index.nextExpiry?.[0] ?? Infinity) <= time; ) {
-      const [, key] = this.index.nextExpiry!;
+    for (let work = 0; work < WORK && (this.index.nextExpiry?.at ?? Infinity) <= time; ) {
+      const { key } = this.index.nextExpiry!;
       if (work === 0) this.revision++;
       this.#delete(key);
       work += workOf(key.length);
@@ -178,7 +190,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   releaseTo(): number | undefined {
     let first = Math.min(this.space.firstOffset, this.history.firstOffset, this.staged.firstOffset);
-    for (const [offset] of this.#holds.values()) first = Math.min(first, offset);
+    for (const { offset } of this.#holds.values()) first = Math.min(first, offset);
     return first === Infinity ? undefined : first;
   }
 
@@ -190,10 +202,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     invariant(!this.isApplying, 'a snapshot holds whole revisions');
     const { revision, history, space } = this;
     const frozen = [this.index.freeze().parts(), history.parts(), this.staged.parts()];
-    const holds = [...this.#holds];
+    const holds = Array.from(this.#holds, ([session, { offset, bytes }]): StoredHold => [session, [offset, bytes]]);
+    const limits = encodeLimits(this.#limits);
     yield [
       'head',
-      [revision, history.floor, this.#input, this.#expireFrom, this.#limits, space.snapshot, holds, this.#bulkUntil],
+      [revision, history.floor, this.#input, this.#expireFrom, limits, space.snapshot, holds, this.#bulkUntil],
     ];
     for (const parts of frozen) yield* parts;
   }
@@ -224,9 +237,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.#input = input;
     this.#expireFrom = expireFrom;
     this.#bulkUntil = bulkUntil;
-    this.#limits = limits;
-    this.#holds = new Map(holds);
-    this.#heldBytes = holds.reduce((sum, [, [, bytes]]) => sum + bytes, 0);
+    this.#limits = decodeLimits(limits);
+    this.#holds = new Map();
+    this.#heldBytes = 0;
+    for (const [session, [offset, bytes]] of holds) this.#hold(session, { offset, bytes });
   }
 
   #read(read: Read, pin = 0, entry?: Entry): Result<Location> {
@@ -240,8 +254,9 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   #change(call: Exclude<Call, Read>, entry: Entry): Outcome {
     const session = entry.session!.id;
     if (call[0] === 'write' || call[0] === 'clear') {
+      const [kind, subject, conditions] = call;
       this.staged.drop(session);
-      return call[0] === 'write' ? this.#write(call[1], call[2], entry) : this.#clear(call[1], entry);
+      return kind === 'write' ? this.#write(subject, conditions, entry) : this.#clear(subject, entry);
     }
     const outcome = this.#stage(call, session, entry);
     if (typeof outcome === 'string' || outcome === CONDITION_FAILED) this.staged.drop(session);
@@ -254,32 +269,32 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     const writes = writesOf(operations, entry);
     if (!this.#hasMemoryFor(writes)) return 'memory';
     this.revision++;
-    for (const [key, value] of writes) if (value !== null) this.space.add(key, value);
+    for (const { key, value } of writes) if (value !== null) this.space.add(key, value);
     this.#applyWrites(writes, entry.offset, entry.time);
     return [this.revision, false, []];
   }
 
-  #stage(call: StagingCall, session: number, entry: Entry): Outcome {
+  #stage([kind, number, content]: StagingCall, session: number, entry: Entry): Outcome {
     invariant(entry.version >= BULK_VERSION, 'the leader raises the version before it stages a batch');
     const { staged } = this;
-    if (call[0] === 'stage' && call[1] === 0) staged.begin(session, entry.offset, entry.time);
-    const batch = staged.admit(session, call[1]);
+    if (kind === 'stage' && number === 0) staged.begin(session, entry.offset, entry.time);
+    const batch = staged.admit(session, number);
     if (batch === undefined) return 'abandoned';
-    if (call[0] === 'commit') {
-      if (!this.#allHold(call[2])) return CONDITION_FAILED;
+    if (kind === 'commit') {
+      if (!this.#allHold(content)) return CONDITION_FAILED;
       this.revision++;
       this.continueWith(this.#commit(session, batch, entry.time));
       return [this.revision, false, []];
     }
-    if (call[0] === 'stage') {
-      const writes = writesOf(call[2], entry);
+    if (kind === 'stage') {
+      const writes = writesOf(content, entry);
       // Deletions make no room here: another writer may have used it by the commit.
-      if (!this.#hasMemoryFor(writes.filter(([, value]) => value !== null))) return 'memory';
+      if (!this.#hasMemoryFor(writes.filter(({ value }) => value !== null))) return 'memory';
       staged.addWrites(batch, writes);
-    } else if (!staged.addPiece(batch, pieceOf(call[2], entry))) {
+    } else if (!staged.addPiece(batch, pieceOf(content, entry))) {
       return 'abandoned';
     }
-    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits[0] ? 'staging memory' : [this.revision, false, []];
+    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits.memoryBytes ? 'staging memory' : [this.revision, false, []];
   }
 
   *#commit(session: number, { slices, firstOffset }: StagedBatch, time: number): Generator<void> {
@@ -325,13 +340,13 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   /** A batch that does not enlarge the index always fits, so that a full table can be worked off. */
   #hasMemoryFor(writes: readonly Write[]): boolean {
-    const [limitBytes, , mayAddKeys] = this.#limits;
+    const { memoryBytes: limitBytes, mayAddKeys } = this.#limits;
     // Otherwise a large `clear` would take more room for its history than it has made.
     const passingBytes = this.#bulkUntil > 0 ? Math.max(0, this.history.memoryBytes - this.#usualHistoryBytes) : 0;
     const room = mayAddKeys ? Math.max(0, limitBytes + passingBytes - this.stateBytes) : 0;
-    if (writes.reduce((most, [key]) => most + memoryOf(key.length, true), 0) <= room) return true;
+    if (writes.reduce((most, { key }) => most + memoryOf(key.length, true), 0) <= room) return true;
     let growth = 0;
-    for (const [key, value, ttlMs] of new Map(writes.map((write) => [write[0], write])).values()) {
+    for (const { key, value, ttlMs } of new Map(writes.map((write) => [write.key, write])).values()) {
       const old = this.index.get(key);
       if (old !== undefined) growth -= memoryOf(key.length, old.expiresAt > 0);
       if (value !== null) growth += memoryOf(key.length, ttlMs > 0);
@@ -342,7 +357,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   /** @param writes their values are already counted in `space` */
   #applyWrites(writes: readonly Write[], stepOffset: number, time: number): void {
     const { revision } = this;
-    for (const [key, value, ttlMs] of writes) {
+    for (const { key, value, ttlMs } of writes) {
       if (value === null) {
         this.#delete(key);
       } else {
@@ -360,7 +375,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   #noteDeleted(key: string, old: Row): void {
     this.space.remove(key, old.value);
-    this.#changes.push([key, this.revision, 0, -1]);
+    this.#changes.push(changeOf(key, this.revision, null));
   }
 
   /** Points a key to the copy of its value, unless it was written since the copy was read. */
@@ -370,7 +385,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     if (row?.revision !== revision) return;
     const from = placesOf(row.value)[piece];
     const to = placeOf(bytes, entry);
-    invariant(from?.[2] === bytes.length, 'a copy is as long as its value');
+    invariant(from !== undefined && lengthOf(from) === bytes.length, 'a copy is as long as its value');
     const value = isLarge(row.value) ? { pieces: row.value.pieces.with(piece, pieceOf(bytes, entry)) } : to;
     this.index.set(key, { ...row, value });
     this.space.add(key, to);
@@ -378,11 +393,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   }
 
   get #usualHistoryBytes(): number {
-    return Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * this.#limits[0]);
+    return Math.min(HISTORY.memoryBytes, HISTORY.memoryShare * this.#limits.memoryBytes);
   }
 
   #trimHistory(time: number): void {
-    const [memoryBytes, segmentBytes] = this.#limits;
+    const { memoryBytes, segmentBytes } = this.#limits;
     if (time >= this.#bulkUntil) this.#bulkUntil = 0;
     const maxBytes = this.#bulkUntil > 0 ? BULK_HISTORY.memoryShare * memoryBytes : this.#usualHistoryBytes;
     this.history.trim(time, this.#input - HISTORY.segments * segmentBytes, maxBytes);
@@ -397,23 +412,31 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   #recordChanges(offset: number, time: number): void {
     if (this.#changes.length === 0) return;
     const changes = this.#changes.splice(0);
-    this.history.add([offset, time, this.#input, changes]);
+    this.history.add({ offset, time, input: this.#input, changes });
     this.onChanges(changes);
   }
 
-  #hold(session: number, hold: Hold | undefined): void {
-    this.#heldBytes += (hold?.[1] ?? 0) - (this.#holds.get(session)?.[1] ?? 0);
+  #hold(session: number, hold: AnswerHold | undefined): void {
+    this.#heldBytes += (hold?.bytes ?? 0) - (this.#holds.get(session)?.bytes ?? 0);
     if (hold === undefined) this.#holds.delete(session);
     else this.#holds.set(session, hold);
   }
 }
 
+export function encodeLimits({ memoryBytes, segmentBytes, mayAddKeys }: Limits): StoredLimits {
+  return [memoryBytes, segmentBytes, mayAddKeys];
+}
+
+export function decodeLimits([memoryBytes, segmentBytes, mayAddKeys]: StoredLimits): Limits {
+  return { memoryBytes, segmentBytes, mayAddKeys };
+}
+
 function writesOf(operations: readonly Operation[], entry: Entry): Write[] {
-  return operations.map(([key, value, ttlMs = 0]) => [
-    keyOf(key),
-    value === undefined ? null : placeOf(value, entry),
+  return operations.map(([key, value, ttlMs = 0]) => ({
+    key: keyOf(key),
+    value: value === undefined ? null : placeOf(value, entry),
     ttlMs,
-  ]);
+  }));
 }
 
 function placeOf(value: Buffer, { offset, body }: Entry): Place {
@@ -426,14 +449,14 @@ function pieceOf(bytes: Buffer, entry: Entry): Piece {
   return [offset, position, length, crc32c(bytes, 0, length)];
 }
 
-function holdOf(outcomes: readonly Outcome[]): Hold {
+function holdOf(outcomes: readonly Outcome[]): AnswerHold {
   let first = Infinity;
   let bytes = ANSWER_BYTES * outcomes.length;
   for (const outcome of outcomes) {
-    for (const [key, value] of typeof outcome === 'string' ? [] : outcome[2]) {
+    for (const [key, value] of typeof outcome === 'string' ? [] : itemsOf(outcome)) {
       for (const [offset] of placesOf(value)) if (offset < first) first = offset;
       bytes += ANSWER_BYTES + (key?.length ?? 0);
     }
   }
-  return [first, bytes];
+  return { offset: first, bytes };
 }

@@ -10,7 +10,7 @@ import { VarveError } from '../../errors.js';
 import { KEEP_MS } from '../../machine/command-reader.js';
 import { scanStep, warmStep } from '../../machine/committed-records.js';
 import type { CommittedLog } from '../../machine/machine-log.js';
-import type { Place } from './table-calls.js';
+import { lengthOf, offsetOf, type Place, positionOf } from './table-calls.js';
 
 const CACHE_BYTES = 32 * 1024 * 1024;
 /** The memory of a cached body besides its bytes. */
@@ -62,12 +62,12 @@ export class ValueReader {
       if (body === undefined) missing.push({ place, index });
       else values[index] = valueAt(body, place);
     });
-    missing.sort((a, b) => a.place[0] - b.place[0]);
+    missing.sort((a, b) => offsetOf(a.place) - offsetOf(b.place));
     let checkedBytes = 0;
     for (const [i, { place, index }] of missing.entries()) {
       const [offset] = place;
       if (!this.#bodies.has(offset)) {
-        const nextOffset = missing[i + 1]?.place[0] ?? Infinity;
+        const [nextOffset] = missing[i + 1]?.place ?? [Infinity];
         const maxBytes = nextOffset - offset <= READ_AHEAD.offsets ? READ_AHEAD.bytes : 1;
         await warmStep(this.#log, offset, maxBytes, false);
         try {
@@ -89,8 +89,8 @@ export class ValueReader {
   }
 
   #bodyWith(place: Place): Buffer | undefined {
-    const body = this.#bodies.get(place[0]);
-    return body !== undefined && place[1] + place[2] <= body.length ? body : undefined;
+    const body = this.#bodies.get(offsetOf(place));
+    return body !== undefined && endOf(place) <= body.length ? body : undefined;
   }
 
   /** @returns the bytes of the bodies that were checked and cached */
@@ -116,17 +116,21 @@ function prefetch(places: readonly Place[], bodies: readonly (Buffer | undefined
   for (let i = 0; i < places.length; i++) {
     const place = places[i]!;
     const body = bodies[i];
-    if (body !== undefined) bits |= body[place[1]]! | body[place[1] + place[2] - 1]!;
+    if (body !== undefined) bits |= body[positionOf(place)]! | body[endOf(place) - 1]!;
   }
   PREFETCHED[0] = bits;
 }
 
 function bytesAt(body: Buffer, place: Place): Buffer {
-  const value = Buffer.allocUnsafe(place[2]);
-  body.copy(value, 0, place[1], place[1] + place[2]);
+  const value = Buffer.allocUnsafe(lengthOf(place));
+  body.copy(value, 0, positionOf(place), endOf(place));
   return value;
 }
 
 function textAt(body: Buffer, place: Place): string {
-  return body.toString(undefined, place[1], place[1] + place[2]);
+  return body.toString(undefined, positionOf(place), endOf(place));
+}
+
+function endOf(place: Place): number {
+  return positionOf(place) + lengthOf(place);
 }

@@ -11,7 +11,7 @@ import { ValueWriter } from '../../machine/values.js';
 import { shown } from '../../shown.js';
 import type { DiskLevel } from '../../store/headroom.js';
 import { bytesOf } from './key-map.js';
-import { type Place, placesOf } from './table-calls.js';
+import { lengthOf, offsetOf, type Place, placesOf } from './table-calls.js';
 import type { Copy, TableState } from './table-state.js';
 import type { ValueReader } from './value-reader.js';
 
@@ -260,11 +260,11 @@ export class ValueReclaimer {
       const last = await this.#running.inspect(({ index }) =>
         index.findBefore(end, [bytesOf(from), null, false, KEYS_PER_TURN], (key, { value, revision }) => {
           placesOf(value).forEach((place, piece) => {
-            if (place[0] < end) found.push({ key, revision, piece, place });
+            if (offsetOf(place) < end) found.push({ key, revision, piece, place });
           });
         }),
       );
-      if (last === undefined) return found.sort((a, b) => a.place[0] - b.place[0]);
+      if (last === undefined) return found.sort((a, b) => offsetOf(a.place) - offsetOf(b.place));
       from = `${last}\0`;
     }
   }
@@ -287,7 +287,7 @@ export class ValueReclaimer {
       } catch (cause) {
         if (!(cause instanceof VarveError) || cause.code !== 'CORRUPT_LOG') throw cause;
         const advice = 'Unless a replica repairs it, write or delete that key, or run "varve table salvage"';
-        const problem = `the value of ${shown(bytesOf(key).toString())} is corrupted at offset ${place[0]}`;
+        const problem = `the value of ${shown(bytesOf(key).toString())} is corrupted at offset ${offsetOf(place)}`;
         throw new VarveError(cause.code, `${problem}. ${advice}`, { cause });
       }
     }
@@ -300,7 +300,7 @@ function grouped(rows: readonly Found[]): Found[][] {
   const groups: Found[][] = [];
   let room = 0;
   for (const found of rows) {
-    const bytes = 24 + found.key.length + found.place[2];
+    const bytes = 24 + found.key.length + lengthOf(found.place);
     if (bytes > room) {
       groups.push([]);
       room = COPY.bytes;

@@ -1,15 +1,22 @@
 /** Counts the live values in each stretch of a table's log, to know where the log may start and when copying would free space. */
 import { invariant } from '../../errors.js';
-import { type Location, placesOf } from './table-calls.js';
+import { type Location, lengthOf, offsetOf, placesOf } from './table-calls.js';
 
 /** No less than the log bytes of a copied value, besides itself and its key. Otherwise copying would never catch up. */
 const VALUE_BYTES = 24;
 /** The log bytes of a command besides its body. */
 export const COMMAND_BYTES = 128;
 
-/** A stretch of the log: its first offset, the bytes written before it, and its number of live values. */
-type Extent = [offset: number, written: number, values: number];
-export type SpaceSnapshot = readonly [written: number, liveBytes: number, extents: Extent[]];
+/** A stretch of the log. */
+interface Extent {
+  readonly offset: number;
+  /** The bytes of all commands before it. */
+  readonly written: number;
+  liveValues: number;
+}
+
+type StoredExtent = readonly [offset: number, written: number, liveValues: number];
+export type SpaceSnapshot = readonly [written: number, liveBytes: number, extents: readonly StoredExtent[]];
 
 export class ValueSpace {
   /** The bytes of all commands so far. */
@@ -21,21 +28,22 @@ export class ValueSpace {
   constructor([written, liveBytes, extents]: SpaceSnapshot = [0, 0, [[0, 0, 0]]]) {
     this.written = written;
     this.liveBytes = liveBytes;
-    this.#extents = extents;
+    this.#extents = extents.map(([offset, written, liveValues]) => ({ offset, written, liveValues }));
   }
 
   get snapshot(): SpaceSnapshot {
-    return [this.written, this.liveBytes, this.#extents];
+    const extents = this.#extents.map(({ offset, written, liveValues }): StoredExtent => [offset, written, liveValues]);
+    return [this.written, this.liveBytes, extents];
   }
 
   /** No live value is before this offset. */
   get firstOffset(): number {
-    return this.liveBytes === 0 ? Infinity : this.#extents[0]![0];
+    return this.liveBytes === 0 ? Infinity : this.#oldest.offset;
   }
 
   /** The bytes before `firstOffset`. */
   get freedBytes(): number {
-    return this.#extents[0]![1];
+    return this.#oldest.written;
   }
 
   /** The bytes after `firstOffset` that no key refers to. */
@@ -46,40 +54,49 @@ export class ValueSpace {
   /** The end of the shortest run of oldest extents that spans these bytes or has this many values. The newest extent is left out. */
   endOfOldest(bytes: number, values: number): number {
     let counted = 0;
-    for (const [offset, written, count] of this.#extents) {
-      if (counted >= values || written - this.#extents[0]![1] >= bytes) return offset;
-      counted += count;
+    for (const { offset, written, liveValues } of this.#extents) {
+      if (counted >= values || written - this.freedBytes >= bytes) return offset;
+      counted += liveValues;
     }
-    return this.#extents.at(-1)![0];
+    return this.#newest.offset;
   }
 
   /** Counts a command, before its values are added. */
   record(offset: number, bodyBytes: number, extentBytes: number): void {
-    if (this.written - this.#extents.at(-1)![1] >= extentBytes) this.#extents.push([offset, this.written, 0]);
+    const { written } = this;
+    if (written - this.#newest.written >= extentBytes) this.#extents.push({ offset, written, liveValues: 0 });
     this.written += COMMAND_BYTES + bodyBytes;
     this.#dropEmpty();
   }
 
   /** Counts a value of the latest command. */
   add(key: string, value: Location): void {
-    for (const [, , length] of placesOf(value)) {
-      this.#extents.at(-1)![2]++;
-      this.liveBytes += VALUE_BYTES + key.length + length;
+    for (const place of placesOf(value)) {
+      this.#newest.liveValues++;
+      this.liveBytes += VALUE_BYTES + key.length + lengthOf(place);
     }
   }
 
   remove(key: string, value: Location): void {
-    for (const [offset, , length] of placesOf(value)) {
-      const extent = this.#extents[countWhile(this.#extents, (each) => each[0] <= offset) - 1];
-      invariant(extent !== undefined && extent[2] > 0, "a table's live value is counted in its extent");
-      extent[2]--;
-      this.liveBytes -= VALUE_BYTES + key.length + length;
+    for (const place of placesOf(value)) {
+      const extent = this.#extents[countWhile(this.#extents, ({ offset }) => offset <= offsetOf(place)) - 1];
+      invariant(extent !== undefined && extent.liveValues > 0, "a table's live value is counted in its extent");
+      extent.liveValues--;
+      this.liveBytes -= VALUE_BYTES + key.length + lengthOf(place);
     }
     this.#dropEmpty();
   }
 
+  get #oldest(): Extent {
+    return this.#extents[0]!;
+  }
+
+  get #newest(): Extent {
+    return this.#extents[this.#extents.length - 1]!;
+  }
+
   #dropEmpty(): void {
-    while (this.#extents.length > 1 && this.#extents[0]![2] === 0) this.#extents.shift();
+    while (this.#extents.length > 1 && this.#oldest.liveValues === 0) this.#extents.shift();
   }
 }
 

@@ -100,7 +100,9 @@ export class WatchGroups {
     if (reply === 'lost') return [after, false, []];
     if ('code' in reply) return reply;
     const [, quietTo, [delivery]] = reply;
-    return delivery?.[0] ?? [quietTo, false, []];
+    if (delivery === undefined) return [quietTo, false, []];
+    const [result] = delivery;
+    return result;
   }
 
   /** Makes a group's poll return, or its next one if none is waiting. */
@@ -114,8 +116,8 @@ export class WatchGroups {
   /** Takes the changes that have just joined the history. */
   notify(changes: readonly Change[]): void {
     if (this.#groups.size === 0) return;
-    const cursor: Cursor = [changes[0]![1] - 1, 0];
-    for (const [key] of changes) {
+    const cursor: Cursor = [changes[0]!.revision - 1, 0];
+    for (const { key } of changes) {
       for (const watches of this.#idle.matching(key)) for (const watch of watches) this.#setBehind(watch, cursor);
     }
     const { revision } = this.#state;
@@ -187,7 +189,8 @@ export class WatchGroups {
     let work = 0;
     for (const [name, cohort] of group.cohorts) {
       if (work >= WORK) {
-        quietTo = Math.min(quietTo, cohort.cursor[0]);
+        const [after] = cohort.cursor;
+        quietTo = Math.min(quietTo, after);
       } else {
         group.cohorts.delete(name);
         if (cohort.watches.size > 0) work += this.#serve(cohort, mayCut, deliveries);

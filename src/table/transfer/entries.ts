@@ -45,8 +45,8 @@ export async function withTable<T>(options: LinkOptions, work: (table: ByteTable
 
 /** Reads a range of a running table. Yields at least one page. @throws VarveError SESSION_EXPIRED if its revision is lost */
 export async function* livePages(table: ByteTable, range: RangeOptions): AsyncGenerator<Page> {
-  for await (const { revision, items } of table.pages(range))
-    yield { revision, entries: items.map(([key, value, , expiresAt]) => ({ key: key!, value: value!, expiresAt })) };
+  for await (const { revision, found } of table.pages(range))
+    yield { revision, entries: found.map(({ key, value, expiresAt }) => ({ key: key!, value: value!, expiresAt })) };
 }
 
 /** Writes entries in order and in batches. Repeating it after a failure does no harm. */

@@ -23,7 +23,7 @@ import {
   type Range,
   type StagingCall,
 } from '../machine/table-calls.js';
-import type { Copy, Limits, TableCommand, TableState } from '../machine/table-state.js';
+import { type Copy, decodeLimits, type Limits, type TableCommand, type TableState } from '../machine/table-state.js';
 import { hasExpired } from './entries.js';
 import type { Gap, StoredRecord } from './segment-walk.js';
 
@@ -88,7 +88,7 @@ export class LossyReplay {
     if (kind === MachineRecord.Request) this.#beginRequest(record);
     if (kind !== MachineRecord.Command) return;
     const command = decodeRecord(record.value) as TableCommand;
-    if (command[0] === 'calls' && this.#session !== undefined) this.#calls(this.#session, command[1], record);
+    if (command[0] === 'calls' && this.#session !== undefined) this.#calls(this.#session, decodeLimits(command[1]), record);
     if (command[0] === 'copy' && record.offset >= this.#exact.end)
       for (const copy of unpack(record.body!) as Copy[]) this.#copy(copy, record);
   }
@@ -108,20 +108,21 @@ export class LossyReplay {
   }
 
   /** The table may have run only the first calls. Their handle then sent the rest again, so applying all gives the same keys. */
-  #calls(session: Session, [limitBytes, , mayAddKeys]: Limits, record: StoredRecord): void {
-    this.#isNearMemoryLimit = !mayAddKeys || this.#index.memoryBytes > limitBytes / 2;
-    for (const call of (unpack(record.body!) as CallsRequest)[2]) {
+  #calls(session: Session, { memoryBytes, mayAddKeys }: Limits, record: StoredRecord): void {
+    this.#isNearMemoryLimit = !mayAddKeys || this.#index.memoryBytes > memoryBytes / 2;
+    const [, , calls] = unpack(record.body!) as CallsRequest;
+    for (const call of calls) {
       if (call[0] === 'stage' || call[0] === 'piece') stage(session, call, record);
       if (record.offset < this.#exact.end) continue;
-      if (call[0] === 'write')
-        this.#batch(
-          call[1].map((operation) => writeOf(operation, record)),
-          call[2],
-          record,
-        );
+      if (call[0] === 'write') {
+        const [, operations, conditions] = call;
+        const writes = operations.map((operation) => writeOf(operation, record));
+        this.#batch(writes, conditions, record);
+      }
       if (call[0] === 'clear') this.#clear(call[1]);
       if (call[0] !== 'commit') continue;
-      if (session.staged?.parts === call[1]) this.#batch(session.staged.writes, call[2], record);
+      const [, parts, conditions] = call;
+      if (session.staged?.parts === parts) this.#batch(session.staged.writes, conditions, record);
       else this.#loseWrite();
       session.staged = undefined;
     }
@@ -187,17 +188,18 @@ export class LossyReplay {
 }
 
 function stage(session: Session, call: Exclude<StagingCall, { 0: 'commit' }>, record: StoredRecord): void {
-  if (call[0] === 'stage' && call[1] === 0) session.staged = { parts: 0, writes: [] };
+  const [kind, number, content] = call;
+  if (kind === 'stage' && number === 0) session.staged = { parts: 0, writes: [] };
   const { staged } = session;
-  if (staged?.parts !== call[1]) return;
+  if (staged?.parts !== number) return;
   staged.parts++;
-  if (call[0] === 'stage') {
-    for (const operation of call[2]) staged.writes.push(writeOf(operation, record));
+  if (kind === 'stage') {
+    for (const operation of content) staged.writes.push(writeOf(operation, record));
     return;
   }
   const put = staged.writes.at(-1);
   if (put?.value === undefined) session.staged = undefined;
-  else put.value = { pieces: [...(isLarge(put.value) ? put.value.pieces : []), placeOf(call[2], record)] };
+  else put.value = { pieces: [...(isLarge(put.value) ? put.value.pieces : []), placeOf(content, record)] };
 }
 
 function writeOf([key, value, ttlMs]: Operation, record: StoredRecord): Write {

@@ -5,7 +5,7 @@
 import { VarveError } from '../../errors.js';
 import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
 import type { ReadableFiles } from '../../inspect/read-only-files.js';
-import type { Place } from '../machine/table-calls.js';
+import { comparePlaces, lengthOf, type Place } from '../machine/table-calls.js';
 import { countWhile } from '../machine/value-space.js';
 import { type Gap, type StoredRecord, type StoredSegment, walkSegment } from './segment-walk.js';
 
@@ -64,14 +64,14 @@ export class StoredLog {
           'DIRECTORY_LOCKED',
           `${this.name} changed while it was read: stop the program that uses it`,
         );
-      for (const { place, at } of run.places) found.set(place, Buffer.from(bytes.subarray(at, at + place[2])));
+      for (const { place, at } of run.places) found.set(place, Buffer.from(bytes.subarray(at, at + lengthOf(place))));
     });
     return found;
   }
 
   async #runsOf(places: readonly Place[]): Promise<Run[]> {
     const runs: Run[] = [];
-    for (const place of places.toSorted((a, b) => a[0] - b[0] || a[1] - b[1])) {
+    for (const place of places.toSorted(comparePlaces)) {
       const [offset, position, length] = place;
       const segment = this.segments[countWhile(this.segments, ({ base }) => base <= offset) - 1];
       if (segment === undefined) continue;
