@@ -98,7 +98,7 @@ const joseThroughNode = {
 };
 
 /** `entries` maps each output file to its entry module. */
-async function bundle(format, entries, chunkFileNames) {
+async function bundle(format, entries, chunkFileNames, codeSplitting = true) {
   const build = await rolldown({
     input: entries,
     platform: 'node',
@@ -117,6 +117,7 @@ async function bundle(format, entries, chunkFileNames) {
     format,
     entryFileNames: '[name]',
     chunkFileNames,
+    codeSplitting,
     keepNames: true,
     strict: true,
     // Use the real queueMicrotask: jest's fake timers replace the global one, which would stall a node inside a test.
@@ -128,6 +129,9 @@ async function bundle(format, entries, chunkFileNames) {
   return output;
 }
 
+/** One character outside Latin-1 makes V8 keep and parse a whole file at two bytes for each. This is the only one in the store's strings. */
+const withoutEllipses = (code) => code.replaceAll('…', '\\u2026');
+
 /** The product's own ES modules keep their lines, for stack traces. The rest is minified to keep the package small. */
 function finalCode({ fileName, code, modules }) {
   const ownBytes = Object.entries(modules).reduce(
@@ -135,7 +139,7 @@ function finalCode({ fileName, code, modules }) {
     0,
   );
   const isReadable = fileName.startsWith('dist/src/') && 4 * ownBytes > code.length;
-  if (!IS_PACK || isReadable || /^dist\/src\/(?!chunks)/.test(fileName)) return code;
+  if (!IS_PACK || isReadable || /^dist\/src\/(?!chunks)/.test(fileName)) return withoutEllipses(code);
   const minified = minifySync(fileName, code, {
     module: fileName.endsWith('.js'),
     compress: { keepNames: { function: true, class: true }, target: 'node20' },
@@ -186,6 +190,30 @@ function publicDeclarations() {
   return files;
 }
 
+/**
+ * Node.js takes about a millisecond for each file, and the bundler would make a chunk for each combination of importers. So what `varve`
+ * and `varve/table` load at their start is one chunk that both share, and one for each.
+ */
+function startChunks() {
+  const importsOf = (entry) => {
+    const files = new Set([entry]);
+    for (const file of files) {
+      for (const [, id] of read(file).matchAll(/^(?:import|export) [^;(]*'(\.[^']+)';/gm))
+        files.add(posix.join(posix.dirname(file), id));
+    }
+    files.delete(entry);
+    return (id) => files.has(pathOf(id));
+  };
+  const [inMain, inTable] = ['dist/src/main.js', 'dist/src/table/main.js'].map(importsOf);
+  return {
+    groups: [
+      { name: 'store', test: (id) => inMain(id) && inTable(id) },
+      { name: 'clients', test: inMain },
+      { name: 'table', test: inTable },
+    ],
+  };
+}
+
 async function bundleModules() {
   const files = [...EXPORTS.map((target) => posix.normalize(target.default)), ...programs()];
   // Keep product and tool code in separate folders: torture runs use stack trace paths to decide which is at fault.
@@ -194,6 +222,7 @@ async function bundleModules() {
     'esm',
     Object.fromEntries(files.map((file) => [file, `./${file}`])),
     (chunk) => `dist/${isProduct(chunk) ? 'src' : 'harness'}/chunks/[name]-[hash].js`,
+    startChunks(),
   );
   const kept = publicDeclarations();
   for (const file of compiledFiles()) if (!kept.has(file)) rmSync(file);

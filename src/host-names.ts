@@ -6,7 +6,7 @@
  * process. Both use the system's resolver, so hosts files and search domains apply. Every connection asks again, since addresses change,
  * but takes the last good answer if the new one is late or fails.
  */
-import dns, { type LookupAddress } from 'node:dns';
+import type { LookupAddress } from 'node:dns';
 import type { LookupFunction, Socket } from 'node:net';
 import { basename } from 'node:path';
 import { type Environment, systemEnvironment } from './environment.js';
@@ -22,7 +22,8 @@ const NAMES_MAX = 4096;
 /** A name that no longer exists loses its address after this time, because the address may have gone to another host. */
 const GONE_AFTER_MS = 300_000;
 /** The options of `net.connect`'s own lookups. */
-const OPTIONS = { all: true, hints: process.platform === 'win32' ? 0 : dns.ADDRCONFIG } as const;
+const lookupOptions = () =>
+  ({ all: true, hints: process.platform === 'win32' ? 0 : builtin('dns').ADDRCONFIG }) as const;
 
 type Answer = LookupAddress[] | NodeJS.ErrnoException;
 
@@ -121,7 +122,8 @@ export class HostNames {
   }
 }
 
-const CHILD_SCRIPT = `require('dns').lookup(process.argv[1], ${JSON.stringify(OPTIONS)}, (error, all) =>
+const childScript =
+  (): string => `require('dns').lookup(process.argv[1], ${JSON.stringify(lookupOptions())}, (error, all) =>
   require('fs').writeSync(1, JSON.stringify(all ?? { code: error.code, message: error.message })))`;
 let children = 0;
 
@@ -132,7 +134,7 @@ function lookupInChild(host: string, isAwaited: boolean): Promise<Answer | undef
   children += 1;
   return new Promise<string>((resolve) => {
     const options = { env: { ...process.env, NODE_OPTIONS: '' }, windowsHide: true };
-    const args = [`--dns-result-order=${dns.getDefaultResultOrder()}`, '-e', CHILD_SCRIPT, '--', host];
+    const args = [`--dns-result-order=${builtin('dns').getDefaultResultOrder()}`, '-e', childScript(), '--', host];
     const child = builtin('child_process').execFile(process.execPath, args, options, (_, output) => {
       systemEnvironment.cancel(timer);
       resolve(output);
@@ -153,9 +155,9 @@ function lookupInChild(host: string, isAwaited: boolean): Promise<Answer | undef
 }
 
 function lookupHere(host: string): Promise<Answer> {
-  return new Promise<Answer>((resolve) => dns.lookup(host, OPTIONS, (error, all) => resolve(error ?? all))).catch(
-    (error: Error) => error,
-  );
+  return new Promise<Answer>((resolve) =>
+    builtin('dns').lookup(host, lookupOptions(), (error, all) => resolve(error ?? all)),
+  ).catch((error: Error) => error);
 }
 
 /** One for the whole process, like the threads that it protects. */

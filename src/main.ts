@@ -3,16 +3,11 @@
  * @module varve
  */
 
-export { type BackupOptions, createBackup } from './backup/create-backup.js';
+export { continueFromSurvivor, createBackup, restoreBackup, verifyBackup } from './backup/backups.js';
+export type { BackupOptions } from './backup/create-backup.js';
 export type { BackupLog, BackupManifest } from './backup/manifest.js';
-export { restoreBackup, type RestoreOptions } from './backup/restore-backup.js';
-export {
-  continueFromSurvivor,
-  type SurvivingPartition,
-  type SurvivorOptions,
-  type SurvivorReport,
-} from './backup/survivor.js';
-export { verifyBackup } from './backup/verify-backup.js';
+export type { RestoreOptions } from './backup/restore-backup.js';
+export type { SurvivingPartition, SurvivorOptions, SurvivorReport } from './backup/survivor.js';
 export {
   Admin,
   type AdminOptions,

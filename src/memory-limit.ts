@@ -1,8 +1,7 @@
 /** Derives the default limit of `node.memory` from the heap limit and the container's memory limit. */
 import { totalmem } from 'node:os';
-import { getHeapStatistics } from 'node:v8';
-import { resourceLimits } from 'node:worker_threads';
 import { type MemoryLimits, memoryLimitsOf } from './control-groups.js';
+import { builtin } from './package-files.js';
 
 const MIB = 2 ** 20;
 /** The heap of an idle node with all listeners. */
@@ -40,6 +39,6 @@ export function memoryShareFor(machineBytes: number, limits: MemoryLimits | unde
 export function oldSpaceLimitBytes(): number {
   const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(' ');
   const flag = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
-  const givenMib = Number(flag) || resourceLimits.maxOldGenerationSizeMb || Infinity;
-  return Math.min(givenMib * MIB, getHeapStatistics().heap_size_limit);
+  const givenMib = Number(flag) || builtin('worker_threads').resourceLimits.maxOldGenerationSizeMb || Infinity;
+  return Math.min(givenMib * MIB, builtin('v8').getHeapStatistics().heap_size_limit);
 }

@@ -40,15 +40,21 @@ export function requireNative(id: string): unknown {
 
 interface LazyModules {
   child_process: typeof import('node:child_process');
+  cluster: typeof import('node:cluster')['default'];
+  dns: typeof import('node:dns');
   http: typeof import('node:http');
   https: typeof import('node:https');
+  net: typeof import('node:net');
+  stream: typeof import('node:stream');
   tls: typeof import('node:tls');
+  v8: typeof import('node:v8');
+  worker_threads: typeof import('node:worker_threads');
   zlib: typeof import('node:zlib');
 }
 
 /** Loads one of Node.js' larger modules at its first use, since a program that only opens a log needs none of them. */
 export function builtin<Name extends keyof LazyModules>(name: Name): LazyModules[Name] {
-  return process.getBuiltinModule(name) as LazyModules[Name];
+  return process.getBuiltinModule(name as string) as LazyModules[Name];
 }
 
 /** The addon files of the package at `root`, in the order to try them. A local build comes first, since it fits this machine. */

@@ -13,7 +13,9 @@ import { integerArgument } from '../../src/input/argument.js';
 import { CLASSIC_LEVEL, installClassicLevel, shown, verdict } from './level-comparison.js';
 
 const command = script('measure small-store', 'start and disk of a small store, against classic-level')
-  .addArgument(new Argument('[parts...]', 'what to measure (default: all)').choices(['first', 'overwrites', 'waits', 'ramp']))
+  .addArgument(
+    new Argument('[parts...]', 'what to measure (default: all)').choices(['first', 'overwrites', 'waits', 'ramp']),
+  )
   .option('--rounds <n>', 'rounds of each system', integerArgument(1, 100), 3)
   .option('--package <folder>', 'an installed package or a built checkout to measure, instead of this one')
   .option('--against <folder>', "a built checkout with which to compare a node's ramp from idle to full load")

@@ -1,5 +1,5 @@
 /** The IP addresses and CIDR blocks of ACL rules. */
-import { isIPv4 } from 'node:net';
+import { builtin } from '../package-files.js';
 
 const MAPPED_IPV4 = '0'.repeat(80) + '1'.repeat(16);
 
@@ -10,7 +10,7 @@ const MAPPED_IPV4 = '0'.repeat(80) + '1'.repeat(16);
  */
 export function networkOf(text: string): string | undefined {
   const [, address = '', length] = /^([\da-f:.]+)(?:\/(\d{1,3}))?$/i.exec(text) ?? [];
-  const bits = isIPv4(address) ? address.split('.').map(bitsOf(10, 8)).join('') : ipv6Bits(address);
+  const bits = builtin('net').isIPv4(address) ? address.split('.').map(bitsOf(10, 8)).join('') : ipv6Bits(address);
   if (bits === undefined || Number(length ?? 0) > bits.length) return undefined;
   const prefix = bits.slice(0, Number(length ?? bits.length));
   if (bits.length === 32) return `4${prefix}`;

@@ -10,7 +10,7 @@ import { ClusterClient } from '../client/cluster-client.js';
 import type { NodeLink } from '../client/node-link.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { responseOf } from '../cluster/machine/channels.js';
+import { responseOf } from '../cluster/machine/call-replies.js';
 import { type Cut, CUT_CHANNEL } from '../cluster/session/backup-cut.js';
 import { supports } from '../features.js';
 import { CONTROLLER_TOPIC } from '../topic-name.js';
@@ -49,13 +49,7 @@ const PARALLEL_BOUNDS = 64;
 const PARALLEL_COPIES = 4;
 const MAX_PASSES = 10;
 
-/**
- * Backs up a running cluster: docs/guides/operations.md. If some partitions have no leader or cannot be read, the backup of the
- * rest is finished and marked as incomplete, and the first one's error is thrown.
- * @throws VarveError INVALID_ARGUMENT if the directory is not empty; TIMEOUT, also if no consistent cut can be copied;
- *   NOT_AUTHORIZED, UNSUPPORTED_VERSION, DISK_FULL, DISK_FAILED, OBJECT_STORE_UNAVAILABLE, UNKNOWN_TOPIC, CORRUPT_LOG, NOT_LEADER; the
- *   signal's reason
- */
+/** Documented in backups.ts. */
 export async function createBackup(options: BackupOptions): Promise<BackupManifest> {
   const { directory, topics, onProgress, onOvertaken, signal, ...client } = options;
   if (topics !== undefined && !(Array.isArray(topics) && topics.length > 0))

@@ -47,11 +47,7 @@ export interface RestoreOptions {
 const OPTION_NAMES = ['directory', 'backup', 'dataDirectory', 'clusterId', 'nodeId', 'clearRetention', 'onProgress'];
 const MAX_EPOCH = 2 ** 31 - 1;
 
-/**
- * Verifies a backup and restores it: docs/guides/operations.md. After a failure the data directory is empty again.
- * @throws VarveError INVALID_BACKUP, INVALID_ARGUMENT, DIRECTORY_MISMATCH if the data directory is in use; DISK_FULL, DISK_FAILED,
- *   OBJECT_STORE_UNAVAILABLE
- */
+/** Documented in backups.ts. */
 export async function restoreBackup(options: RestoreOptions): Promise<BackupManifest> {
   return (await restoreNode(options)).manifest;
 }

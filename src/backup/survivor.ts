@@ -64,11 +64,7 @@ export interface SurvivorReport {
  */
 const PRODUCER_ID_GAP = 1_000_000_000;
 
-/**
- * The last resort when a majority of the disks is lost and there is no newer backup: docs/guides/troubleshooting.md.
- * @throws VarveError DIRECTORY_LOCKED while the node runs; CHANGE_FAILED if it never joined a cluster; DIRECTORY_MISSING,
- *   CORRUPT_LOG, DISK_FULL, DISK_FAILED
- */
+/** Documented in backups.ts. */
 export async function continueFromSurvivor(options: SurvivorOptions): Promise<SurvivorReport> {
   checkOptionNames(options, ['dataDirectory', 'acceptDataLoss']);
   const store = await openOffline(options.dataDirectory);

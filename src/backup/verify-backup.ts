@@ -27,12 +27,7 @@ export interface OpenBackup {
   readBatches(log: BackupLog, take: Take): Promise<void>;
 }
 
-/**
- * Checks that a backup is complete and that every checksum matches. Needs no cluster.
- * @param directory a path, or the URL of an object store
- * @param options `backup`: which backup of the object store; default: the newest
- * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION, OBJECT_STORE_UNAVAILABLE
- */
+/** Documented in backups.ts. */
 export async function verifyBackup(directory: string, options?: { readonly backup?: string }): Promise<BackupManifest> {
   // `options` may be a number, since `directories.map(verifyBackup)` passes an index.
   if (typeof options === 'object') checkOptionNames(options, ['backup']);

@@ -2,14 +2,15 @@
  * Connects to a node in the same process, with the usual frames and sessions but without a socket. So `Producer`,
  * `Consumer` and `Admin` behave as they do over TCP, including back-pressure.
  */
-import { type Duplex, duplexPair } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import type { Node } from '../cluster/node/node.js';
 import type { ByteStream, Transport } from '../rpc/transport.js';
+import { builtin } from '../package-files.js';
 
 export function transportTo(node: Node): Pick<Transport, 'connect'> {
   return {
     connect: (_host, _port, onConnect) => {
-      const [near, far] = duplexPair();
+      const [near, far] = builtin('stream').duplexPair();
       // Destroying one stream of the pair does not destroy the other, so propagate it.
       near.once('close', () => far.destroy());
       far.once('close', () => near.destroy());

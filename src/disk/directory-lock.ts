@@ -10,7 +10,6 @@
  * reaches into another container.
  */
 import fs from 'node:fs';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { VarveError } from '../errors.js';
 import { builtin } from '../package-files.js';
@@ -102,7 +101,9 @@ function flock(fd: number): boolean {
 /** @returns a function that closes the socket. Rejects with EADDRINUSE when the name is taken. */
 async function bindSocket(fd: number): Promise<() => void> {
   const { dev, ino } = fs.fstatSync(fd, { bigint: true });
-  const server = createServer((socket) => socket.destroy()).unref();
+  const server = builtin('net')
+    .createServer((socket) => socket.destroy())
+    .unref();
   await new Promise<void>((resolve, reject) => {
     server.on('error', reject).listen({ path: `\0varve-${dev}-${ino}`, exclusive: true }, resolve);
   });

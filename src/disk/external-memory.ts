@@ -2,8 +2,8 @@
  * Steers V8's garbage collector through its count of external memory. V8 starts an incremental collection of the whole heap when
  * that count has grown by 64 MiB since the last one, and stops the process for a full one when it has grown by half of the heap limit.
  */
-import { getHeapStatistics } from 'node:v8';
 import { addon } from './addon.js';
+import { builtin } from '../package-files.js';
 
 const COLLECTION_BYTES = 64 * 2 ** 20;
 const MAX_ADVANCE_BYTES = 2 ** 30;
@@ -13,7 +13,7 @@ let mappedBytes = 0;
 let advanceBytes = 0;
 
 export function startCollection(how: 'at-once' | 'incrementally'): void {
-  const forcing = how === 'at-once' ? Math.ceil(getHeapStatistics().heap_size_limit / 2) : 0;
+  const forcing = how === 'at-once' ? Math.ceil(builtin('v8').getHeapStatistics().heap_size_limit / 2) : 0;
   const bytes = 2 * COLLECTION_BYTES + forcing;
   addon().adjustExternalMemory(bytes, bytes);
 }
@@ -30,7 +30,7 @@ export function countWindow(bytes: number): void {
   if (bytes >= COLLECTION_BYTES || mappedBytes < COLLECTION_BYTES) return;
   const added =
     bytes > advanceBytes
-      ? Math.min(mappedBytes, MAX_ADVANCE_BYTES, Math.floor(getHeapStatistics().heap_size_limit / 4))
+      ? Math.min(mappedBytes, MAX_ADVANCE_BYTES, Math.floor(builtin('v8').getHeapStatistics().heap_size_limit / 4))
       : 0;
   const deducted = Math.min(bytes, advanceBytes + added);
   addon().adjustExternalMemory(added, deducted);

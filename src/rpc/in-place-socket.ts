@@ -7,8 +7,8 @@
  *
  * Either way the bytes arrive as 'data' events, in order, and pausing works as it does on any socket.
  */
-import { Socket, type SocketConstructorOpts } from 'node:net';
-import { Duplex } from 'node:stream';
+import type { Socket, SocketConstructorOpts } from 'node:net';
+import { builtin } from '../package-files.js';
 
 /** A socket that reads directly into a buffer that its owner supplies. */
 export interface InPlaceSocket extends Socket {
@@ -52,9 +52,9 @@ export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocke
     },
   };
   let socket: InPlaceSocket | undefined;
-  socket = new Socket({ ...options, onread } as SocketConstructorOpts);
+  socket = new (builtin('net').Socket)({ ...options, onread } as SocketConstructorOpts);
   // Use Duplex's `pause`: with `onread`, the socket's own stops reading at once, and would not notice the peer closing.
-  socket.pause = Duplex.prototype.pause as Socket['pause'];
+  socket.pause = builtin('stream').Duplex.prototype.pause as Socket['pause'];
   return socket;
 }
 
@@ -78,7 +78,7 @@ function decryptInPlace(socket: InPlaceSocket): InPlaceSocket {
   internals[next] = (): Buffer => (socket.readableLength === 0 && socket.nextRead?.()) || LARGE;
   internals[callback] = (bytes: number, buffer: Buffer): boolean =>
     deliver(socket, buffer === LARGE ? copyOf(buffer, bytes) : buffer.subarray(0, bytes));
-  socket.pause = Duplex.prototype.pause as typeof socket.pause;
+  socket.pause = builtin('stream').Duplex.prototype.pause as typeof socket.pause;
   internals._handle.useUserBuffer(LARGE);
   return socket;
 }

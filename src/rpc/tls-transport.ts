@@ -7,7 +7,7 @@
  * Sessions are never resumed, since one could outlive the CA that verified it.
  */
 import { constants } from 'node:crypto';
-import { isIP, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { SecureContextOptions, Server } from 'node:tls';
 import { VarveError } from '../errors.js';
 import { lookup } from '../host-names.js';
@@ -51,7 +51,7 @@ export class TlsTransport implements Transport {
       port,
       lookup,
       // SNI, for proxies that route by name. RFC 6066 §3 allows neither IP addresses nor a trailing dot.
-      ...(isIP(host) === 0 && { servername: host.replace(/\.$/, '') }),
+      ...(builtin('net').isIP(host) === 0 && { servername: host.replace(/\.$/, '') }),
       rejectUnauthorized: true,
       // The caller checks the certificate's node name, which is not a host name.
       checkServerIdentity: () => undefined,

@@ -5,13 +5,13 @@
  * (a Buffer that the receiver then owns), 'drain', 'end', 'error', 'close' and 'timeout'. When the peer ends its side,
  * the stream's owner must end this side.
  */
-import cluster from 'node:cluster';
 import { once } from 'node:events';
-import { createServer, type Server } from 'node:net';
+import type { Server } from 'node:net';
 import type { VarveError } from '../errors.js';
 import { lookup } from '../host-names.js';
 import { inPlaceSocket, readInPlace } from './in-place-socket.js';
 import type { PeerCertificate } from './peer-certificate.js';
+import { builtin } from '../package-files.js';
 
 export interface ByteStream {
   readonly remoteAddress?: string | undefined;
@@ -84,7 +84,7 @@ export async function listenOn(
   { host, port, fd }: Pick<ListenOptions, 'host' | 'port' | 'fd'>,
 ): Promise<void> {
   if (fd === undefined) server.listen({ host, port, exclusive: port === 0 }, BACKLOG);
-  else if (cluster.isWorker) (server as ServerInternals)._listen2(null, null, null, BACKLOG, fd);
+  else if (builtin('cluster').isWorker) (server as ServerInternals)._listen2(null, null, null, BACKLOG, fd);
   else server.listen({ fd }, BACKLOG);
   await once(server, 'listening');
 }
@@ -97,7 +97,7 @@ export const tcpTransport: Transport = {
   connect: (host, port, onConnect) => inPlaceSocket().connect({ host, port, lookup }, () => onConnect()),
 
   async listen({ host, port, fd, onStream, onError }) {
-    const server = createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true });
+    const server = builtin('net').createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true });
     server.on('connection', (socket) => onStream(readInPlace(socket)));
     await listenOn(server, { host, port, fd });
     if (onError !== undefined) server.on('error', onError);

@@ -4,9 +4,8 @@ import { createTopic, listTopics, type TopicSummary } from '../client/admin/topi
 import { type ClientRuntime, ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { responseBytes } from '../cluster/machine/channels.js';
-import { crcOf, type MachineCallHeader } from '../cluster/machine/machine-calls.js';
-import { REPEATABLE } from '../cluster/machine/machine-route.js';
+import { crcOf, REPEATABLE, responseBytes } from '../cluster/machine/call-replies.js';
+import type { MachineCallHeader } from '../cluster/machine/machine-calls.js';
 import type { Node } from '../cluster/node/node.js';
 import type { CreateTopicOptions } from '../cluster/topic-commands.js';
 import { type Environment, systemEnvironment } from '../environment.js';

@@ -2,7 +2,7 @@ import { expect, it, vi } from 'vitest';
 import { NativeSegment } from '../../src/disk/native-segment.js';
 
 const MIB = 2 ** 20;
-vi.mock('node:v8', () => ({ getHeapStatistics: () => ({ heap_size_limit: 2 ** 32 }) }));
+vi.spyOn(process.getBuiltinModule('v8'), 'getHeapStatistics').mockReturnValue({ heap_size_limit: 2 ** 32 });
 const v8 = vi.hoisted(() => ({ advance: 0, surges: 0 }));
 const window = new ArrayBuffer(16 * MIB);
 

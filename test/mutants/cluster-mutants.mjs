@@ -528,12 +528,12 @@ export const clusterMutants = [
   {
     name: 'stops-with-a-won-election',
     says: 'before a planned stop a node hands over what it leads, but not what it is being elected for',
-    file: 'src/cluster/node/node.ts',
+    file: 'src/cluster/node/node-core.ts',
     changes: [
       ['import { handOverAll }', 'import { handOver }'],
       [
-        'return handOverAll(this.#replication.partitions, this.environment, this.options.electionMs);',
-        'return handOver(this.replicas);',
+        'return handOverAll(this.replication.partitions, this.#node.environment, this.options.electionMs);',
+        'return handOver(this.#node.replicas);',
       ],
     ],
     killer: { files: ['test/cluster/replica/leader-changes.test.ts'], test: 'is being elected for' },

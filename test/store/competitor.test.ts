@@ -87,7 +87,8 @@ const SUBJECTS = {
       if (log.end === end) throw Object.assign(new Error(errors.join()), { code: 'DISK_FULL' });
     };
     const admin = cluster.admin();
-    const free = async () => admin.deleteRecords('socket.io', 0, (await admin.listOffsets('socket.io', 0, 'latest')).offset);
+    const free = async () =>
+      admin.deleteRecords('socket.io', 0, (await admin.listOffsets('socket.io', 0, 'latest')).offset);
     return { write, free };
   },
   'a queue that an AMQP client logs in to purge': async (dataDirectory) => {

@@ -1,6 +1,6 @@
 // A table in a cluster: elections, space, rights and operations.
 import { expect, test } from 'vitest';
-import { crcOf } from '../../src/cluster/machine/machine-calls.js';
+import { crcOf } from '../../src/cluster/machine/call-replies.js';
 import { pack } from '../../src/machine/values.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { eventually, simulateCluster, sleep, until } from '../cluster/harness.js';

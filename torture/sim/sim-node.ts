@@ -112,6 +112,7 @@ export class SimNode {
     if (site !== undefined) referee.placeOnDisk(this.id, `${site.host} ${site.disk}`);
     const volume = this.#volume();
     const runtime: NodeRuntime = {
+      openCore: systemRuntime.openCore,
       environment,
       transport: this.#network.transportOf(process),
       storage: {

@@ -3,7 +3,7 @@ import { describeCluster } from '../../client/admin/topics.js';
 import { ClusterClient } from '../../client/cluster-client.js';
 import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { VarveError } from '../../errors.js';
 import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/administration.js';
 import { SHARD_TOPIC } from '../../queue/shard-reader.js';

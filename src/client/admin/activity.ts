@@ -14,7 +14,7 @@ import {
   queueFigures,
   rateOf,
 } from '../../cluster/activity.js';
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster } from './topics.js';

@@ -1,6 +1,6 @@
 /** Shows and pauses self-healing (docs/guides/self-healing.md). */
 import { HEALING_CHANNEL, type HealingDescription } from '../../cluster/healing.js';
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { VarveError } from '../../errors.js';
 import { FEATURES, supports } from '../../features.js';
 import { FrameType } from '../../rpc/protocol.js';

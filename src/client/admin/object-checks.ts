@@ -1,5 +1,5 @@
 /** Asks the leaders of partitions whether the object store has every object that they have recorded. */
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { OBJECT_CHECK_CHANNEL, type ObjectCheck } from '../../cluster/tier/object-audit.js';
 import { VarveError } from '../../errors.js';
 import { FEATURES, supports } from '../../features.js';

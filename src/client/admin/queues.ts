@@ -1,5 +1,5 @@
 /** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
 import { FEATURES, supports } from '../../features.js';

@@ -1,5 +1,5 @@
 /** Sends the requests of cluster/remedy.ts. None of them needs a controller. */
-import { responseOf } from '../../cluster/machine/channels.js';
+import { responseOf } from '../../cluster/machine/call-replies.js';
 import { REMEDY_CHANNEL, type RemedyRequest } from '../../cluster/remedy.js';
 import { sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';

@@ -14,7 +14,7 @@ import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
 import { shown } from '../../shown.js';
 import type { Cluster } from '../partition/cluster.js';
-import { crcOf } from './machine-calls.js';
+import { crcOf, responseOf } from './call-replies.js';
 import { TIMEOUT_MS } from './machine-route.js';
 
 /**
@@ -138,13 +138,4 @@ export class Channels {
     const body = await channel.answer(request, from, from === 0 ? client : undefined);
     return { header: [crcOf(body)], body };
   }
-}
-
-export function responseOf(reply: Reply): unknown {
-  return unpack(responseBytes(reply));
-}
-
-export function responseBytes({ header, body }: Reply): Buffer {
-  if (header[0] !== crcOf(body)) throw new VarveError('OUTCOME_UNKNOWN', 'a response was corrupted in transit');
-  return body;
 }

@@ -9,7 +9,6 @@
  *   ['ask']                 the encoded question                          the encoded answer
  *   ['table']               a request of a table's handle                 its reply: table/machine/table-calls.ts
  */
-import { crc32c } from '../../disk/addon.js';
 import { VarveError } from '../../errors.js';
 import { isRequest, type RequestTag, type SessionKey, type SessionOwner } from '../../machine/machine-record.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
@@ -19,6 +18,7 @@ import { unpackHeader } from '../../rpc/frame.js';
 import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
 import type { Authorize } from '../../table/machine/authorize.js';
 import { TableMachine } from '../../table/machine/table-machine.js';
+import { crcOf } from './call-replies.js';
 
 export type MachineOperation =
   | readonly ['request', ...RequestTag]
@@ -93,11 +93,6 @@ export function encodeQuestion(question: unknown): Buffer {
   const bytes = pack(question, 'question');
   if (bytes.length <= MAX_BATCH_BYTES) return bytes;
   throw new VarveError('INVALID_ARGUMENT', `a question of ${bytes.length} bytes exceeds ${MAX_BATCH_BYTES}`);
-}
-
-/** Computes the checksum of a frame's body, since the frame's own checksum covers only its header. */
-export function crcOf(bytes: Buffer): number {
-  return crc32c(bytes, 0, bytes.length);
 }
 
 /** @throws VarveError PROTOCOL_ERROR; CONNECTION_LOST if the body was damaged in transit */

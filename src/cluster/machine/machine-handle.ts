@@ -7,7 +7,8 @@ import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
 import { encodeQuestion } from './machine-calls.js';
-import { deliver, type MachineRoute, NOT_APPLIED, REPEATABLE } from './machine-route.js';
+import { NOT_APPLIED, REPEATABLE } from './call-replies.js';
+import { deliver, type MachineRoute } from './machine-route.js';
 import { MachineSession } from './machine-session.js';
 
 /**

@@ -4,7 +4,8 @@ import { VarveError } from '../../errors.js';
 import type { Frame } from '../../rpc/frame.js';
 import type { Cluster } from '../partition/cluster.js';
 import type { LocalPartition } from '../partition/local-partition.js';
-import { crcOf, type MachineCallReplyHeader, machineCallHeader } from './machine-calls.js';
+import { crcOf } from './call-replies.js';
+import { type MachineCallReplyHeader, machineCallHeader } from './machine-calls.js';
 import { MachineHandle } from './machine-handle.js';
 import { MachineRoute, type MachineRouteOptions } from './machine-route.js';
 

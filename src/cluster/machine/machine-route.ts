@@ -18,9 +18,9 @@ import type { ForwardedPartition } from '../partition/forwarded-partition.js';
 import type { LocalPartition } from '../partition/local-partition.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { HostedMachines } from './hosted-machines.js';
+import { crcOf } from './call-replies.js';
 import {
   callMachine,
-  crcOf,
   type MachineCallHeader,
   type MachineCallReplyHeader,
   type MachineOperation,
@@ -37,17 +37,6 @@ export interface MachineRouteOptions {
   readonly closing: AbortSignal;
 }
 
-/** Errors after which nothing was appended, and a retry may succeed. */
-export const NOT_APPLIED: ReadonlySet<string> = new Set([
-  'NOT_LEADER',
-  'CONNECTION_LOST',
-  'OVERLOADED',
-  'TIMEOUT',
-  'DISK_FULL',
-  'DISK_FAILED',
-]);
-/** Errors after which an idempotent call may be retried. */
-export const REPEATABLE: ReadonlySet<string> = new Set([...NOT_APPLIED, 'OUTCOME_UNKNOWN']);
 export const TIMEOUT_MS = 30_000;
 const PAUSE_MS = { min: 5, max: 250 };
 const NO_BYTES = Buffer.alloc(0);

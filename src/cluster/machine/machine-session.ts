@@ -15,7 +15,8 @@ import { SESSION_WINDOW } from '../../machine/session-table.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
 import { encodeQuestion, type MachineResult } from './machine-calls.js';
-import { deliver, type MachineRoute, REPEATABLE, TIMEOUT_MS } from './machine-route.js';
+import { REPEATABLE } from './call-replies.js';
+import { deliver, type MachineRoute, TIMEOUT_MS } from './machine-route.js';
 
 const QUESTIONS_IN_FLIGHT = 64;
 const UNTIL_REPAIRED: ReadonlySet<string> = new Set([...REPEATABLE, 'MACHINE_FAILED', 'UNSUPPORTED_VERSION']);

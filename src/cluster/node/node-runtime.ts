@@ -8,6 +8,7 @@ import { Raft } from '../../raft/raft.js';
 import type { RaftOptions } from '../../raft/types.js';
 import { codecFor } from '../../record/codecs.js';
 import { type Transport, tcpTransport } from '../../rpc/transport.js';
+import { NodeCore } from './node-core.js';
 import { type LoadFigures, ProcessLoad } from './process-load.js';
 
 export interface NodeStorage {
@@ -17,6 +18,8 @@ export interface NodeStorage {
 }
 
 export interface NodeRuntime {
+  /** Part of the runtime, so that a simulation never waits for its code to load. */
+  readonly openCore: typeof NodeCore.open;
   readonly environment: Environment;
   readonly transport: Transport;
   readonly storage: NodeStorage;
@@ -39,6 +42,7 @@ export interface NodeRuntime {
 }
 
 export const systemRuntime: NodeRuntime = Object.freeze({
+  openCore: NodeCore.open,
   environment: systemEnvironment,
   transport: tcpTransport,
   storage: { readOwner, openStore: openNodeStore, locate },

@@ -42,9 +42,9 @@ const largestFirst = <T extends { readonly bytes: number }>(all: Iterable<T>): T
 export class ProducerMemory {
   readonly txnIndexes: TxnIndexCache = new TxnIndexCache(() => this.#limitBytes / 4);
   readonly #topics = new Map<string, Topic>();
-  readonly #defaultBytes = defaultMemoryLimitBytes();
+  #defaultBytes: number | undefined;
   /** Returns the node's memory limit, of which producer state may take a share. A node replaces this default with its own. */
-  memoryLimitBytes = (): number => this.#defaultBytes;
+  memoryLimitBytes = (): number => (this.#defaultBytes ??= defaultMemoryLimitBytes());
   #bytes = 0;
   /** After an eviction that freed too little, the next one waits until the state has grown by this much. */
   #graceBytes = 0;
@@ -76,7 +76,7 @@ export class ProducerMemory {
     return {
       add,
       enforce: () => {
-        if (this.#bytes > this.#limitBytes && this.#graceBytes <= 0) this.evict();
+        if (this.#bytes > 0 && this.#bytes > this.#limitBytes && this.#graceBytes <= 0) this.evict();
       },
       isOverdrawn: () => this.#bytes > OVERDRAFT * this.#limitBytes && topic.bytes > this.#shareBytes,
       close: () => {

@@ -38,7 +38,8 @@ export type HistoryPart = readonly ['step', readonly [offset: number, time: numb
 /** @param value null for a deletion */
 export function changeOf(key: string, revision: number, value: Location | null, stepOffset = 0): Change {
   if (value === null) return { key, revision, position: 0, length: -1, elsewhere: undefined };
-  if (isLarge(value) || offsetOf(value) !== stepOffset) return { key, revision, position: 0, length: 0, elsewhere: value };
+  if (isLarge(value) || offsetOf(value) !== stepOffset)
+    return { key, revision, position: 0, length: 0, elsewhere: value };
   return { key, revision, position: positionOf(value), length: lengthOf(value), elsewhere: undefined };
 }
 
@@ -135,11 +136,14 @@ export class ChangeHistory {
 }
 
 function* partsOf(steps: readonly Step[]): Generator<HistoryPart> {
-  for (const { offset, time, input, changes } of steps) yield ['step', [offset, time, input, changes.map(encodeChange)]];
+  for (const { offset, time, input, changes } of steps)
+    yield ['step', [offset, time, input, changes.map(encodeChange)]];
 }
 
 function encodeChange({ key, revision, position, length, elsewhere }: Change): StoredChange {
-  return elsewhere === undefined ? [bytesOf(key), revision, position, length] : [bytesOf(key), revision, 0, 0, elsewhere];
+  return elsewhere === undefined
+    ? [bytesOf(key), revision, position, length]
+    : [bytesOf(key), revision, 0, 0, elsewhere];
 }
 
 function decodeChange([key, revision, position, length, elsewhere]: StoredChange): Change {

@@ -6,7 +6,15 @@
  */
 import { BTree, bytesOf, compareKeys, type KeyMap, keyMap, keyOf } from './key-map.js';
 import { KeyPage, PAGE_BYTES, type Row as PageRow } from './key-page.js';
-import { isLarge, type LargeValue, type Location, lengthOf, MAX_KEY_BYTES, type Place, type Range } from './table-calls.js';
+import {
+  isLarge,
+  type LargeValue,
+  type Location,
+  lengthOf,
+  MAX_KEY_BYTES,
+  type Place,
+  type Range,
+} from './table-calls.js';
 
 /** The memory of a key besides its bytes. Commands are refused by this estimate, so only a new machine version may change it. */
 const KEY_BYTES = 68;
@@ -107,7 +115,9 @@ export class KeyView {
 
   protected rowAt(page: KeyPage, index: number): Row {
     const row = page.rowAt(index);
-    return lengthOf(row.value) === lengthOf(LARGE) ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! } : row;
+    return lengthOf(row.value) === lengthOf(LARGE)
+      ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! }
+      : row;
   }
 }
 

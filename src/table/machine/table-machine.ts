@@ -270,7 +270,11 @@ export class TableMachine extends TableState {
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
     if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
     await this.#reclaimer.backlog;
-    const limits = { memoryBytes: memory.limitBytes, segmentBytes: this.#statedSegmentBytes, mayAddKeys: memory.alarm === undefined };
+    const limits = {
+      memoryBytes: memory.limitBytes,
+      segmentBytes: this.#statedSegmentBytes,
+      mayAddKeys: memory.alarm === undefined,
+    };
     const command: TableCommand = ['calls', encodeLimits(limits)];
     this.#builder.append(0, null, BLANK_REQUEST);
     this.#builder.append(0, request, encodeRecord(MachineRecord.Command, command));

@@ -112,7 +112,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   /** Whether a command that states this segment size would shorten the history, which no command has done so far. */
   historyExceeds(segmentBytes: number): boolean {
-    return segmentBytes < this.#limits.segmentBytes && this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes;
+    return (
+      segmentBytes < this.#limits.segmentBytes &&
+      this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes
+    );
   }
 
   apply(command: TableCommand, entry: Entry): Outcome[] | null {
@@ -294,7 +297,9 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     } else if (!staged.addPiece(batch, pieceOf(content, entry))) {
       return 'abandoned';
     }
-    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits.memoryBytes ? 'staging memory' : [this.revision, false, []];
+    return staged.memoryBytes > STAGED_MEMORY_SHARE * this.#limits.memoryBytes
+      ? 'staging memory'
+      : [this.revision, false, []];
   }
 
   *#commit(session: number, { slices, firstOffset }: StagedBatch, time: number): Generator<void> {

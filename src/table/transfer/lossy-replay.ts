@@ -88,7 +88,8 @@ export class LossyReplay {
     if (kind === MachineRecord.Request) this.#beginRequest(record);
     if (kind !== MachineRecord.Command) return;
     const command = decodeRecord(record.value) as TableCommand;
-    if (command[0] === 'calls' && this.#session !== undefined) this.#calls(this.#session, decodeLimits(command[1]), record);
+    if (command[0] === 'calls' && this.#session !== undefined)
+      this.#calls(this.#session, decodeLimits(command[1]), record);
     if (command[0] === 'copy' && record.offset >= this.#exact.end)
       for (const copy of unpack(record.body!) as Copy[]) this.#copy(copy, record);
   }

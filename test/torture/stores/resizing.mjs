@@ -88,7 +88,8 @@ async function runCuts(cuts = '40', fileSystem = 'ext4', backend = 'native') {
       await machine.next('verified');
       if (cut === Number(cuts)) break;
       await cutPower([{ disk, machine }], async () => {
-        for (let left = 1 + Math.floor(5 * Math.random()); left > 0; left--) await machine.next(cut % 2 ? 'shrinks' : 'grows');
+        for (let left = 1 + Math.floor(5 * Math.random()); left > 0; left--)
+          await machine.next(cut % 2 ? 'shrinks' : 'grows');
         if (Math.random() < 0.7) await delay(10 * Math.random());
       });
     }
