@@ -1,6 +1,13 @@
 /** Decodes the leader's results for the rest of the handle, and fetches the values that are too large for a reply. */
 import { VarveError } from '../errors.js';
-import { type Item, isLarge, type LargeValue, type Refusal, type Result, type Sent } from './machine/table-calls.js';
+import {
+  type Item,
+  isLarge,
+  type LargeValue,
+  type Refusal,
+  type Result,
+  type Sent,
+} from '../table-state/table-calls.js';
 import type { TableLink } from './table-link.js';
 
 /** A key that was read, or a change of it. */

@@ -23,7 +23,7 @@ import {
   SESSION_IDLE_MS,
   type Sent,
   SMALL_VALUE_BYTES,
-} from './machine/table-calls.js';
+} from '../table-state/table-calls.js';
 import { GOODBYE_MS, isOldLeader, randomId, type TableLink } from './table-link.js';
 
 /** A request takes no further call beyond this size. Reading one of its values later means checking all of it. */

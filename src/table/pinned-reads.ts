@@ -1,6 +1,6 @@
 /**
  * A handle's reads of one revision over several requests. A pin is taken by a call, so it sees exactly the handle's earlier writes. Later
- * reads name the pin and its revision, and need no place in the order. The leader's side is machine/pins.ts.
+ * reads name the pin and its revision, and need no place in the order. The leader's side is table-leader/pins.ts.
  */
 import { AbstractSnapshot } from 'abstract-level';
 import { invalid } from '../arguments.js';
@@ -8,7 +8,7 @@ import { turn } from '../environment.js';
 import { VarveError } from '../errors.js';
 import { type Answer, type Found, fetchAnswer } from './answers.js';
 import { type CallQueue, prepareRead } from './call-queue.js';
-import { MAX_CALLS, PAGE_KEYS, type Read } from './machine/table-calls.js';
+import { MAX_CALLS, PAGE_KEYS, type Read } from '../table-state/table-calls.js';
 import { GOODBYE_MS, isOldLeader, randomId } from './table-link.js';
 
 export interface SnapshotOption {

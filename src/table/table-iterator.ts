@@ -2,7 +2,7 @@
 import { AbstractIterator, type AbstractIteratorOptions } from 'abstract-level';
 import type { Answer, Found } from './answers.js';
 import { iterate } from './iteration.js';
-import { MAX_KEY_BYTES, PAGE_KEYS, type Range, type Read } from './machine/table-calls.js';
+import { MAX_KEY_BYTES, PAGE_KEYS, type Range, type Read } from '../table-state/table-calls.js';
 import type { Pin, PinnedReads } from './pinned-reads.js';
 import type { TableLink } from './table-link.js';
 

@@ -19,9 +19,9 @@ import { retry } from '../retry.js';
 import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../topic-name.js';
-import { MAX_CALL_BYTES, type Replies, type Request } from './machine/table-calls.js';
-import { TABLE_MACHINE_OPTIONS, TableMachine } from './machine/table-machine.js';
-import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from './machine/value-reclaimer.js';
+import { MAX_CALL_BYTES, type Replies, type Request } from '../table-state/table-calls.js';
+import { TABLE_MACHINE_OPTIONS, TableMachine } from '../table-leader/table-machine.js';
+import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../table-leader/value-reclaimer.js';
 import type { TableOptions } from './table-options.js';
 
 export interface SendOptions {

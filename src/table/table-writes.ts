@@ -13,7 +13,7 @@ import {
   PAGE_KEYS,
   type Range,
   type StagingCall,
-} from './machine/table-calls.js';
+} from '../table-state/table-calls.js';
 import type { Pin } from './pinned-reads.js';
 import { rangeAfter } from './table-iterator.js';
 

@@ -16,7 +16,7 @@ import { VarveError } from '../errors.js';
 import type { Answer, Found } from './answers.js';
 import { CallQueue } from './call-queue.js';
 import { ChainedBatch, type EncodedOperation } from './chained-batch.js';
-import { type Condition, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from './machine/table-calls.js';
+import { type Condition, MAX_KEY_BYTES, MAX_TTL_MS, type Operation } from '../table-state/table-calls.js';
 import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.js';
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
 import { checkLocation, type LinkOptions, levelOptionsOf, openLink } from './table-link.js';

@@ -1,6 +1,6 @@
 /**
  * Carries all watches of a handle in one long poll, which names only the watches that have begun or stopped waiting since the last one.
- * The leader's side, and the protocol, are in machine/watch-groups.ts.
+ * The leader's side, and the protocol, are in table-leader/watch-groups.ts.
  */
 import { abortable } from '../abort.js';
 import { turn } from '../environment.js';
@@ -15,7 +15,7 @@ import {
   type Refusal,
   type Result,
   type Sent,
-} from './machine/table-calls.js';
+} from '../table-state/table-calls.js';
 import { isOldLeader, randomId, type TableLink } from './table-link.js';
 
 /** Longer than the leader keeps a poll waiting, which `requestTimeoutMs` need not be. */

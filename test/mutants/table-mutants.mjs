@@ -1,7 +1,7 @@
 /** Bugs planted in the table (scripts/mutants.mjs runs them). The table has the form of store-mutants.mjs. */
 const killer = { workload: 'table', seeds: [1, 30] };
-const MACHINE = 'src/table/machine/table-machine.ts';
-const STATE = 'src/table/machine/table-state.ts';
+const MACHINE = 'src/table-leader/table-machine.ts';
+const STATE = 'src/table-state/table-state.ts';
 const QUEUE = 'src/table/call-queue.ts';
 
 export const tableMutants = [
@@ -69,7 +69,7 @@ export const tableMutants = [
   {
     name: 'table-watch-skips-old-changes',
     says: 'a watch that has fallen behind the history continues silently',
-    file: 'src/table/machine/watch-groups.ts',
+    file: 'src/table-leader/watch-groups.ts',
     changes: [
       [
         'const [after, steps] = cursor;',
@@ -81,7 +81,7 @@ export const tableMutants = [
   {
     name: 'table-pin-sees-writes',
     says: 'a page that a pin shares is changed in place',
-    file: 'src/table/machine/key-index.ts',
+    file: 'src/table-state/key-index.ts',
     changes: [['this.#generation++;', '']],
     killer,
   },

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { TableState } from '../../src/table/machine/table-state.js';
+import { TableState } from '../../src/table-state/table-state.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { del, keysOf, localTable, MIB, put } from './tables.js';
 

@@ -1,8 +1,8 @@
 // The packed index against a plain map.
 import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
-import { KeyIndex, type KeyView, type Row } from '../../src/table/machine/key-index.js';
-import { bytesOf, keyOf } from '../../src/table/machine/key-map.js';
+import { KeyIndex, type KeyView, type Row } from '../../src/table-state/key-index.js';
+import { bytesOf, keyOf } from '../../src/table-state/key-map.js';
 import { sized } from '../size.js';
 
 test.each(sized([1], [1, 2, 3, 4, 5]))(

@@ -1,7 +1,7 @@
 // What many watches cost, and that none waits for another.
 import { expect, test, vi } from 'vitest';
 import { Prng } from '../../harness/prng.js';
-import { PrefixMap } from '../../src/table/machine/prefix-map.js';
+import { PrefixMap } from '../../src/table-leader/prefix-map.js';
 import { eventually, sleep } from '../cluster/harness.js';
 import { codeOf, keysOf, localTable, MIB, machineOf, put, simulateTable } from './tables.js';
 

@@ -2,11 +2,11 @@
 import { crc32c } from '../../src/disk/addon.js';
 import type { RunningMachine } from '../../src/machine/running-machine.js';
 import { pack, unpack } from '../../src/machine/values.js';
-import { keyOf } from '../../src/table/machine/key-map.js';
-import { type Location, placesOf, type Range } from '../../src/table/machine/table-calls.js';
-import type { TableMachine } from '../../src/table/machine/table-machine.js';
-import { type Outcome, TableState } from '../../src/table/machine/table-state.js';
-import { ValueSpace } from '../../src/table/machine/value-space.js';
+import { keyOf } from '../../src/table-state/key-map.js';
+import { type Location, placesOf, type Range } from '../../src/table-state/table-calls.js';
+import type { TableMachine } from '../../src/table-leader/table-machine.js';
+import { type Outcome, TableState } from '../../src/table-state/table-state.js';
+import { ValueSpace } from '../../src/table-state/value-space.js';
 import { check } from './model-client.js';
 
 const ALL: Range = [Buffer.alloc(0), null, false, Infinity];

@@ -15,7 +15,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Prng } from '../../harness/prng.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import type { Node, NodeOptions, RunningMachine, VarveError } from '../../src/main.js';
-import type { TableMachine } from '../../src/table/machine/table-machine.js';
+import type { TableMachine } from '../../src/table-leader/table-machine.js';
 import { Table, type TableOptions, type TableUpdate } from '../../src/table/main.js';
 import { FAULTS, type Fault } from '../sim/cluster-faults.js';
 import { FAST_DISK, type SimMachine } from '../sim/sim-machine.js';

@@ -10,7 +10,7 @@
 import type { VarveError } from '../../errors.js';
 import { type Line, LineError, parseJsonLine, readLines } from '../../input/lines.js';
 import { printable, quoted } from '../../input/terminal-text.js';
-import { MAX_BATCH, MAX_KEY_BYTES } from '../../table/machine/table-calls.js';
+import { MAX_BATCH, MAX_KEY_BYTES } from '../../table-state/table-calls.js';
 import type { KeyEntry, Page } from '../../table/transfer/entries.js';
 import { bytesOf, jsonBytes } from './record-text.js';
 

@@ -7,7 +7,7 @@
  *   ['open', ...owner]      none                                          the session id
  *   ['end', id, nonce]      none                                          null
  *   ['ask']                 the encoded question                          the encoded answer
- *   ['table']               a request of a table's handle                 its reply: table/machine/table-calls.ts
+ *   ['table']               a request of a table's handle                 its reply: table-state/table-calls.ts
  */
 import { VarveError } from '../../errors.js';
 import { isRequest, type RequestTag, type SessionKey, type SessionOwner } from '../../machine/machine-record.js';
@@ -16,8 +16,8 @@ import type { AnyStateMachine } from '../../machine/state-machine.js';
 import { pack, unpack } from '../../machine/values.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
-import type { Authorize } from '../../table/machine/authorize.js';
-import { TableMachine } from '../../table/machine/table-machine.js';
+import type { Authorize } from '../../table-leader/authorize.js';
+import { TableMachine } from '../../table-leader/table-machine.js';
 import { crcOf } from './call-replies.js';
 
 export type MachineOperation =

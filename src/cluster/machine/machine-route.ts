@@ -11,7 +11,7 @@ import { isMember } from '../../raft/membership.js';
 import type { Sender } from '../../raft/types.js';
 import { retry } from '../../retry.js';
 import { FrameType } from '../../rpc/protocol.js';
-import type { Authorize } from '../../table/machine/authorize.js';
+import type { Authorize } from '../../table-leader/authorize.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { askMachine } from '../control/controller.js';
 import type { ForwardedPartition } from '../partition/forwarded-partition.js';

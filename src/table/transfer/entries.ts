@@ -1,5 +1,5 @@
 /** The form in which keys travel from one table to another, and how they are written there. Revisions do not travel. */
-import { MAX_TTL_MS, type Range } from '../machine/table-calls.js';
+import { MAX_TTL_MS, type Range } from '../../table-state/table-calls.js';
 import { Table, type TableOperation } from '../table.js';
 import type { RangeOptions } from '../table-iterator.js';
 import type { LinkOptions } from '../table-link.js';

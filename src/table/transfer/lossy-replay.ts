@@ -10,8 +10,8 @@
  */
 import { decodeRecord, decodeRequest, MachineRecord, type SessionKey } from '../../machine/machine-record.js';
 import { unpack } from '../../machine/values.js';
-import type { KeyIndex, Row } from '../machine/key-index.js';
-import { keyOf } from '../machine/key-map.js';
+import type { KeyIndex, Row } from '../../table-state/key-index.js';
+import { keyOf } from '../../table-state/key-map.js';
 import {
   type CallsRequest,
   type Condition,
@@ -22,8 +22,14 @@ import {
   type Piece,
   type Range,
   type StagingCall,
-} from '../machine/table-calls.js';
-import { type Copy, decodeLimits, type Limits, type TableCommand, type TableState } from '../machine/table-state.js';
+} from '../../table-state/table-calls.js';
+import {
+  type Copy,
+  decodeLimits,
+  type Limits,
+  type TableCommand,
+  type TableState,
+} from '../../table-state/table-state.js';
 import { hasExpired } from './entries.js';
 import type { Gap, StoredRecord } from './segment-walk.js';
 

@@ -3,7 +3,7 @@
  *
  * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
  */
-import { bytesOf, keyOf } from '../machine/key-map.js';
+import { bytesOf, keyOf } from '../../table-state/key-map.js';
 import type { LinkOptions } from '../table-link.js';
 import { ALL_KEYS, EntryWriter, withTable } from './entries.js';
 import { type Doubt, LossyReplay } from './lossy-replay.js';

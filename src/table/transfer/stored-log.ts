@@ -5,8 +5,8 @@
 import { VarveError } from '../../errors.js';
 import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
 import type { ReadableFiles } from '../../inspect/read-only-files.js';
-import { comparePlaces, lengthOf, type Place } from '../machine/table-calls.js';
-import { countWhile } from '../machine/value-space.js';
+import { comparePlaces, lengthOf, type Place } from '../../table-state/table-calls.js';
+import { countWhile } from '../../table-state/value-space.js';
 import { type Gap, type StoredRecord, type StoredSegment, walkSegment } from './segment-walk.js';
 
 /** Values that are at most `distanceBytes` apart are read with one call, of up to `bytes`. */

@@ -8,14 +8,22 @@
  * Nothing here is replicated. Each reply has a token that the next poll must show. After a lost reply or an election it does not match,
  * and the handle adds all its watches to a new group.
  */
-import type { Environment } from '../../environment.js';
-import type { RunningMachine } from '../../machine/running-machine.js';
-import type { Change } from './change-history.js';
-import { keyOf } from './key-map.js';
+import type { Environment } from '../environment.js';
+import type { RunningMachine } from '../machine/running-machine.js';
+import type { Change } from '../table-state/change-history.js';
+import { keyOf } from '../table-state/key-map.js';
 import { PrefixMap } from './prefix-map.js';
-import type { Cursor, Delivery, Location, PollReply, PollRequest, Refusal, Result } from './table-calls.js';
-import { WORK } from './table-reads.js';
-import type { TableState } from './table-state.js';
+import type {
+  Cursor,
+  Delivery,
+  Location,
+  PollReply,
+  PollRequest,
+  Refusal,
+  Result,
+} from '../table-state/table-calls.js';
+import { WORK } from '../table-state/table-reads.js';
+import type { TableState } from '../table-state/table-state.js';
 
 /** A poll without changes is answered after any of these, so that what its handle knows stays within the next leader's history. */
 const POLL = { ms: 2000, revisions: 1024, changes: 16_384 };

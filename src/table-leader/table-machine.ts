@@ -4,18 +4,18 @@
  * Handles may be plain clients, so they never supply log records. The leader checks each request, and submits it as one command of a
  * machine session (machine/session-table.ts), which makes it take effect once.
  */
-import { buggify } from '../../buggify.js';
-import { crc32c } from '../../disk/addon.js';
-import { sleep, type Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../../machine/machine-record.js';
-import type { MachineOptions, RunningMachine } from '../../machine/running-machine.js';
-import type { Entry, SessionInfo } from '../../machine/state-machine.js';
-import { pack, unpackCopy } from '../../machine/values.js';
-import { BatchBuilder } from '../../record/batch-builder.js';
-import type { DiskLevel, DiskRoom } from '../../store/headroom.js';
+import { buggify } from '../buggify.js';
+import { crc32c } from '../disk/addon.js';
+import { sleep, type Timer } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../machine/machine-record.js';
+import type { MachineOptions, RunningMachine } from '../machine/running-machine.js';
+import type { Entry, SessionInfo } from '../machine/state-machine.js';
+import { pack, unpackCopy } from '../machine/values.js';
+import { BatchBuilder } from '../record/batch-builder.js';
+import type { DiskLevel, DiskRoom } from '../store/headroom.js';
 import type { Authorize } from './authorize.js';
-import type { Change } from './change-history.js';
+import type { Change } from '../table-state/change-history.js';
 import { type PinHost, Pins } from './pins.js';
 import {
   BULK_VERSION,
@@ -45,9 +45,9 @@ import {
   type Sent,
   type SessionTag,
   SMALL_VALUE_BYTES,
-} from './table-calls.js';
-import { readPage } from './table-reads.js';
-import { encodeLimits, type Outcome, type TableCommand, TableState } from './table-state.js';
+} from '../table-state/table-calls.js';
+import { readPage } from '../table-state/table-reads.js';
+import { encodeLimits, type Outcome, type TableCommand, TableState } from '../table-state/table-state.js';
 import { ValueReader } from './value-reader.js';
 import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';

@@ -4,13 +4,13 @@
  * Finding a body means checking the CRC of its whole batch. Keys that are neighbours were seldom written together, so a scan comes back
  * to thousands of bodies again and again. They are therefore all kept for a moment, which costs little since most are views of the log.
  */
-import { isMapped } from '../../disk/mapped-buffers.js';
-import { type Environment, type Timer, turn } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { KEEP_MS } from '../../machine/command-reader.js';
-import { scanStep, warmStep } from '../../machine/committed-records.js';
-import type { CommittedLog } from '../../machine/machine-log.js';
-import { lengthOf, offsetOf, type Place, positionOf } from './table-calls.js';
+import { isMapped } from '../disk/mapped-buffers.js';
+import { type Environment, type Timer, turn } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { KEEP_MS } from '../machine/command-reader.js';
+import { scanStep, warmStep } from '../machine/committed-records.js';
+import type { CommittedLog } from '../machine/machine-log.js';
+import { lengthOf, offsetOf, type Place, positionOf } from '../table-state/table-calls.js';
 
 const CACHE_BYTES = 32 * 1024 * 1024;
 /** The memory of a cached body besides its bytes. */

@@ -8,12 +8,12 @@
  * Version 2 adds bulk revisions: the commit of a staged batch, and a `clear` of more than a page. Either is decided by its command, and
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  */
-import { crc32c } from '../../disk/addon.js';
-import { invariant } from '../../errors.js';
-import { SlicedMachine } from '../../machine/sliced-machine.js';
-import type { Entry, PartedStateMachine, SessionInfo } from '../../machine/state-machine.js';
-import { unpack } from '../../machine/values.js';
-import { LOSS_GAP } from '../../record/loss-gap.js';
+import { crc32c } from '../disk/addon.js';
+import { invariant } from '../errors.js';
+import { SlicedMachine } from '../machine/sliced-machine.js';
+import type { Entry, PartedStateMachine, SessionInfo } from '../machine/state-machine.js';
+import { unpack } from '../machine/values.js';
+import { LOSS_GAP } from '../record/loss-gap.js';
 import { type Change, ChangeHistory, changeOf, type HistoryPart } from './change-history.js';
 import { type IndexPart, KeyIndex, memoryOf, type Row } from './key-index.js';
 import { keyOf } from './key-map.js';
