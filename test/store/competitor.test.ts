@@ -33,7 +33,10 @@ async function openAmqpQueue(options) {
   const node = (await startCluster(1, { topics: [], machines: amqpMachines, queueShards: 1, ...options })).node(1);
   const listener = await listenAmqp(node, { requireLogin: true });
   onTestFinished(() => listener.close());
-  await node.access.change([{ type: 'set-user', name: 'ada', password: 'secret' }]);
+  await node.access.change([
+    { type: 'set-user', name: 'ada', password: 'secret' },
+    { type: 'set-permission', permission: { user: 'ada', vhost: '/', configure: '.*', write: '.*', read: '.*' } },
+  ]);
   const logIn = async () => {
     const connection = await amqp.connect(`amqp://ada:secret@127.0.0.1:${listener.port}`);
     connection.on('error', () => {});
@@ -83,8 +86,9 @@ const SUBJECTS = {
     const write = async () => {
       const { end } = log;
       server.emit('m', value);
-      await until('it is stored or refused', () => log.end > end || node.status().full);
-      if (log.end === end) throw Object.assign(new Error(errors.join()), { code: 'DISK_FULL' });
+      await until('it is stored or refused', () => log.end > end || errors.length > 0 || node.status().full);
+      if (errors.splice(0).length > 0 || log.end === end)
+        throw Object.assign(new Error('not stored'), { code: 'DISK_FULL' });
     };
     const admin = cluster.admin();
     const free = async () =>

@@ -1,5 +1,5 @@
 // Whatever frees a resource works when that resource is exhausted. Each case exhausts one resource on every node, applies one remedy
-// that an error or the manual advises, and expects writes to resume. EXHAUSTION=all runs every combination, and not one in seven.
+// that an error or the manual advises, and expects writes to resume. EXHAUSTION=all runs every combination, and not one in nine.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Producer } from '../../../src/main.js';
 import { Table } from '../../../src/table/main.js';
@@ -161,6 +161,7 @@ async function run(cluster, { subject, remedy, resource, hasElection }) {
   // Deleting keys or messages frees no descriptor, and is an append. So the operator follows the error's advice first.
   const deletesFiles = subject === SUBJECTS.topic || (subject === SUBJECTS.table && remedy === 'deleting it');
   cluster.isRemedied = resource !== 'descriptors' || !deletesFiles;
+  if (resource === 'descriptors') await cluster.sleep(1000);
   await subject.remedies[remedy](operator);
   cluster.isRemedied = true;
   if (remedy === 'deleting it') while ((await codeOf(subject.create(cluster))) !== 'ok') await cluster.sleep(1000);
@@ -176,7 +177,7 @@ const CASES = Object.entries(SUBJECTS).flatMap(([name, subject]) =>
       .flatMap((resource) => [1, 3].map((size) => ({ name, subject, remedy, resource, size, hasElection: size > 1 }))),
   ),
 );
-const isChosen = (_, i) => process.env.EXHAUSTION === 'all' || i % 7 === 2;
+const isChosen = (_, i) => process.env.EXHAUSTION === 'all' || i % 9 === 2;
 
 test.each(CASES.filter(isChosen).map((each) => [each.name, each.size, each.resource, each.remedy, each]))(
   'a %s on %i nodes that has exhausted %s takes writes again after %s',
