@@ -24,7 +24,8 @@ test.each(Object.entries(USES))('a write through %s loads no network, YAML or co
   const args = ['--input-type=module', '--eval', program, url, temporaryDirectory()];
   const loaded = execFileSync(process.execPath, args, { encoding: 'utf8' }).split('\n');
   expect(loaded).toContain('NativeModule fs');
-  const unwanted = /^NativeModule (tls|https?|zlib|net|dns|cluster)$|node_modules.*(yaml|lz4|snappy|zstd)/;
+  const unwanted =
+    /^NativeModule (tls|https?|zlib|net|dns|cluster)$|node_modules.*(yaml|lz4|snappy|zstd|msgpackr-extract)/;
   expect(loaded.filter((name) => unwanted.test(name))).toEqual([]);
 });
 

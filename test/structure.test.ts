@@ -30,7 +30,7 @@ test.each([
   ['typescript', '.', 'scripts/prepare.mjs', 'node_modules/typescript/bin/tsc'],
   ['node-addon-api', '.', 'native/src/node/node_call.h', '#include <napi.h>'],
   ['cmake-js', '.', 'scripts/addon-build.mjs', 'node_modules/cmake-js/bin/cmake-js'],
-  ['msgpackr', '.', 'src/rpc/frame.ts', "from 'msgpackr'"],
+  ['msgpackr', '.', 'src/rpc/frame.ts', "from 'msgpackr/pack'"],
   ['tinybench', '.', 'bench/micro.ts', "import('tinybench')"],
   ['vitest', '.', 'package.json', '"test": "vitest run'],
   ['clinic', 'tools/profile', 'tools/profile/run.mjs', "'.bin', 'clinic'"],

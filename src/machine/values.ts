@@ -4,8 +4,11 @@
  *
  * msgpackr decodes. Its encoder converts what it cannot represent (a Map to an object, −0 to 0) without notice, so the common
  * types are encoded here, in the same pass that checks them.
+ *
+ * "msgpackr/pack" is the package without its optional addon, which speeds up long strings but takes long to load. Importing "msgpackr"
+ * anywhere turns that on for the whole process, as nodes and embedded machines do.
  */
-import { Packr, Unpackr } from 'msgpackr';
+import { Packr, Unpackr } from 'msgpackr/pack';
 import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
 

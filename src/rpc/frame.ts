@@ -14,7 +14,7 @@
  * After FRAME_TOO_LARGE or PROTOCOL_ERROR the stream cannot be resynchronised, so the decoder refuses everything that
  * follows.
  */
-import { Packr, Unpackr } from 'msgpackr';
+import { Packr, Unpackr } from 'msgpackr/pack';
 import { crc32c } from '../disk/addon.js';
 import { VarveError } from '../errors.js';
 import { isPlainMsgpack } from '../plain-msgpack.js';

@@ -1,4 +1,6 @@
 /** A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them directly. */
+// Turns on the decoder's addon: machine/values.ts.
+import 'msgpackr';
 import { locate } from '../../disk/disk-location.js';
 import { type Environment, systemEnvironment } from '../../environment.js';
 import { FEATURE_LEVEL } from '../../features.js';
