@@ -1,4 +1,5 @@
 // A log, a local table, a listener and the adapters on a real full disk, with and without another program that takes whatever is free.
+// EXHAUSTION=all adds the slow cases.
 import { appendFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import amqp from 'amqplib';
@@ -117,7 +118,11 @@ const codeOf = (call) =>
     ({ code }) => code,
   );
 
-test.skipIf(noSmallDisk).each(Object.keys(SUBJECTS).flatMap((name) => [false, true].map((insists) => [name, insists])))(
+const CASES = Object.keys(SUBJECTS).flatMap((name) => [false, true].map((insists) => [name, insists]));
+/** Socket.IO takes long to refuse an event, since its producer retries. */
+const isQuick = ([name, insists]) => !name.includes('Socket.IO') && (insists || !name.includes('AMQP'));
+
+test.skipIf(noSmallDisk).each(process.env.EXHAUSTION === 'all' ? CASES : CASES.filter(isQuick))(
   '%s takes writes again (the other program insists: %s)',
   async (name, insists) => {
     const root = await smallDisk(48 * MIB);
