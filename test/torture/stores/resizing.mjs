@@ -78,7 +78,10 @@ async function runCuts(cuts = '40', fileSystem = 'ext4', backend = 'native') {
     });
     const closed = once(child, 'close');
     const next = (word) => Promise.race([once(lines, word), closed.then(() => assert.fail('the store has ended'))]);
-    const kill = () => (child.kill('SIGKILL'), closed);
+    const kill = () => {
+      child.kill('SIGKILL');
+      return closed;
+    };
     return { next, kill, pids: [child.pid] };
   };
   let machine;
