@@ -3,6 +3,8 @@
  * broken invariant it closes every connection, and `stopped` resolves with the error.
  */
 
+// Turns on the decoder's addon: machine/values.ts.
+import 'msgpackr';
 import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';

@@ -1,6 +1,4 @@
 /** A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them directly. */
-// Turns on the decoder's addon: machine/values.ts.
-import 'msgpackr';
 import { locate } from '../../disk/disk-location.js';
 import { type Environment, systemEnvironment } from '../../environment.js';
 import { FEATURE_LEVEL } from '../../features.js';
@@ -20,8 +18,11 @@ export interface NodeStorage {
 }
 
 export interface NodeRuntime {
-  /** Part of the runtime, so that a simulation never waits for its code to load. */
-  readonly openCore: typeof NodeCore.open;
+  /**
+   * `NodeCore.open`, which is here so that a simulation never waits for its code to load. It has no type, since the package's public
+   * types reach this interface, and would then reach all parts of a node.
+   */
+  readonly openCore: unknown;
   readonly environment: Environment;
   readonly transport: Transport;
   readonly storage: NodeStorage;

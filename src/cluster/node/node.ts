@@ -75,7 +75,8 @@ export class Node {
   static async start(options: NodeOptions, runtime?: NodeRuntime): Promise<Node> {
     const resolved = resolveNodeOptions(options);
     runtime ??= (await import('./node-runtime.js')).systemRuntime;
-    const node = new Node(await runtime.openCore(options, resolved, runtime));
+    const openCore = runtime.openCore as typeof NodeCore.open;
+    const node = new Node(await openCore(options, resolved, runtime));
     await node.#core.start();
     return node;
   }
