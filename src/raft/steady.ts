@@ -1,6 +1,5 @@
 /**
- * The fast path of a group in which nothing happens but appends and their acknowledgements (docs/internals/raft.md, Steady
- * groups).
+ * The fast path of a group in which nothing happens but appends and their acknowledgements.
  *
  * A node with a thousand groups finds none of them in the CPU cache, so a message costs as much as the objects it touches. The
  * general path consults the configuration, the epochs, pending reads, transfers and abstention for every message. Here all of

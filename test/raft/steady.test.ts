@@ -1,4 +1,4 @@
-/** Compares the fast path of steady groups (docs/internals/raft.md) with the general path. */
+/** Compares the fast path of steady groups (src/raft/steady.ts) with the general path. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { Raft } from '../../src/raft/raft.js';
