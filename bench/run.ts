@@ -2,7 +2,6 @@
  * A run from beginning to end: preflight, baselines, cluster, advice, rounds, faults, result. Everything it starts is ended and
  * everything it writes is removed before it returns or throws.
  */
-import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { limitsText } from '../harness/emulation/limits.js';
 import { findPowerSupply, type PowerSupply } from '../harness/power/power-supply.js';
@@ -10,7 +9,7 @@ import { Prng } from '../harness/prng.js';
 import { bytes, count, milliseconds, ratio, whole } from '../harness/report/format.js';
 import { Progress, type StepKinds } from '../harness/report/progress.js';
 import { median, PAIRS_MIN } from '../harness/statistics.js';
-import { invariant } from '../src/errors.js';
+import { invariant, VarveError } from '../src/errors.js';
 import { advise, batchingText } from './advice/advise.js';
 import { GRID_AXES } from './advice/grid.js';
 import { localTarget } from './advice/replay.js';
@@ -22,6 +21,7 @@ import { runSyncLoop } from './floor/sync-loop.js';
 import { CURVE_LOADS, curveCells, pointPlan, pointSeconds, ratePoint } from './knee/curve.js';
 import { factsOf, type Workload, workloadText } from './load/workload.js';
 import { captureEnvironment } from './machine/environment.js';
+import { readFreeCores } from './machine/free-cores.js';
 import { readTimers, timerDoubt } from './machine/timers.js';
 import { say, type Workspace } from './machine/workspace.js';
 import {
@@ -34,7 +34,7 @@ import {
 import { RecordSource, runIdentity } from './payload/record-source.js';
 import { type Payload, type PayloadFigures, templatesOf } from './payload/templates.js';
 import { type EnvironmentName, environmentLabel } from './plan/environments.js';
-import { FAULTS, faultKind, faultName } from './plan/fault.js';
+import { faultKind, faultName } from './plan/fault.js';
 import {
   type BenchPlan,
   type CellSettings,
@@ -48,14 +48,14 @@ import {
   windowOf,
 } from './plan/plan.js';
 import { mainEnvironment, runningEnvironments } from './plan/rankings.js';
-import { batchingStrikes, exposes, type Strike, strikesOf } from './plan/strikes.js';
+import { batchingStrikes, type Strike, strikesOf, sustainableRate } from './plan/strikes.js';
 import { recordBytesFor, workloadOf } from './plan/workload-plan.js';
 import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
 import { remoteTarget } from './remote/replay-target.js';
 import { adviceFor, OWN_WORKLOAD } from './report/advice.js';
 import type { Measurements } from './report/figures.js';
 import type { LatencyLogs } from './report/latency-logs.js';
-import { intentionOf, stepName, strikeName, strikeOutcome } from './report/progress-text.js';
+import { intentionOf, pointOutcome, stepName, strikeName, strikeOutcome } from './report/progress-text.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from './result/comparisons.js';
 import { disagreements, impossibleFigures } from './result/cross-checks.js';
 import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
@@ -69,13 +69,15 @@ import {
   type RatePoint,
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
-  type SurvivalResult,
 } from './result/result.js';
 import { marksOf, notesOnMarks, quotable } from './result/round-marks.js';
 import { summarizeCell, summarizeFloor } from './result/summary.js';
 import { type MeasuredCell, measureCell, measureFloor, measureRemote } from './round/round.js';
 import { firstLoadSeconds, runRounds, type Step } from './round/rounds.js';
 import { SingleProducer, singleProducerSteps } from './round/single-producer.js';
+import { measureSlowFollower, slowFollowerSteps } from './round/slow-follower.js';
+import { noteFaults } from './round/steady-loads.js';
+import { attemptStrike } from './survival/attempts.js';
 import { brokenBy, measureRisks, riskSettings } from './survival/batching-risks.js';
 import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 
@@ -84,8 +86,6 @@ const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** Estimated duration of one fault test, mostly the restart and the election. */
 const STRIKE_SECONDS = 9;
-/** The most attempts at a fault that is expected to lose records; it is repeated until it does. */
-const STRIKE_ATTEMPTS = 4;
 /** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
 /** Estimated duration of the producer kills and the flipped bytes. */
@@ -163,6 +163,8 @@ class Run {
       if (!(error instanceof ByteCapReached) || this.#findings.cells.length < cellsOf(this.#plan).length) throw error;
       this.#findings.warnings.push('The run ended early, at --max-bytes. Raise it for narrower intervals.');
     }
+    if (this.#findings.slowFollower === undefined)
+      await measureSlowFollower(this.#options, this.#findings, progress, (recordBytes) => this.#source(recordBytes));
     await this.#survive(planned, progress);
     progress.close();
     return this.#result();
@@ -174,6 +176,8 @@ class Run {
       STRIKES_BUDGET_SHARE * (this.#plan.budgetSeconds ?? 0),
     );
     const { folder, cleanup } = this.#options;
+    // This is read before the run's own servers start.
+    const cores = this.#stated && (await readFreeCores());
     const floors = new Map<FloorStorage, FloorCluster>();
     for (const storage of new Set(
       roundSteps(this.#plan).flatMap((step) => (step.kind === 'floor' ? step.storage : [])),
@@ -190,7 +194,7 @@ class Run {
     });
     await Promise.all(starting);
     await this.#firstLoads(floors, progress);
-    await this.#advise(progress);
+    await this.#advise(cores, progress);
     const steps = roundSteps(this.#plan).map(
       (step): Step => ({
         name: stepName(this.#plan, step),
@@ -271,7 +275,7 @@ class Run {
     progress.end('extra', name, `${extra} measured, ${wide().length} intervals are still wide`);
   }
 
-  async #advise(progress: Progress): Promise<void> {
+  async #advise(cores: number | undefined, progress: Progress): Promise<void> {
     if (this.#stated === undefined || this.#findings.workloadAdvice !== undefined) return;
     const { remote, folder } = this.#options;
     const { name: environment } = mainEnvironment(this.#plan);
@@ -286,7 +290,7 @@ class Run {
       const advice = await advise(workload, CLIENT_DEFAULTS[target.client], target, {
         axes: { ...GRID_AXES, ...this.#plan.workload!.axes },
         seconds: this.#workloadSeconds,
-        cores: availableParallelism(),
+        ...(cores && { cores }),
         say: (line) => progress.say(line),
       });
       this.#findings.workloadAdvice = { ...advice, environment };
@@ -340,7 +344,7 @@ class Run {
       const before = this.#elapsed;
       const consequence = `only ${this.#findings.strikesDone} of ${planned.length} faults were injected`;
       if (!strike.isRequired && this.#isOver(before + seconds, consequence)) break;
-      await this.#strike(test, strike, progress);
+      await this.#strike(test, strike, planned.length - this.#findings.strikesDone, progress);
       seconds = this.#elapsed - before;
       this.#findings.strikesDone += 1;
       this.#save(progress);
@@ -396,6 +400,7 @@ class Run {
       },
       risks: { count: Number(this.#hasRisksLeft), expectedSeconds: RISKS_SECONDS },
       ...(this.#findings.rounds === 0 && singleProducerSteps(this.#plan)),
+      ...(this.#findings.slowFollower === undefined && slowFollowerSteps(this.#plan)),
       extra: {
         count: this.#plan.extraRounds ? rounds : 0,
         expectedSeconds: EXTRA_ROUNDS_SECONDS,
@@ -477,7 +482,7 @@ class Run {
   async #cell(cell: CellSettings, when: Pick<CellRound, 'round' | 'extra' | 'yardstickMs'>): Promise<string> {
     const { round } = when;
     const name = cellName(cell);
-    const { fault, leaderChanged, latency, ...measured } = await this.#load(this.#roundPlan, cell);
+    const { fault, leaderChanged, latency, consumerLatency: _, ...measured } = await this.#load(this.#roundPlan, cell);
     if (fault !== undefined) this.#findings.failures.push(`${name}, round ${round + 1}: ${fault}`);
     if (leaderChanged)
       this.#findings.warnings.push(`${name}, round ${round + 1}: the leader changed during the measurement`);
@@ -531,43 +536,43 @@ class Run {
     const rounds = findSetting(this.#findings.cells, cell)?.rounds ?? [];
     const most = median(rounds.map((round) => round.recordsPerSecond));
     const points: RatePoint[] = [];
-    for (const load of CURVE_LOADS) {
-      const step = `${name} at ${count(load * most)} records/s`;
-      progress.begin(step);
-      const plan = { ...pointPlan(this.#plan), ratePerSecond: load * most };
-      const { fault, ...measured } = await this.#load(plan, cell);
-      const point = ratePoint(plan.ratePerSecond, measured);
-      if (fault !== undefined) this.#findings.failures.push(`${step}: ${fault}`);
-      points.push(point);
-      progress.end('curve', step, `p50 ${milliseconds(point.p50Ms)} ms, p99 ${milliseconds(point.p99Ms)} ms`);
+    try {
+      for (const load of CURVE_LOADS) {
+        const step = `${name} at ${count(load * most)} records/s`;
+        progress.begin(step);
+        const plan = { ...pointPlan(this.#plan), ratePerSecond: load * most };
+        const measured = await this.#load(plan, cell);
+        const point = ratePoint(plan.ratePerSecond, measured);
+        noteFaults(step, measured, this.#findings);
+        points.push(point);
+        progress.end('curve', step, pointOutcome(cell, point));
+      }
+    } catch (error) {
+      if (!(error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE' && this.#plan.sustainedSeconds))
+        throw error;
+      this.#findings.warnings.push(`${name}: the curve ends early, because retention overtook the consumer.`);
+    } finally {
+      // A run that ends at --max-bytes keeps the points that it has.
+      this.#findings.curves.push({ settings: cell, points });
     }
-    this.#findings.curves.push({ settings: cell, points });
   }
 
-  async #strike(test: SurvivalTest, strike: Strike, progress: Progress): Promise<void> {
-    const { fault, rate, cells } = strike;
-    const [first] = cells as [CellSettings];
+  /** @param left the faults that the run has yet to inject, with this one */
+  async #strike(test: SurvivalTest, planned: Strike, left: number, progress: Progress): Promise<void> {
+    const { fault, rate, cells } = planned;
+    const peaks = (this.#plan.ratePerSecond === undefined ? this.#findings.cells : []).map(({ settings, rounds }) => ({
+      settings,
+      recordsPerSecond: median(rounds.map((round) => round.recordsPerSecond)),
+    }));
+    const strike = { ...planned, perSecond: sustainableRate(planned, peaks) };
     const isSimulated = faultKind(fault).power && this.#power?.isSimulated === true;
     const name = `${isSimulated ? 'simulated ' : ''}${strikeName(strike)}`;
     progress.begin(name);
-    const results: SurvivalResult[] = [];
-    const wasLucky = (cell: CellSettings): boolean =>
-      exposes(fault, cell) && results.every(({ settings, verified }) => settings !== cell || verified?.lost === 0);
-    for (let attempt = 1; attempt <= STRIKE_ATTEMPTS; attempt += 1) {
-      results.push(
-        ...(await test.run(
-          // At a high rate, fsyncs can follow each other so closely that a fault finds nothing at risk.
-          attempt === STRIKE_ATTEMPTS && rate === 'high' ? { ...strike, rate: 'low' } : strike,
-          cells.map(() => this.#source(first.recordBytes, rate === 'moderate' ? this.#stated!.payload : undefined)),
-        )),
-      );
-      if (rate === 'low' || !cells.some(wasLucky)) break;
-    }
-    for (const cell of rate === 'low' ? [] : cells.filter(wasLucky)) {
-      this.#findings.warnings.push(
-        `${FAULTS[fault].about}, ${cellName(cell)}: ${STRIKE_ATTEMPTS} faults found no record at risk, so they do not show what this setting can lose.`,
-      );
-    }
+    const payload = rate === 'moderate' ? this.#stated!.payload : undefined;
+    const sources = (): RecordSource[] => cells.map(({ recordBytes }) => this.#source(recordBytes, payload));
+    const hasTime = (): boolean => this.#elapsed + left * STRIKE_SECONDS < (this.#plan.budgetSeconds ?? Infinity);
+    const { results, warnings } = await attemptStrike(strike, (attempt) => test.run(attempt, sources()), hasTime);
+    this.#findings.warnings.push(...warnings);
     for (const { settings, broken } of results) {
       if (broken === undefined) continue;
       this.#findings.failures.push(
@@ -592,7 +597,7 @@ class Run {
     }));
     const cells = this.#findings.cells.map((cell) => pair(cell, floors));
     const notes = notesOnMarks(cells);
-    const { workloadAdvice, batchingRisks, rankings } = this.#findings;
+    const { workloadAdvice, batchingRisks, rankings, slowFollower } = this.#findings;
     const distortions = this.#options.remote?.distortions() ?? [];
     problems.push(...distortions, ...notes.problems, ...impossibleFigures({ plan, cells, lightLoads }));
     // These warn of single rounds' rates, which a short run does not show. Its tables state their own spread.
@@ -616,6 +621,7 @@ class Run {
       comparisons: this.#comparisons(),
       curves,
       lightLoads,
+      ...(slowFollower && { slowFollower }),
       ...(rankings.length > 0 && { rankings }),
       ...summarizeStrikes(strikeResults),
       ...(batchingRisks && { batchingRisks }),

@@ -3,7 +3,7 @@ import type { LoadFigures } from '../../src/cluster/node/process-load.js';
 import type { OfferedRate } from '../load/arrivals.js';
 import { bufferBytesFor, CellProducer, producerOptions } from './cell-producer.js';
 import { FloorProducer } from '../floor/floor-producer.js';
-import { Load } from '../load/load.js';
+import { Load, type LoadObserver } from '../load/load.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { CellSettings } from '../plan/plan.js';
 import type { TargetProducer } from '../load/target.js';
@@ -28,11 +28,16 @@ export interface LoadShape {
 }
 
 export class LocalClients extends Load implements Clients {
-  static async open(target: Target, source: RecordSource, shape: LoadShape): Promise<LocalClients> {
+  static async open(
+    target: Target,
+    source: RecordSource,
+    shape: LoadShape,
+    observer?: LoadObserver,
+  ): Promise<LocalClients> {
     const bufferBytes = bufferBytesFor(shape.window, source.maxRecordBytes);
     const targets: TargetProducer[] = [];
     for (let i = 0; i < shape.producers; i += 1) targets.push(await connect(target, bufferBytes));
-    return new LocalClients(targets, source, shape.window, shape.rate, undefined, shape.firstProducer);
+    return new LocalClients(targets, source, shape.window, shape.rate, observer, shape.firstProducer);
   }
 
   async figures(): Promise<readonly LoadFigures[]> {

@@ -4,7 +4,7 @@
  */
 import { Admin } from '../../src/client/admin/admin.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
-import type { ConsumerOptions } from '../../src/client/options.js';
+import type { ClientOptions, ConsumerOptions } from '../../src/client/options.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
 import { wholeStatus } from '../../src/cluster/whole-status.js';
@@ -49,9 +49,19 @@ export interface TopicShape {
   readonly partitions?: number;
   /** The replication factor. Default: one replica on each node. */
   readonly replicas?: number;
+  /** Default: a majority. */
+  readonly minInSyncReplicas?: number;
+  /** A topic with this has small segments, so that retention deletes some during a run. Default: the benchmark deletes the records. */
+  readonly retentionMs?: number | undefined;
 }
 
-export type TopicReader = Pick<BenchCluster, 'endOffset' | 'readBatches' | 'deleteRecords'> &
+/** Above the smallest segment size that hosted Kafka services allow. */
+export const RETAINED_SEGMENT_BYTES = 64 * 2 ** 20;
+
+/** Takes a partition's next batches, and the offset after them. */
+export type TakeFetched = (partition: number, batches: readonly Buffer[], nextOffset: number) => void;
+
+export type TopicReader = Pick<BenchCluster, 'offsetAt' | 'endOffset' | 'readBatches' | 'follow' | 'deleteRecords'> &
   Partial<Pick<BenchCluster, 'replicated'>>;
 
 export async function readBatches(
@@ -72,6 +82,29 @@ export async function readBatches(
   }
 }
 
+/** Consumes each partition from its offset in `starts`, with the consumer's default fetches, until `signal` is aborted. */
+export async function follow(
+  options: ClientOptions,
+  topic: string,
+  starts: readonly number[],
+  take: TakeFetched,
+  signal: AbortSignal,
+): Promise<void> {
+  const consumer = new Consumer(options);
+  try {
+    consumer.assign(starts.map((_, partition) => ({ topic, partition })));
+    for (const [partition, start] of starts.entries()) consumer.seek(start, { topic, partition });
+    for (;;) {
+      const { partition, batches, nextOffset } = await consumer.fetchBatches({ signal });
+      take(partition, batches, nextOffset);
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  } finally {
+    await consumer.close();
+  }
+}
+
 export class BenchCluster {
   readonly brokers: readonly string[];
   /** Each node's address of the protocol listener, if one was started. */
@@ -81,6 +114,8 @@ export class BenchCluster {
   readonly #launched: LaunchedCluster;
   readonly #admin: Admin;
   readonly #made = new Set<string>();
+  /** The node that leads the topics with one partition on all nodes, once they have been gathered. */
+  #home: number | undefined;
   /** Set when a node exits unexpectedly. */
   readonly #failure = new Failure();
 
@@ -115,14 +150,19 @@ export class BenchCluster {
   }
 
   /** Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state. */
-  async gatherLeaders(): Promise<void> {
-    for (const topic of FLUSH_MODES.map(topicOf)) await this.leadOnFirstNode(topic, 0);
+  async gatherLeaders(node = 1): Promise<void> {
+    this.#home = node;
+    for (const topic of FLUSH_MODES.map(topicOf)) await this.#leadOn(node, topic, 0);
   }
 
-  async leadOnFirstNode(topic: string, partition: number): Promise<void> {
-    await this.#until(`node 1 to lead ${topic}`, async () => {
-      if ((await this.leader(topic, partition)) === 1) return true;
-      return void (await this.#admin.transferLeadership(topic, partition, 1));
+  leadOnFirstNode(topic: string, partition: number): Promise<void> {
+    return this.#leadOn(1, topic, partition);
+  }
+
+  async #leadOn(node: number, topic: string, partition: number): Promise<void> {
+    await this.#until(`node ${node} to lead ${topic}`, async () => {
+      if ((await this.leader(topic, partition)) === node) return true;
+      return void (await this.#admin.transferLeadership(topic, partition, node));
     });
   }
 
@@ -183,16 +223,24 @@ export class BenchCluster {
     });
   }
 
-  /** Fully replicated single-partition topics exist from the start; others are created on first use. */
-  async topicFor({ flush, partitions = 1, replicas = NODES }: TopicShape): Promise<string> {
-    if (partitions === 1 && replicas === NODES) return topicOf(flush);
-    const topic = `${topicOf(flush)}-${partitions}x${replicas}`;
+  /** Fully replicated single-partition topics with default settings exist from the start; others are created on first use. */
+  async topicFor(shape: TopicShape): Promise<string> {
+    const { flush, partitions = 1, replicas = NODES, minInSyncReplicas, retentionMs } = shape;
+    const isSingle = partitions === 1 && replicas === NODES;
+    const suffix = (minInSyncReplicas ? `-min${minInSyncReplicas}` : '') + (retentionMs ? '-retained' : '');
+    if (isSingle && suffix === '') return topicOf(flush);
+    const topic = `${topicOf(flush)}-${partitions}x${replicas}${suffix}`;
     if (!this.#made.has(topic)) {
       this.#made.add(topic);
-      await this.#orFail(this.#admin.createTopic(topic, { partitions, replicas, flush }));
+      const settings = {
+        ...(minInSyncReplicas && { minInSyncReplicas }),
+        ...(retentionMs && { retentionMs, segmentBytes: RETAINED_SEGMENT_BYTES }),
+      };
+      await this.#orFail(this.#admin.createTopic(topic, { partitions, replicas, flush, ...settings }));
     }
     const numbers = Array.from({ length: partitions }, (_, partition) => partition);
     await this.#orFail(Promise.all(numbers.map((partition) => this.#admin.waitForLeader(topic, partition))));
+    if (isSingle && this.#home !== undefined) await this.#leadOn(this.#home, topic, 0);
     return topic;
   }
 
@@ -224,6 +272,10 @@ export class BenchCluster {
     };
   }
 
+  async offsetAt(topic: string, partition: number, at: 'earliest' | number): Promise<number> {
+    return (await this.#orFail(this.#admin.listOffsets(topic, partition, at))).offset;
+  }
+
   /** The end offset of the partition's committed records. */
   async endOffset(topic: string, partition = 0): Promise<number> {
     return (await this.#orFail(this.#admin.listOffsets(topic, partition, 'latest'))).offset;
@@ -242,6 +294,11 @@ export class BenchCluster {
     partition = 0,
   ): Promise<void> {
     await this.#orFail(readBatches({ brokers: this.brokers, topic, partition, from: start }, end, take));
+  }
+
+  /** Consumes each partition from its offset in `starts`, as the records arrive, until `signal` is aborted. */
+  follow(topic: string, starts: readonly number[], take: TakeFetched, signal: AbortSignal): Promise<void> {
+    return this.#orFail(follow({ brokers: this.brokers }, topic, starts, take, signal));
   }
 
   /** Resolves when `replicas` nodes have caught up in each partition. */

@@ -4,7 +4,16 @@ import { VarveError } from '../../src/errors.js';
 import { type BenchPlan, cellName } from '../plan/plan.js';
 import type { BenchResult, Environment } from '../result/result.js';
 
-const WORK = ['producers', 'processes', 'window', 'ratePerSecond', 'arrivals', 'payloadFile', 'compressible'] as const;
+const WORK = [
+  'producers',
+  'processes',
+  'window',
+  'ratePerSecond',
+  'arrivals',
+  'payloadFile',
+  'compressible',
+  'consumer',
+] as const;
 const MACHINE: Readonly<Partial<Record<keyof Environment, string>>> = {
   cpu: 'CPU',
   cores: 'cores',

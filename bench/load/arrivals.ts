@@ -14,6 +14,14 @@ export interface OfferedRate {
 }
 
 const BURST_MS = 100;
+const SUSTAINED_SHARE = 0.9;
+/** A slow load has so few records in a measurement that its rate is uncertain by this much. */
+const ROUNDING_PER_SECOND = 4;
+
+/** Whether a load reached the rate that was offered. Only then may its figures be stated as those of that rate. */
+export function isSustained(reachedPerSecond: number, offeredPerSecond: number): boolean {
+  return reachedPerSecond >= SUSTAINED_SHARE * offeredPerSecond - ROUNDING_PER_SECOND;
+}
 
 /** Returns a generator of the delays between a producer's records, in milliseconds, with a mean of `meanMs`. */
 export function gapsOf(arrivals: Arrivals, meanMs: number, random: () => number): () => number {

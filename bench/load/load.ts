@@ -48,9 +48,15 @@ export function latencyHistogram(): hdr.Histogram {
   });
 }
 
-/** Notified when each send completes. `sentMs` is when the record was handed to the target. */
+export function recordLatency(histogram: hdr.Histogram, ms: number): void {
+  histogram.recordValue(Math.min(LATENCY_US_MAX, Math.max(1, Math.round(ms * 1000))));
+}
+
 export interface LoadObserver {
-  completed(producer: number, sequence: number, sentMs: number): void;
+  /** Called before a record is handed to the target. */
+  sending?(producer: number, sequence: number, dueMs: number): void;
+  /** Called when a send completes. `sentMs` is when the record was handed to the target. */
+  completed?(producer: number, sequence: number, sentMs: number): void;
 }
 
 /** State that all producers of one load share. */
@@ -96,7 +102,7 @@ class LoadState {
   }
 
   waited(ms: number): void {
-    this.latency.recordValue(Math.min(LATENCY_US_MAX, Math.max(1, Math.round(ms * 1000))));
+    recordLatency(this.latency, ms);
   }
 }
 
@@ -210,7 +216,9 @@ class LoadProducer {
     slot.sequence = this.#state.ledger.send(this.#index);
     const length = this.#source.fill(slot.buffer, this.#number, slot.sequence);
     this.inFlight += 1;
-    if (this.#state.observer !== undefined) slot.sentMs = performance.now();
+    const { observer } = this.#state;
+    if (observer !== undefined) slot.sentMs = performance.now();
+    observer?.sending?.(this.#index, slot.sequence, slot.dueMs);
     this.#target.send(length === slot.buffer.length ? slot.buffer : slot.buffer.subarray(0, length), slot.done);
   }
 
@@ -219,7 +227,7 @@ class LoadProducer {
     this.inFlight -= 1;
     if (error === null) state.ledger.acknowledge(this.#index, slot.sequence, offset);
     else state.ledger.fail(this.#index, slot.sequence);
-    state.observer?.completed(this.#index, slot.sequence, slot.sentMs);
+    state.observer?.completed?.(this.#index, slot.sequence, slot.sentMs);
     state.complete(slot.dueMs, error);
     slot.dueMs = performance.now();
     this.#free.push(slot);

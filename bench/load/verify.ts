@@ -2,7 +2,8 @@
  * Compares what is in the log with what was sent: every record, every byte, in the order of the log.
  *
  * A record is identified by (run, producer, sequence), which determine its bytes (record-source.ts). So each record is compared
- * byte for byte, which is stronger than a hash and as cheap.
+ * byte for byte, which is stronger than a hash and as cheap. The log may be read while the load runs. A record can then be read before
+ * it is acknowledged, so the acknowledgements are compared only at the end.
  */
 import { forEachRecord } from '../../src/record/decode.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, isControlAt, lastOffsetAt } from '../../src/record/record-batch.js';
@@ -39,80 +40,97 @@ const FINDINGS_MAX = 5;
 export interface SentRun {
   readonly ledger: Ledger;
   readonly source: RecordSource;
+  /** Called for each record when it is first read with the correct bytes. */
+  readonly onRecord?: (identity: RecordIdentity) => void;
 }
+
+const NOT_FOUND = -1;
 
 class RunTally {
   readonly source: RecordSource;
   readonly #ledger: Ledger;
-  readonly #seen: Uint8Array[];
-  readonly #highest: number[];
+  readonly #onRecord: SentRun['onRecord'];
+  /** The offset at which each record was found, by producer and sequence. */
+  readonly #offsets: number[][];
+  /** The highest sequence found, by partition and producer, since order is checked per partition. */
+  readonly #highest: number[][] = [];
   readonly findings: string[] = [];
   verified = 0;
-  unacknowledged = 0;
   duplicates = 0;
   outOfOrder = 0;
   corrupt = 0;
-  misplaced = 0;
 
-  constructor({ ledger, source }: SentRun) {
+  constructor({ ledger, source, onRecord }: SentRun) {
     this.#ledger = ledger;
     this.source = source;
-    this.#seen = Array.from({ length: ledger.producers }, (_, i) => new Uint8Array(ledger.sentBy(i)));
-    this.#highest = this.#seen.map(() => -1);
+    this.#onRecord = onRecord;
+    this.#offsets = Array.from({ length: ledger.producers }, () => []);
   }
 
-  /** Starts the next partition; order is checked per partition. */
-  beginLog(): void {
-    this.#highest.fill(-1);
+  beginLog(partition: number): void {
+    this.#highest[partition] = this.#offsets.map(() => -1);
   }
 
   /** Tallies a record that was read back. Returns false if this run never sent it. */
-  add(offset: number, bytes: Buffer, start: number, { producer, sequence }: RecordIdentity): boolean {
-    const seen = this.#seen[producer];
-    if (seen === undefined || sequence >= seen.length) return false;
+  add(partition: number, offset: number, bytes: Buffer, start: number, identity: RecordIdentity): boolean {
+    const { producer, sequence } = identity;
+    const offsets = this.#offsets[producer];
+    if (offsets === undefined || sequence >= this.#ledger.sentBy(producer)) return false;
     const at = (): string => `at offset ${offset}, record ${sequence} of producer ${producer}`;
     if (!this.source.matches(bytes, start, producer, sequence)) {
       this.corrupt += 1;
       this.note(`corrupt: ${at()}`);
       return true;
     }
-    if (seen[sequence] === 1) {
+    while (offsets.length <= sequence) offsets.push(NOT_FOUND);
+    if (offsets[sequence] !== NOT_FOUND) {
       this.duplicates += 1;
       this.note(`duplicate: ${at()}`);
       return true;
     }
-    seen[sequence] = 1;
+    offsets[sequence] = offset;
     this.verified += 1;
-    if (sequence < (this.#highest[producer] as number)) {
+    const highest = this.#highest[partition]!;
+    if (sequence < highest[producer]!) {
       this.outOfOrder += 1;
       this.note(`out of order: ${at()}`);
     } else {
-      this.#highest[producer] = sequence;
+      highest[producer] = sequence;
     }
-    const expected = this.#ledger.offsetOf(producer, sequence);
-    if (expected !== undefined && expected !== offset) {
-      this.misplaced += 1;
-      this.note(`misplaced: ${at()}, acknowledged at offset ${expected}`);
-    }
-    if (expected === undefined && !this.#ledger.isAcknowledged(producer, sequence)) this.unacknowledged += 1;
+    this.#onRecord?.(identity);
     return true;
   }
 
-  countLost(): number {
-    let lost = 0;
+  /** Compares the records that were found with their acknowledgements. */
+  countAgainstLedger(): Pick<Verification, 'lost' | 'unacknowledged' | 'misplaced'> {
+    const counts = { lost: 0, unacknowledged: 0, misplaced: 0 };
+    for (const [producer, offsets] of this.#offsets.entries()) {
+      for (let sequence = 0; sequence < offsets.length; sequence += 1) {
+        const offset = offsets[sequence];
+        if (offset === NOT_FOUND) continue;
+        const expected = this.#ledger.offsetOf(producer, sequence);
+        if (!this.#ledger.isAcknowledged(producer, sequence)) counts.unacknowledged += 1;
+        if (expected === undefined || expected === offset) continue;
+        counts.misplaced += 1;
+        this.note(
+          `misplaced: at offset ${offset}, record ${sequence} of producer ${producer}, acknowledged at offset ${expected}`,
+        );
+      }
+    }
     for (const { producer, sequence } of this.lost()) {
-      lost += 1;
+      counts.lost += 1;
       const offset = this.#ledger.offsetOf(producer, sequence);
       const where = offset === undefined ? '' : `, acknowledged at offset ${offset}`;
       this.note(`lost: record ${sequence} of producer ${producer}${where}`);
     }
-    return lost;
+    return counts;
   }
 
   *lost(): Generator<RecordIdentity> {
-    for (const [producer, seen] of this.#seen.entries()) {
-      for (let sequence = 0; sequence < seen.length; sequence += 1) {
-        if (seen[sequence] === 0 && this.#ledger.isAcknowledged(producer, sequence)) yield { producer, sequence };
+    for (const [producer, offsets] of this.#offsets.entries()) {
+      for (let sequence = 0; sequence < this.#ledger.sentBy(producer); sequence += 1) {
+        const isFound = (offsets[sequence] ?? NOT_FOUND) !== NOT_FOUND;
+        if (!isFound && this.#ledger.isAcknowledged(producer, sequence)) yield { producer, sequence };
       }
     }
   }
@@ -127,7 +145,9 @@ export class Verifier {
   readonly #runs: readonly RunTally[];
   /** The index of the run that the previous record belonged to. It is tried first for the next record. */
   #latest = 0;
-  #nextOffset: number;
+  /** The partition of the batches that are being added. */
+  #partition = 0;
+  readonly #nextOffsets: number[] = [];
   #foreign = 0;
   #damaged = 0;
   #holes = 0;
@@ -138,17 +158,17 @@ export class Verifier {
 
   constructor(runs: readonly SentRun[], firstOffset: number) {
     this.#runs = runs.map((run) => new RunTally(run));
-    this.#nextOffset = firstOffset;
+    this.beginLog(0, firstOffset);
   }
 
-  /** Starts the next partition. */
-  beginLog(firstOffset: number): void {
-    this.#nextOffset = firstOffset;
-    for (const run of this.#runs) run.beginLog();
+  beginLog(partition: number, firstOffset: number): void {
+    this.#nextOffsets[partition] = firstOffset;
+    for (const run of this.#runs) run.beginLog(partition);
   }
 
-  /** Verifies the CRCs and then every record of whole batches, which must be given in log order. */
-  addBatches(batches: readonly Buffer[]): void {
+  /** Verifies the CRCs and then every record of whole batches. Each partition's batches must be given in log order. */
+  addBatches(batches: readonly Buffer[], partition = 0): void {
+    this.#partition = partition;
     for (const batch of batches) {
       try {
         this.#addBatch(batch);
@@ -169,7 +189,7 @@ export class Verifier {
       const identity = run.source.identify(bytes, start, length);
       if (identity === undefined) continue;
       this.#latest = index;
-      if (run.add(offset, bytes, start, identity)) return;
+      if (run.add(this.#partition, offset, bytes, start, identity)) return;
       break;
     }
     this.#foreign += 1;
@@ -182,20 +202,18 @@ export class Verifier {
       this.#holes += from - this.#nextOffset;
       this.#note(`a hole: offsets ${this.#nextOffset} to ${from - 1} are in no batch`);
     }
-    this.#nextOffset = Math.max(this.#nextOffset, to);
+    this.#nextOffsets[this.#partition] = Math.max(this.#nextOffset, to);
   }
 
   /** Returns each run's result. Undecodable batches, offset gaps and unknown records belong to no run, so they count in all. */
   finish(): Verification[] {
     return this.#runs.map((run) => ({
-      lost: run.countLost(),
+      ...run.countAgainstLedger(),
       verified: run.verified,
-      unacknowledged: run.unacknowledged,
       duplicates: run.duplicates,
       outOfOrder: run.outOfOrder,
       corrupt: run.corrupt + this.#damaged,
       foreign: this.#foreign,
-      misplaced: run.misplaced,
       holes: this.#holes,
       findings: [...this.#findings, ...run.findings].slice(0, FINDINGS_MAX),
     }));
@@ -204,6 +222,10 @@ export class Verifier {
   /** A run's acknowledged but missing records. Call after the whole log was added. */
   lostOf(run: number): Iterable<RecordIdentity> {
     return (this.#runs[run] as RunTally).lost();
+  }
+
+  get #nextOffset(): number {
+    return this.#nextOffsets[this.#partition]!;
   }
 
   #addBatch(batch: Buffer): void {

@@ -128,7 +128,23 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
       `--producers × --window × the largest record is ${Math.round(inFlightBytes / 2 ** 20)} MiB in flight; at most ${MAX_IN_FLIGHT_BYTES / 2 ** 20} MiB are allowed`,
     );
   }
-  return { ...(remote === undefined ? plan : remotePlan(plan, flags, remote)), ...workloadFrom(flags, plan) };
+  return {
+    ...(remote === undefined ? plan : remotePlan(plan, flags, remote)),
+    ...workloadFrom(flags, plan),
+    ...(plan.sustainedSeconds !== undefined && sustainedTimes(flags, plan)),
+  };
+}
+
+/** In a sustained run, --seconds is the time at each rate. The round before, which only finds the peak rates, stays short. */
+function sustainedTimes(flags: BenchFlags, plan: BenchPlan): Partial<Pick<BenchPlan, 'seconds' | 'sustainedSeconds'>> {
+  if (!plan.curves)
+    throw invalid(
+      `${flags.rate ? '--rate' : '--no-curves'}: not with --preset sustained, which measures a range of rates`,
+    );
+  if ((plan.processes ?? 1) > 1)
+    throw invalid('--processes: not with --preset sustained, whose producers share a process with their consumer');
+  if (flags.seconds === undefined) return {};
+  return { seconds: Math.min(plan.seconds, PRESETS.sustained.seconds), sustainedSeconds: plan.seconds };
 }
 
 /** The ordinary workload, changed by the flags. Of a list, the largest value counts. */

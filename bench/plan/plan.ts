@@ -80,6 +80,12 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
   readonly simulatePowerCut?: boolean;
   /** Whether to measure latency-throughput curves for some cells of the grid. */
   readonly curves?: boolean;
+  /** Makes the curves a sustained load: every acks and flush setting gets one, with points of this length, and with retention running. */
+  readonly sustainedSeconds?: number;
+  /** Whether a consumer reads the records as they arrive. */
+  readonly consumer?: boolean;
+  /** Leaves the deletion of records to the topic's retention, with this time. It needs `consumer`, which verifies them before. */
+  readonly retentionMs?: number;
   /** Whether to measure latency under light loads (light-loads.ts). */
   readonly lightLoads?: boolean;
   readonly seed: number;
@@ -91,7 +97,7 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
 
 export type SurvivalScope = 'every' | 'cells' | 'none';
 
-export type PresetName = 'default' | 'start' | 'quick' | 'full' | 'headline';
+export type PresetName = 'default' | 'start' | 'quick' | 'full' | 'headline' | 'sustained';
 
 const EVERYTHING: MatrixSettings = {
   acks: [0, 1, 'all'],
@@ -136,9 +142,9 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // A loop device keeps unsynced direct writes across a power cut, which can hide the losses of flush=async.
     simulatePowerCut: true,
     curves: false,
-    // This leaves a fresh clone time to install and build within five minutes. A slower run still injects all its faults.
-    budgetSeconds: 175,
-    about: 'throughput and loss by setting, and advice for one workload, in about 3 minutes',
+    // Beyond this, a run leaves out what it can do without, so as to end within five minutes. It still injects all its faults.
+    budgetSeconds: 270,
+    about: 'latency, throughput and loss by setting, and advice for one workload, in about 4 minutes',
   },
   quick: {
     ...BASE,
@@ -174,6 +180,21 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     lightLoads: false,
     about: 'acks=all, flush=sync against its baseline, 7 rounds, no faults',
     survival: 'none',
+  },
+  sustained: {
+    ...BASE,
+    batch: [256 * 1024],
+    compression: ['none'],
+    recordBytes: [1024],
+    rounds: 1,
+    seconds: 2,
+    producers: 4,
+    window: 1024,
+    sustainedSeconds: 10,
+    consumer: true,
+    lightLoads: false,
+    survival: 'none',
+    about: 'p99 by rate for each acks × flush, with a consumer and retention, in about 9 minutes',
   },
 };
 

@@ -72,6 +72,6 @@ export function rankingsOf(plan: BenchPlan): RankingPlan[] {
 }
 
 /** Longer plans compare their peak rates instead, over as many rounds as that takes. */
-function isRanked({ oneChange, lightLoads }: BenchPlan): boolean {
+export function isRanked({ oneChange, lightLoads }: BenchPlan): boolean {
   return oneChange === true && lightLoads === true;
 }

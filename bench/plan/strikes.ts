@@ -17,6 +17,11 @@ export interface Strike {
   readonly isRequired: boolean;
 }
 
+export interface PacedStrike extends Strike {
+  /** Records per second offered to each setting. */
+  readonly perSecond: number;
+}
+
 /** The order of fault tests. Faults whose outcome depends most on the settings come first. */
 const PRIORITY: readonly Fault[] = ['power-all', 'cut-off', 'kill-leader', 'power-leader', 'kill-all'];
 const HIGH_RECORDS_PER_SECOND = 10_000;
@@ -24,13 +29,40 @@ const HIGH_BYTES_PER_SECOND = 10 * 2 ** 20;
 const LOW_FRACTION = 0.03;
 const LOW_RECORDS_PER_SECOND_MIN = 10;
 const MODERATE_FRACTION = 0.1;
+/** The high rates to choose from, as shares of the highest. */
+const HIGH_STEPS = [1, 0.5, 0.2, 0.1, 0.05];
+/** What all loads of a fault test together may take of the peak rate. Its nodes are new, its batches small, and a proxy may be in the way. */
+const PEAK_SHARE = 0.125;
 
-/** Records per second offered to each setting. */
+/** Records per second offered to each setting. For 'high' it is the upper bound: see `sustainableRate`. */
 export function offeredRate(rate: StrikeRate, recordBytes: number): number {
   const high = Math.min(HIGH_RECORDS_PER_SECOND, HIGH_BYTES_PER_SECOND / recordBytes);
   return rate === 'high'
     ? high
     : Math.max(LOW_RECORDS_PER_SECOND_MIN, high * (rate === 'low' ? LOW_FRACTION : MODERATE_FRACTION));
+}
+
+/**
+ * The rate of a fault test on this machine. All tests at the high rate get the same one, which even the slowest setting sustains.
+ * @param peaks the measured peak rate of each setting; none if the run had a fixed rate
+ */
+export function sustainableRate(
+  { rate, cells }: Strike,
+  peaks: readonly { readonly settings: CellSettings; readonly recordsPerSecond: number }[],
+): number {
+  const { recordBytes, batch, compression } = cells[0]!;
+  if (rate !== 'high') return offeredRate(rate, recordBytes);
+  const alike = peaks.filter(
+    ({ settings }) =>
+      settings.recordBytes === recordBytes && settings.batch === batch && settings.compression === compression,
+  );
+  if (alike.length === 0) return offeredRate('moderate', recordBytes);
+  // Faults are injected without emulation.
+  const local = alike.filter(({ settings }) => settings.environment === undefined);
+  const slowest = Math.min(...(local.length > 0 ? local : alike).map(({ recordsPerSecond }) => recordsPerSecond));
+  const steps = HIGH_STEPS.map((share) => share * offeredRate('high', recordBytes));
+  const fitting = steps.find((step) => step * cells.length <= PEAK_SHARE * slowest) ?? steps.at(-1)!;
+  return Math.max(offeredRate('low', recordBytes), fitting);
 }
 
 /** Whether the fault is expected to lose records under this setting, unless it happens right after an fsync. */
@@ -60,10 +92,13 @@ export function strikesOf(plan: BenchPlan): Strike[] {
   return ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
 }
 
-/** Flush modes cannot share a fault test, because one fsync of a node's journal covers all its topics. */
+/**
+ * Flush modes cannot share a fault test, because one fsync of a node's journal covers all its topics. Each flush mode gets every acks
+ * value, even those that a short run does not time, so that the partition has the same load in all tests.
+ */
 function groupsOf(plan: BenchPlan): CellSettings[][] {
   const groups = new Map<string, CellSettings[]>();
-  const { variants: _, environments: __, ...base } = plan;
+  const { variants: _, environments: __, oneChange: ___, ...base } = plan;
   const { batch, compression } = gridOf(plan);
   const one = { batch: [batch], compression: [compression], recordBytes: [Math.max(...plan.recordBytes)] };
   for (const cell of cellsOf(plan.survival === 'every' ? base : { ...base, ...one })) {

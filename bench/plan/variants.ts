@@ -7,11 +7,13 @@ export interface Variant {
   readonly producers?: number;
   /** How long a batch waits for more records. */
   readonly lingerMs?: number;
+  /** The replicas that acks=all waits for. Default: a majority. */
+  readonly minInSyncReplicas?: number;
 }
 
 /** The Cartesian product of the lists. Undefined when nothing is varied. */
 export function variantsOf(
-  lists: { readonly [Name in keyof Variant]: readonly number[] | undefined },
+  lists: { readonly [Name in keyof Variant]?: readonly number[] | undefined },
 ): Variant[] | undefined {
   const varied = Object.entries(lists).filter(([, values]) => values !== undefined) as [keyof Variant, number[]][];
   if (varied.length === 0) return undefined;
@@ -22,9 +24,10 @@ export function variantsOf(
 }
 
 /** The suffix that describes a variant after a cell's name or batch size, such as `, 8 partitions, 1 replica`. */
-export function variantText({ partitions, replicas, producers, lingerMs }: Variant): string {
+export function variantText({ partitions, replicas, producers, lingerMs, minInSyncReplicas }: Variant): string {
   const counted = Object.entries({ partition: partitions, replica: replicas, producer: producers }).flatMap(
     ([what, count]) => (count === undefined ? [] : [`, ${count} ${what}${count === 1 ? '' : 's'}`]),
   );
-  return counted.join('') + (lingerMs === undefined ? '' : `, linger ${lingerMs} ms`);
+  const inSync = minInSyncReplicas === undefined ? '' : `, ${minInSyncReplicas} in sync`;
+  return counted.join('') + (lingerMs === undefined ? '' : `, linger ${lingerMs} ms`) + inSync;
 }

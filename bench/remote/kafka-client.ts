@@ -1,4 +1,5 @@
 /** Topics, offsets and reads on any cluster that speaks Kafka's protocol. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { untilReady } from '../../harness/server-process.js';
 import {
   CreateTopics,
@@ -13,7 +14,7 @@ import type { HostAndPort } from '../../src/input/address.js';
 import { printable } from '../../src/input/terminal-text.js';
 import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '../../src/kafka-client/kafka-cluster.js';
 import { lastOffsetAt } from '../../src/record/record-batch.js';
-import type { TopicShape } from '../cluster/cluster.js';
+import { RETAINED_SEGMENT_BYTES, type TakeFetched } from '../cluster/cluster.js';
 import { say } from '../machine/workspace.js';
 import type { CellSettings } from '../plan/plan.js';
 import { type ClusterLayout, LAYOUT_CONFIGS, type TopicLayout } from './cluster-layout.js';
@@ -25,9 +26,11 @@ import {
   TIMEOUT_MS,
 } from '../../src/kafka-client/kafka-connection.js';
 import { KafkaProducer } from './kafka-producer.js';
-import { RETENTION_MS, type RemoteClient, type RemoteTopic } from './remote-cluster.js';
+import { RETENTION_MS, type RemoteClient, type RemoteShape, type RemoteTopic } from './remote-cluster.js';
 
 const FETCH_BYTES = 4 * 2 ** 20;
+/** How often a consumer looks for the leaders again without having received anything, and how long it waits before. */
+const FOLLOW_RETRIES = { count: 20, ms: 500 };
 
 export class KafkaClient extends KafkaCluster implements RemoteClient {
   readonly #leaders = new Map<string, Promise<HostAndPort[]>>();
@@ -40,11 +43,12 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
     return client;
   }
 
-  async createTopic(name: string, { partitions, replicas }: Required<TopicShape>): Promise<void> {
+  async createTopic(name: string, { partitions, replicas, retentionMs }: RemoteShape): Promise<void> {
     // A cluster's default may be compaction, which refuses records without a key.
     const configs = [
       { name: 'cleanup.policy', value: 'delete' },
-      { name: 'retention.ms', value: `${RETENTION_MS}` },
+      { name: 'retention.ms', value: `${retentionMs ?? RETENTION_MS}` },
+      ...(retentionMs ? [{ name: 'segment.bytes', value: `${RETAINED_SEGMENT_BYTES}` }] : []),
     ];
     const topics = [{ name, numPartitions: partitions, replicationFactor: replicas, configs }];
     const response = await (await this.#controller()).request(CreateTopics, 3, { topics, timeoutMs: TIMEOUT_MS });
@@ -162,6 +166,39 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
     }
   }
 
+  async follow(topic: string, starts: readonly number[], take: TakeFetched, signal: AbortSignal): Promise<void> {
+    const positions = [...starts];
+    let failures = 0;
+    const advance: TakeFetched = (partition, batches, nextOffset) => {
+      positions[partition] = nextOffset;
+      failures = 0;
+      take(partition, batches, nextOffset);
+    };
+    while (!signal.aborted) {
+      const attempt = new AbortController();
+      const ended = AbortSignal.any([signal, attempt.signal]);
+      try {
+        const leaders = await this.#leadersOf(topic);
+        const fetches = [...new Set(leaders)].map(async (leader) => {
+          const led = [...leaders.keys()].filter((partition) => leaders[partition] === leader);
+          const connection = await KafkaConnection.open(leader, this.security, ended);
+          connection.onThrottle = (ms) =>
+            this.#distort('quota', `The cluster throttled the consumer (by ${ms} ms): raise this user's quota.`);
+          for (;;) await fetchOnce(connection, topic, led, positions, advance);
+        });
+        await Promise.all(fetches);
+      } catch (error) {
+        attempt.abort();
+        if (signal.aborted) return;
+        const { code } = error as VarveError;
+        failures += 1;
+        if (code === 'NOT_AUTHORIZED' || code === 'OFFSET_OUT_OF_RANGE' || failures > FOLLOW_RETRIES.count) throw error;
+        this.#leaders.delete(topic);
+        await delay(FOLLOW_RETRIES.ms);
+      }
+    }
+  }
+
   /** Deleting records only frees space early, and not every broker supports it, so errors are ignored. */
   deleteRecords(name: string, offset: number, partitionIndex = 0): Promise<void> {
     const body = { topics: [{ name, partitions: [{ partitionIndex, offset }] }], timeoutMs: 0 };
@@ -217,5 +254,31 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
   async #controller(): Promise<KafkaConnection> {
     const { brokers, controllerId } = await this.metadata();
     return this.connection(brokers.find(({ nodeId }) => nodeId === controllerId) ?? brokers[0]!);
+  }
+}
+
+/** One long poll for the partitions that a broker leads. */
+async function fetchOnce(
+  leader: KafkaConnection,
+  topic: string,
+  led: readonly number[],
+  positions: readonly number[],
+  take: TakeFetched,
+): Promise<void> {
+  const partitions = led.map((partition) => ({
+    partition,
+    fetchOffset: positions[partition]!,
+    partitionMaxBytes: FETCH_BYTES,
+  }));
+  const { responses } = await leader.request(Fetch, 10, {
+    maxWaitMs: 500,
+    minBytes: 1,
+    topics: [{ topic, partitions }],
+  });
+  for (const fetched of responses[0]?.partitions ?? []) {
+    if (fetched.errorCode === Errors.OFFSET_OUT_OF_RANGE)
+      throw new VarveError('OFFSET_OUT_OF_RANGE', `${topic}-${fetched.partitionIndex} no longer has the next record`);
+    const batches = wholeBatches(checked(`read topic ${topic}`, fetched).records ?? Buffer.alloc(0));
+    if (batches.length > 0) take(fetched.partitionIndex, batches, lastOffsetAt(batches.at(-1)!, 0) + 1);
   }
 }

@@ -24,6 +24,9 @@ export interface RemoteTopic {
   readonly configs: Readonly<Record<string, string | undefined>>;
 }
 
+export type RemoteShape = Required<Pick<TopicShape, 'flush' | 'partitions' | 'replicas'>> &
+  Pick<TopicShape, 'retentionMs'>;
+
 export interface RemoteClient extends TopicReader {
   readonly nodes: number;
   /** One sentence for each way in which the cluster has distorted a measurement, by cause. */
@@ -32,7 +35,7 @@ export interface RemoteClient extends TopicReader {
   layout(topics: readonly string[]): Promise<ClusterLayout>;
   /** The first offset with a timestamp of `at` or later. If there is none, it is −1 or the end offset. */
   offsetAt(topic: string, partition: number, at: 'earliest' | number): Promise<number>;
-  createTopic(topic: string, shape: Required<TopicShape>): Promise<void>;
+  createTopic(topic: string, shape: RemoteShape): Promise<void>;
   /** Deletes a topic. Also succeeds if there is no such topic. */
   deleteTopic(topic: string): Promise<void>;
   producer(cell: CellSettings, topic: string, bufferBytes: number): Promise<TargetProducer>;
@@ -63,11 +66,12 @@ export class RemoteCluster {
     this.#maxBytes = maxBytes;
   }
 
-  async topicFor({ flush, partitions = 1, replicas = Math.min(3, this.client.nodes) }: TopicShape): Promise<string> {
+  async topicFor(shape: TopicShape): Promise<string> {
+    const { flush, partitions = 1, replicas = Math.min(3, this.client.nodes), retentionMs } = shape;
     if (this.#closed !== undefined) throw new VarveError('CLOSED', 'the run has ended');
-    const topic = `${this.prefix}-${flush}-${partitions}x${replicas}`;
+    const topic = `${this.prefix}-${flush}-${partitions}x${replicas}${retentionMs ? '-retained' : ''}`;
     if (!this.#topics.has(topic))
-      this.#topics.set(topic, this.client.createTopic(topic, { flush, partitions, replicas }));
+      this.#topics.set(topic, this.client.createTopic(topic, { flush, partitions, replicas, retentionMs }));
     await this.#topics.get(topic)!.catch((cause: VarveError) => {
       if (cause.code !== 'NOT_AUTHORIZED') throw cause;
       this.#topics.delete(topic);

@@ -4,7 +4,7 @@ import type { ClientOptions } from '../../src/client/options.js';
 import type { VarveError } from '../../src/errors.js';
 import { isInternalTopic } from '../../src/topic-name.js';
 import { CellProducer, producerOptions } from '../clients/cell-producer.js';
-import { readBatches } from '../cluster/cluster.js';
+import { follow, RETAINED_SEGMENT_BYTES, readBatches } from '../cluster/cluster.js';
 import { RETENTION_MS, type RemoteClient } from './remote-cluster.js';
 
 export async function connectVarve(options: ClientOptions): Promise<RemoteClient> {
@@ -15,7 +15,12 @@ export async function connectVarve(options: ClientOptions): Promise<RemoteClient
   });
   return {
     nodes: nodes.length,
-    createTopic: (topic, shape) => admin.createTopic(topic, { ...shape, retentionMs: RETENTION_MS }),
+    createTopic: (topic, { retentionMs, ...shape }) =>
+      admin.createTopic(topic, {
+        ...shape,
+        retentionMs: retentionMs ?? RETENTION_MS,
+        ...(retentionMs && { segmentBytes: RETAINED_SEGMENT_BYTES }),
+      }),
     deleteTopic: (topic) =>
       admin.deleteTopic(topic).catch((error: VarveError) => {
         if (error.code !== 'UNKNOWN_TOPIC') throw error;
@@ -52,6 +57,7 @@ export async function connectVarve(options: ClientOptions): Promise<RemoteClient
     endOffset: async (topic, partition = 0) => (await admin.listOffsets(topic, partition, 'latest')).offset,
     readBatches: (topic, from, end, take, partition = 0) =>
       readBatches({ ...options, topic, partition, from }, end, take),
+    follow: (topic, starts, take, signal) => follow(options, topic, starts, take, signal),
     deleteRecords: async (topic, before, partition = 0) => void (await admin.deleteRecords(topic, partition, before)),
     close: () => admin.close(),
   };

@@ -14,7 +14,7 @@ const TONES: Readonly<Record<Compression, Tone>> = {
   snappy: 'risky',
 };
 /** The least distance between two labelled lingers, as a share of the axis. */
-const LABEL_DISTANCE = 0.09;
+const LABEL_DISTANCE = 0.13;
 
 /** @returns an HTML figure */
 export function adviceChart({ grid, present, advised, codecStep, workload: { p99BudgetMs } }: Advice): string {
@@ -56,7 +56,7 @@ export function adviceChart({ grid, present, advised, codecStep, workload: { p99
   ];
   const maxBytes = Math.max(present.measured.bytesPerRecord, ...points.map((one) => one.bytesPerRecord));
   const svg = render('bytes per record against p99 latency, by codec and linger', {
-    ...{ width: 500, height: 320, marginTop: 40, marginBottom: 38, marginLeft: 78 },
+    ...{ height: 290, marginTop: 40, marginBottom: 38, marginLeft: 78, marginRight: 12 },
     x: { label: 'p99 latency, ms', labelArrow: 'none', labelAnchor: 'center', domain: [0, maxMs], ticks: 5 },
     y: {
       label: 'bytes per record',

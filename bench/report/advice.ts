@@ -9,6 +9,7 @@ import { type Change, type CellSettings, changesOf, referencesOf } from '../plan
 import type { Answer, BenchResult, Verdict } from '../result/result.js';
 import { type Figures, figuresOf, type Measurements } from './figures.js';
 import { costSentence, riskSentences, safetyCosts } from './safety-cost.js';
+import { kafkaSentence } from './steady-figures.js';
 import { batchingVerdict, codecVerdict, settingsOf } from './workload-advice.js';
 
 export const OWN_WORKLOAD =
@@ -21,7 +22,6 @@ const NOT_COMPARED = {
 };
 const DURABILITY_QUESTION = 'Which acks and flush?';
 const BATCHING_QUESTION = 'Which batch size and linger?';
-const KAFKA_FSYNC = 'On Kafka, acks=all waits for no fsync unless the topic has flush.messages=1.';
 
 export const CHANGES = ['flush', 'acks', 'batch', 'lingerMs', 'compression'] as const;
 
@@ -90,8 +90,8 @@ export function shownAnswers(result: BenchResult): ShownAnswer[] {
       const { choice } = verdicts[0]!;
       if (question !== DURABILITY_QUESTION) return { question, choice, reasons: reasonsOf(verdicts) };
       const reasons = costs
-        ? [costSentence(costs), `${riskSentences(result, costs)} ${KAFKA_FSYNC}`]
-        : [...reasonsOf(verdicts), KAFKA_FSYNC];
+        ? [costSentence(costs), `${riskSentences(result, costs)} ${kafkaSentence(result)}`]
+        : [...reasonsOf(verdicts), kafkaSentence(result)];
       return { question, choice, reasons };
     });
 }

@@ -8,7 +8,8 @@ import { parseHTML } from 'linkedom';
 import type { Tone } from '../../harness/report/elements.js';
 import { count } from '../../harness/report/format.js';
 
-const WIDTH = 400;
+/** What a phone has room for, so that text keeps its size there. */
+export const WIDTH = 360;
 const ROW_HEIGHT = 24;
 /** A generous estimate of the average character width. */
 const CHARACTER_WIDTH = 6.6;
@@ -89,18 +90,30 @@ export function barChart(name: string, rows: readonly { label: string; value: nu
   });
 }
 
-/** Draws latency over throughput. Points of the same colour form one line. */
-export function curveChart(
-  name: string,
-  points: readonly { ratePerSecond: number; p99Ms: number; tone: Tone }[],
-): string {
+export interface CurveLine {
+  readonly tone: Tone;
+  readonly dashes: string;
+  readonly points: readonly { readonly ratePerSecond: number; readonly p99Ms: number; readonly isBehind: boolean }[];
+}
+
+/** Draws p99 against the offered rate. A point whose rate was not sustained is a cross beside the line. */
+export function curveChart(name: string, lines: readonly CurveLine[]): string {
+  const at = { x: 'ratePerSecond', y: 'p99Ms' };
   return render(name, {
-    height: 230,
+    height: 260,
     marginTop: 28,
     marginBottom: 38,
-    marginLeft: 48,
-    x: { label: 'records/s', labelArrow: 'none', zero: true, ticks: 5, tickFormat: count },
-    y: { label: 'p99, ms', labelArrow: 'none', grid: true, ticks: 4, type: 'log', tickFormat: '~g' },
-    marks: [Plot.line(points, { x: 'ratePerSecond', y: 'p99Ms', z: 'tone', stroke: colour, marker: 'dot' })],
+    marginLeft: 44,
+    x: { label: 'offered records/s', labelArrow: 'none', zero: true, ticks: 4, tickFormat: count },
+    y: { label: 'p99, ms', labelArrow: 'none', grid: true, ticks: 4, type: 'log', nice: true, tickFormat: '~g' },
+    marks: lines.flatMap((line) => {
+      const kept = line.points.filter(({ isBehind }) => !isBehind);
+      const behind = line.points.filter(({ isBehind }) => isBehind);
+      return [
+        Plot.line(kept, { ...at, stroke: colour(line), strokeDasharray: line.dashes }),
+        Plot.dot(kept, { ...at, fill: colour(line), r: 2.5 }),
+        Plot.dot(behind, { ...at, stroke: colour(line), symbol: 'times' }),
+      ];
+    }),
   });
 }

@@ -11,7 +11,7 @@ export interface Figures {
   readonly comparison: SettingComparison | undefined;
   readonly summary: CellSummary | undefined;
   readonly one: LightLoadResult | undefined;
-  readonly steady: Pick<LightLoadResult, 'p50Ms' | 'p99Ms' | 'perRecord'> | undefined;
+  readonly steady: Pick<LightLoadResult, 'p50Ms' | 'p99Ms' | 'consumer'> | undefined;
 }
 
 export function figuresOf(

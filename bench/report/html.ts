@@ -16,7 +16,8 @@ import { lossTables, type TextTable, VIOLATED } from './loss-tables.js';
 import { overviewTables, trialTables } from './overview.js';
 import { safetyChart } from './safety-chart.js';
 import { safetyCosts } from './safety-cost.js';
-import { failoverSection, latencySection } from './speed-sections.js';
+import { curvesFigure, failoverSection, latencySection } from './speed-sections.js';
+import { steadyTables } from './steady-figures.js';
 import { gridTable, inSteps } from './workload-advice.js';
 
 export function resultPage(result: BenchResult): string {
@@ -28,6 +29,7 @@ export function resultPage(result: BenchResult): string {
   const besideChart = batching.splice(0, result.rankings ? 1 : 0);
   const sections = [
     ...(costs ? [tableSection(durability)] : []),
+    ...steadyTables(result).map(tableSection),
     ...trialTables(result).map(tableSection),
     ...(advice ? [tableSection(gridTable(advice))] : []),
     ...decisionTables(result).map(tableSection),
@@ -52,6 +54,7 @@ export function resultPage(result: BenchResult): string {
 ${notice('Guarantees were violated', result.failures, 'bad')}
 ${notice('Invalid run: do not quote these figures', result.problems, 'bad')}
 <div class="answers first">${durabilityAnswer}</div>
+${result.plan.sustainedSeconds ? curvesFigure(result) : ''}
 ${costs ? safetyChart(result, costs) : figuresHtml(durability)}
 ${advice ? `<p class="workload">Workload: <b>${escapeHtml(workloadText(advice.workload))}</b></p><p class="soft">${escapeHtml(OWN_WORKLOAD)}</p>` : ''}
 <div class="columns answers">${workloadAnswers.join('')}</div>

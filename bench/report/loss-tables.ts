@@ -5,8 +5,8 @@ import { NODES } from '../cluster/cluster.js';
 import { FAULT_NAMES, type Fault } from '../plan/fault.js';
 import { weakestPromise } from '../plan/guarantee.js';
 import { batchName, type CellSettings, sizeName } from '../plan/plan.js';
-import { offeredRate } from '../plan/strikes.js';
-import { groupBy, worstOf } from '../result/losses.js';
+import { offeredRate, type StrikeRate } from '../plan/strikes.js';
+import { groupBy, isShort, offeredIn, worstOf, worstStrike } from '../result/losses.js';
 import type { BenchResult, SurvivalResult } from '../result/result.js';
 import { faultsOf, type Measurements } from './figures.js';
 
@@ -21,6 +21,8 @@ export interface TextTable {
 
 export const VIOLATED = 'VIOLATED';
 export const NOT_MEASURED = 'not measured';
+export const OFFLINE = '†';
+export const OFFLINE_NOTE = `${OFFLINE} Offline until an operator accepted the loss.`;
 
 const FAULT_HEADS: Readonly<Record<Fault, string>> = {
   'kill-leader': 'kill\nleader',
@@ -32,6 +34,32 @@ const FAULT_HEADS: Readonly<Record<Fault, string>> = {
 
 export function lostText({ verified }: SurvivalResult): string {
   return verified === undefined ? 'unreadable' : whole(verified.lost);
+}
+
+/** The rate that the run's faults offered to each setting. */
+export function highRateOf({ survival }: Pick<Measurements, 'survival'>, recordBytes: number): number {
+  const rates = survival
+    .filter(({ settings }) => settings.recordBytes === recordBytes)
+    .flatMap(({ strikes, settings }) =>
+      strikes.flatMap((one) => (one.rate === 'high' ? offeredIn(one, settings) : [])),
+    );
+  return rates[0] ?? offeredRate('high', recordBytes);
+}
+
+/** Text such as " at 300/s" if a loss was not at the stated rate: the load fell short of it, or the fault was repeated at a lower one. */
+export function atOtherRate(result: SurvivalResult, stated: StrikeRate): string {
+  const strike = worstStrike(result);
+  if (isShort(strike, result.settings)) return ` at ${count(strike.recordsPerSecond)}/s`;
+  return strike.rate === stated ? '' : ` at ${count(offeredIn(strike, result.settings))}/s`;
+}
+
+/** The worst of one setting's results in one kind of fault. Those that compare batching have another load, and count only if no other lost. */
+export function shownResult(results: readonly SurvivalResult[]): SurvivalResult {
+  const worst = worstOf(results);
+  const equal = results.filter(({ strikes }) => strikes[0]?.rate !== 'moderate');
+  if (equal.length === 0 || worst.broken !== undefined) return worst;
+  const worstOfEqual = worstOf(equal);
+  return worstOfEqual.verified?.lost === 0 && worst.verified?.lost !== 0 ? worst : worstOfEqual;
 }
 
 /** How power was cut, as a sentence; empty when it was not. */
@@ -56,16 +84,14 @@ function lossTable(result: BenchResult): TextTable {
     return [
       ...[`${settings.acks}`, settings.flush, ...(isVaried ? [shapeOf(settings)] : [])],
       worst.broken === undefined ? mayLose(settings) : VIOLATED,
-      ...byFault.map((some) => (some.length === 0 ? '–' : lostText(worstOf(some)))),
+      ...byFault.map((some) => (some.length === 0 ? '–' : markedText(shownResult(some)))),
       `${worst.strikes.length}`,
     ];
   });
   const rates = [...new Set(survival.map(({ settings }) => settings.recordBytes))].map(
-    (size) => `up to ${count(offeredRate('high', size))} records/s of ${bytes(size)}`,
+    (size) => `${count(highRateOf(result, size))} records/s of ${bytes(size)}`,
   );
-  const offline = survival.some((one) => one.offlineUntilOperator)
-    ? 'Where a majority lost unflushed data, the partition was offline until an unclean recovery. '
-    : '';
+  const offline = survival.some((one) => one.offlineUntilOperator) ? `${OFFLINE_NOTE} ` : '';
   return {
     title: 'Acknowledged records lost, by fault',
     head: [
@@ -79,10 +105,14 @@ function lossTable(result: BenchResult): TextTable {
     rows,
     leftColumns: isVaried ? 4 : 3,
     note:
-      `The worst of each kind; – was not measured. A fault comes after half a second of load at ${rates.join(', or ')}, on one partition with ` +
+      `The worst of each kind; – was not measured. A fault comes after half a second in which each acks value got ${rates.join(', or ')}, on one partition with ` +
       `replication factor ${NODES} and no emulation. Longer or faster loads can lose more. With acks=0, records that were ` +
       `sent count. ${offline}${powerNote(result)}`.trim(),
   };
+}
+
+function markedText(result: SurvivalResult): string {
+  return lostText(result) + atOtherRate(result, 'high') + (result.offlineUntilOperator ? OFFLINE : '');
 }
 
 export function riskTable(
@@ -110,7 +140,9 @@ export function riskTable(
       );
       if (result?.broken !== undefined) return `${lostText(result)} ${VIOLATED}`;
       // These faults lose records whenever they find any at risk.
-      return result === undefined || result.verified?.lost === 0 ? NOT_MEASURED : lostText(result);
+      return result === undefined || result.verified?.lost === 0
+        ? NOT_MEASURED
+        : lostText(result) + atOtherRate(result, 'moderate');
     };
     const flipped = (replicas: number): string => {
       const counts = flips.filter((one) => one.replicas === replicas).map((one) => one.unreadable);
@@ -134,8 +166,8 @@ export function riskTable(
       'producer\nkilled',
       'leader lost,\nacks=1',
       `power cut,\nflush=${flush}`,
-      'bad byte,\n1 replica',
-      `bad byte,\n${NODES} replicas`,
+      'bad byte in\nthe only copy',
+      `bad byte in\n1 of ${NODES} copies`,
     ],
     rows,
     leftColumns: 1,

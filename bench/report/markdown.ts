@@ -7,6 +7,7 @@ import { lossTables, type TextTable } from './loss-tables.js';
 import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
 import { overviewTables, trialTables } from './overview.js';
+import { steadyTables } from './steady-figures.js';
 import { inSteps } from './workload-advice.js';
 
 export function resultMarkdown(result: BenchResult): string {
@@ -21,7 +22,7 @@ export function resultMarkdown(result: BenchResult): string {
       `**${escaped(choice)}**`,
       list(reasons),
     ]),
-    ...[...overviewTables(result), ...trialTables(result)].flatMap(section),
+    ...[...overviewTables(result), ...steadyTables(result), ...trialTables(result)].flatMap(section),
     ...(result.clientSettings ?? [])
       .flatMap(inSteps)
       .flatMap(({ title, text, notes }) => [`### ${title}`, `~~~\n${text}\n~~~`, list(notes)]),

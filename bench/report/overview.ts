@@ -1,6 +1,6 @@
 /** The tables that every report shows beside its answers: throughput and loss by acks, flush, batching and codec. */
 import { limitsText } from '../../harness/emulation/limits.js';
-import { bytes, milliseconds } from '../../harness/report/format.js';
+import { bytes, milliseconds, whole } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type CellSettings, durabilitiesOf, referencesOf, remoteOf } from '../plan/plan.js';
 import { variantText } from '../plan/variants.js';
@@ -9,7 +9,9 @@ import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import { type Figures, figuresOf, type Measurements } from './figures.js';
 import { NOT_MEASURED, riskTable, type TextTable } from './loss-tables.js';
 import { batchingTables } from './ranking-tables.js';
-import { type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
+import { CANNOT_WAIT, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
+import { steadyRateOf } from './steady-figures.js';
+import { sustainedTable } from './sustained-table.js';
 import { rangeText, trialTable } from './workload-advice.js';
 
 const TITLE = 'What acks and flush cost and lose';
@@ -19,7 +21,7 @@ export function overviewTables(result: Measurements): [TextTable, ...TextTable[]
   const { workloadAdvice: advice, rankings = [] } = result;
   const costs = safetyCosts(result);
   return [
-    costs ? rankedTable(result, costs) : durabilityTable(result),
+    costs ? rankedTable(result, costs) : (sustainedTable(result) ?? durabilityTable(result)),
     ...batchingTables(rankings),
     ...(advice ? [riskTable(result, advice)] : []),
   ];
@@ -61,13 +63,15 @@ function besideLosses(
 function rankedTable(result: Measurements, costs: SafetyCosts): TextTable {
   const { rows } = costs;
   const settings = rows.map((row) => row.settings);
+  const at = `at ${whole(steadyRateOf(result) ?? 0)}/s:`;
   return {
     ...besideLosses(result, settings, [
-      { title: "as Kafka's", texts: rows.map(({ kafka }) => kafka) },
-      { title: 'a producer\nthat waits:\none write', texts: rows.map(({ writeText }) => writeText) },
-      { title: 'one that does\nnot wait:\nrecords/s', texts: rows.map(({ rateText }) => rateText) },
+      { title: 'a producer\nthat waits:\none write', texts: rows.map(({ write }) => write?.text ?? CANNOT_WAIT) },
+      { title: 'one that\ndoes not:\nrecords/s', texts: rows.map(({ rate }) => rate.text) },
+      { title: `${at}\np99 until\nthe ack`, texts: rows.map(({ ackP99 }) => ackP99?.text) },
+      { title: 'p99 until\na consumer\nhas it', texts: rows.map(({ consumerP99 }) => consumerP99?.text) },
     ]),
-    leftColumns: rows.some(({ kafka }) => kafka) ? 3 : 2,
+    leftColumns: 2,
     note: safetyNote(result, costs),
   };
 }
@@ -77,13 +81,18 @@ function durabilityTable(result: Measurements): TextTable {
     durabilitiesOf(result.plan, reference).map((settings) => figuresOf(result, settings)),
   );
   const { ratePerSecond } = result.plan;
-  const rate = ratePerSecond ?? result.lightLoads?.find(({ load }) => load === 'steady')?.ratePerSecond;
+  const rate = ratePerSecond ?? steadyRateOf(result);
   const columns = environments.flatMap((all) => {
     const name = all[0]!.settings.environment ?? 'local';
     const where = environments.length > 1 ? `${name}:\n` : '';
     return [
       { title: `${where}one write,\nms`, texts: all.map(({ one }) => latencyText(one)) },
-      { title: `${where}at ${rate}/s,\nms`, texts: all.map(({ steady }) => latencyText(steady)) },
+      {
+        title: `${where}at ${rate}/s,\nms`,
+        texts: all.map(({ steady }) => latencyText(steady)),
+      },
+      // With several environments, only the page has room for this.
+      ...(where ? [] : [{ title: 'consumer,\nms', texts: all.map(({ steady }) => latencyText(steady?.consumer)) }]),
       { title: `${where}${ratePerSecond ? '' : 'peak\n'}records/s`, texts: all.map(throughputText) },
     ];
   });

@@ -1,12 +1,21 @@
 /** Says in plain words what a run is doing, and what a fault did. */
-import { bytes, count, whole } from '../../harness/report/format.js';
+import { bytes, count, milliseconds, whole } from '../../harness/report/format.js';
+import { CURVE_LOADS } from '../knee/curve.js';
 import { environmentLabel } from '../plan/environments.js';
 import { FAULTS } from '../plan/fault.js';
-import { type BenchPlan, cellName, cellsOf, durabilityName, type PlanStep, showsCellRates } from '../plan/plan.js';
-import { batchingStrikes, offeredRate, type Strike, strikesOf } from '../plan/strikes.js';
+import {
+  type BenchPlan,
+  type CellSettings,
+  cellName,
+  cellsOf,
+  durabilityName,
+  type PlanStep,
+  showsCellRates,
+} from '../plan/plan.js';
+import { batchingStrikes, type PacedStrike, type Strike, strikesOf } from '../plan/strikes.js';
 import { groupBy, worstOf } from '../result/losses.js';
-import type { SurvivalResult } from '../result/result.js';
-import { atOtherRate } from './fault-losses.js';
+import type { RatePoint, SurvivalResult } from '../result/result.js';
+import { atOtherRate } from './loss-tables.js';
 
 export function intentionOf(plan: BenchPlan): string {
   const counted = (number: number, what: string): string => `${number} ${what}${number === 1 ? '' : 's'}`;
@@ -14,7 +23,9 @@ export function intentionOf(plan: BenchPlan): string {
   const measured = showsCellRates(plan)
     ? `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s`
     : 'the speed of each setting';
-  return `varve bench: ${measured}, then ${counted(faults, 'fault')} of nodes; records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
+  const sustained = plan.sustainedSeconds && `${plan.sustainedSeconds} s at each of ${CURVE_LOADS.length} rates`;
+  const then = sustained && faults === 0 ? sustained : `${counted(faults, 'fault')} of nodes`;
+  return `varve bench: ${measured}, then ${then}; records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
 }
 
 export function stepName(plan: BenchPlan, step: PlanStep): string {
@@ -24,12 +35,14 @@ export function stepName(plan: BenchPlan, step: PlanStep): string {
   return `writing and reading back with ${durabilityName(step.cell)}, ${environmentLabel(step.cell.environment)}`;
 }
 
-export function strikeName({ fault, rate, cells }: Strike): string {
+export function pointOutcome({ acks }: CellSettings, { p50Ms, p99Ms, consumer }: RatePoint): string {
+  const ofProducer = acks === 0 ? [] : [`p50 ${milliseconds(p50Ms)} ms, p99 ${milliseconds(p99Ms)} ms`];
+  return [...ofProducer, ...(consumer ? [`consumer's p99 ${milliseconds(consumer.p99Ms)} ms`] : [])].join(', ');
+}
+
+export function strikeName({ fault, rate, cells, perSecond }: PacedStrike): string {
   const first = cells[0]!;
-  const load =
-    rate === 'moderate'
-      ? durabilityName(first)
-      : `flush=${first.flush}, ${count(offeredRate(rate, first.recordBytes))} records/s`;
+  const load = rate === 'moderate' ? durabilityName(first) : `flush=${first.flush}, ${count(perSecond)} records/s`;
   return `${FAULTS[fault].about} (${load})`;
 }
 

@@ -6,10 +6,11 @@ import { RANKING_ROUNDS } from '../plan/rankings.js';
 import { RANKED_BEYOND, type Ranking } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
 import type { TextTable } from './loss-tables.js';
+import { spanText } from './ranges.js';
 
 const RANKING_HEAD = ['records/s', 'gain', 'limit'];
 
-export const LIMITS: Readonly<Record<Limit, string>> = {
+const LIMITS: Readonly<Record<Limit, string>> = {
   client: "client's CPU",
   node: "nodes' CPU",
   disk: 'disk',
@@ -17,17 +18,18 @@ export const LIMITS: Readonly<Record<Limit, string>> = {
   cluster: 'cluster or network',
 };
 
-/** The cells under `RANKING_HEAD`, for each row. */
+/** The cells under `RANKING_HEAD`, for each row. A limit is named only if it was measured. */
 function rankingCells({ subject, rows }: Ranking): string[][] {
   return rows.map((row, i) => {
-    const { verdict, like, recordsPerSecond } = row;
-    const limit = row.limitedBy ? LIMITS[row.limitedBy] : 'batches in flight';
+    const { verdict, like, rates } = row;
+    const limit = row.limitedBy ? LIMITS[row.limitedBy] : '';
     if (like !== undefined) {
       const other = settingText(subject, rows[like]!.settings);
       return [verdict === 'same' ? `same as ${other}` : 'too noisy to rank', '', limit];
     }
-    const gain = Number((recordsPerSecond / rows[0]!.recordsPerSecond).toPrecision(2));
-    return [count(recordsPerSecond), i === 0 ? '' : `${gain}×`, limit];
+    const gains = rates.map((rate, round) => rate / rows[0]!.rates[round]!);
+    const gain = spanText(gains, (one) => `${Number(one.toPrecision(2))}`);
+    return [spanText(rates, count), i === 0 ? '' : `${gain}×`, limit];
   });
 }
 
@@ -48,7 +50,7 @@ export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
       head: [...left, ...RANKING_HEAD],
       rows,
       leftColumns: left.length,
-      note: `One producer with acks=all that does not wait. Medians of ${RANKING_ROUNDS} rounds; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %.`,
+      note: `One producer with acks=all that does not wait. Ranges of ${RANKING_ROUNDS} rounds; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %.`,
     },
   ];
 }

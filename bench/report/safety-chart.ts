@@ -1,85 +1,157 @@
-/** The page's first picture: a row for each acks and flush setting, with its cost on the left and its loss on the right. */
+/** The page's first picture: each acks and flush setting's cost and loss as bars. Each part is as wide as a phone. */
 import * as Plot from '@observablehq/plot';
 import { escapeHtml } from '../../harness/report/elements.js';
 import { whole } from '../../harness/report/format.js';
-import { durabilityName } from '../plan/plan.js';
-import { render } from './charts.js';
+import type { CellSettings } from '../plan/plan.js';
+import { render, WIDTH } from './charts.js';
 import { FAULT_TITLES, lossOf, shownFaults } from './fault-losses.js';
 import type { Measurements } from './figures.js';
-import { type SafetyCosts, type SettingCost, safetyNote } from './safety-cost.js';
+import { OFFLINE } from './loss-tables.js';
+import type { Ranged } from './ranges.js';
+import { CANNOT_WAIT, type SafetyCosts, safetyNote } from './safety-cost.js';
+import { slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
 
-const WIDTH = 520;
-const LABEL_WIDTH = 168;
-const HEAD_HEIGHT = 36;
-const ROW_HEIGHT = 34;
-/** The room for the figures after a bar of full length. */
-const FIGURE_WIDTH = 90;
+const LABEL_WIDTH = 116;
+const HEAD_HEIGHT = 34;
+const ROW_HEIGHT = 36;
+/** The room between a bar of full length and the next column. */
+const GAP = 12;
+/** The share of a column that a loss's bar may take. The rest is for its detail. */
+const LOSS_SHARE = 0.4;
+const SMALL = { fontSize: 11, fill: 'var(--soft)' };
 
-/** A column of bars, one for each setting. */
-interface Panel {
+/** A bar ends at the median, and a line spans the range. */
+interface Bar extends Ranged {
+  readonly detail?: string;
+}
+
+/** A column of bars, one for each row. */
+interface Column {
   readonly title: string;
-  readonly bars: readonly { readonly value: number; readonly text: string; readonly detail?: string }[];
+  readonly bars: readonly Bar[];
   /** The value of a bar of full length. */
   readonly full: number;
 }
 
-/** @returns an HTML figure, whose halves stand below each other on a phone */
-export function safetyChart(result: Measurements, costs: SafetyCosts): string {
-  const { rows } = costs;
-  const largest = (bars: Panel['bars']): number => Math.max(...bars.map(({ value }) => value));
-  const writes = rows.map(({ writeMs = 0, writeText }) => ({ value: writeMs, text: writeText }));
-  const rates = rows.map(({ recordsPerSecond, rateText }) => ({ value: recordsPerSecond, text: rateText }));
-  const cost = half('What it costs', 'var(--sync)', rows, [
-    { title: 'a producer that waits:\ntime for one write', bars: writes, full: largest(writes) },
-    { title: 'one that does not wait:\nrecords per second', bars: rates, full: largest(rates) },
-  ]);
-  const faults = shownFaults(result).map((fault) => ({
-    title: FAULT_TITLES[fault],
-    bars: rows.map(({ settings }) => {
-      const { amount, text } = lossOf(result, settings, fault);
-      if (amount === undefined) return { value: 0, text };
-      return {
-        value: amount.spanMs,
-        text: amount.spanText,
-        detail: `${whole(amount.records)}${amount.atRate || ' records'}`,
-      };
-    }),
-  }));
-  const full = largest(faults.flatMap(({ bars }) => bars));
-  const panels = faults.map((panel) => ({ ...panel, full }));
-  const loss = panels.length === 0 ? '' : half('What it loses of the acknowledged writes', 'var(--bad)', rows, panels);
-  return `<figure class="safety"><div class="columns">${cost}${loss}</div><figcaption class="note">${escapeHtml(safetyNote(result, costs))}</figcaption></figure>`;
+interface Row {
+  readonly label: string;
+  readonly settings: CellSettings;
 }
 
-function half(title: string, fill: string, rows: readonly SettingCost[], panels: readonly Panel[]): string {
-  const y = rows.map(({ settings }) => durabilityName(settings));
-  const panelWidth = (WIDTH - LABEL_WIDTH) / panels.length;
-  const barWidth = panelWidth - FIGURE_WIDTH;
-  const caption = (x: number, row: number, text: string, detail = ''): Plot.Markish[] => {
-    const at = { x, y: [y[row]], textAnchor: 'start' } as const;
+/** @returns an HTML figure, whose parts stand below each other on a phone */
+export function safetyChart(result: Measurements, costs: SafetyCosts): string {
+  const rows = costs.rows.map(({ settings }): Row => {
+    const { acks, flush, environment } = settings;
+    return { settings, label: environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, ${flush}` };
+  });
+  const of = (name: 'write' | 'rate' | 'ackP99' | 'consumerP99', missing = '–'): Bar[] =>
+    costs.rows.map((row) => row[name] ?? plainBar(0, missing));
+  const rate = steadyRateOf(result);
+  const at = `at ${whole(rate ?? 0)} records/s`;
+  const parts = [
+    part('What it costs one producer', 'var(--sync)', rows, [
+      ...scaled({ 'one that waits:\ntime for a write': of('write', CANNOT_WAIT) }),
+      ...scaled({ 'one that does not:\nrecords/s': of('rate') }),
+    ]),
+    rate === undefined
+      ? ''
+      : part(
+          `Its p99 ${at}`,
+          'var(--sync)',
+          rows,
+          scaled({ 'until it is\nacknowledged': of('ackP99'), 'until a consumer\nhas the record': of('consumerP99') }),
+        ),
+    lossPart(result, rows),
+    slowFollowerPart(result),
+  ];
+  const notes = [safetyNote(result, costs), ...(result.slowFollower ? [slowFollowerNote(result)] : [])];
+  const caption = [
+    'A row names acks and flush. A bar is the median of the rounds, and its line their range.',
+    ...notes,
+  ].join('\n');
+  return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>`;
+}
+
+function lossPart(result: Measurements, rows: readonly Row[]): string {
+  const columns = shownFaults(result).map((fault): [string, Bar[]] => [
+    FAULT_TITLES[fault],
+    rows.map(({ settings }) => {
+      const { amount, bareText, atRate, wasOffline } = lossOf(result, settings, fault);
+      const detail = atRate ? `${atRate.trim()}${wasOffline ? OFFLINE : ''}` : wasOffline ? `offline${OFFLINE}` : '';
+      return { ...plainBar(amount?.spanMs ?? 0, bareText), detail };
+    }),
+  ]);
+  if (columns.length === 0) return '';
+  const narrowed = scaled(Object.fromEntries(columns)).map((one) => ({ ...one, full: one.full / LOSS_SHARE }));
+  return part('What it loses after the ack', 'var(--bad)', rows, narrowed);
+}
+
+function slowFollowerPart(result: Measurements): string {
+  const measured = slowFollowerRows(result);
+  if (measured.length === 0) return '';
+  const rows = measured.map(({ settings, waitsFor }) => ({ settings, label: `${waitsFor}, ${settings.flush}` }));
+  const columns = scaled({
+    'p99, all followers\nhealthy': measured.map(({ healthy }) => healthy.ackP99!),
+    [`p99, one follower\n${result.slowFollower!.delayMs} ms slower`]: measured.map(({ slow }) => slow.ackP99!),
+  });
+  return part('What acks=all waits for', 'var(--sync)', rows, columns);
+}
+
+function plainBar(value: number, text: string): Bar {
+  return { median: value, low: value, high: value, text };
+}
+
+/** Puts columns on one scale. @param columns their bars by title */
+function scaled(columns: Readonly<Record<string, readonly Bar[]>>): Column[] {
+  const full = Math.max(...Object.values(columns).flatMap((bars) => bars.map(({ high }) => high)));
+  return Object.entries(columns).map(([title, bars]) => ({ title, bars, full }));
+}
+
+function part(title: string, fill: string, rows: readonly Row[], columns: readonly Column[]): string {
+  const columnWidth = (WIDTH - LABEL_WIDTH) / columns.length;
+  // A row has two lines: a label or a figure, and below it a detail or a bar.
+  const upper = (row: number): number => HEAD_HEIGHT + ROW_HEIGHT * row + 11;
+  const lower = (row: number): number => upper(row) + 15;
+  const text = (content: string, x: number, y: number, style = {}): Plot.Markish =>
+    content === '' ? null : Plot.text([content], { x, y, textAnchor: 'start', ...style });
+  const labels = rows.flatMap(({ label, settings }, row) => [
+    text(label, 0, upper(row), { fontWeight: row === 0 ? 700 : 400 }),
+    text(kafkaLabel(settings), 0, lower(row), SMALL),
+  ]);
+  const bars = columns.flatMap(({ title: heading, bars, full }, i) => {
+    const left = LABEL_WIDTH + i * columnWidth;
+    const xOf = (value: number): number => left + (value === 0 ? 0 : Math.max(1, ((columnWidth - GAP) * value) / full));
     return [
-      Plot.text([text], { ...at, dy: detail ? -7 : 0, fontWeight: row === 0 ? 700 : 400 }),
-      detail ? Plot.text([detail], { ...at, dy: 7, fontSize: 10, fill: 'var(--soft)' }) : null,
-    ];
-  };
-  const labels = rows.map(({ kafka }, row) => caption(0, row, y[row]!, kafka && `as Kafka's ${kafka}`));
-  const columns = panels.flatMap(({ title: heading, bars, full }, i) => {
-    const left = LABEL_WIDTH + i * panelWidth;
-    const ends = bars.map(({ value }) => left + (value === 0 ? 0 : Math.max(1, (barWidth * value) / full)));
-    return [
-      Plot.text([heading], { x: left, frameAnchor: 'top', textAnchor: 'start', dy: 4 - HEAD_HEIGHT, lineHeight: 1.2 }),
-      Plot.barX(bars, { x1: left, x2: ends, y, fill, rx: 2, insetTop: 8, insetBottom: 8 }),
-      ...bars.map(({ value, text, detail }, row) => caption(ends[row]! + (value > 0 ? 5 : 0), row, text, detail)),
+      text(heading, left, HEAD_HEIGHT / 2 - 1, { lineHeight: 1.2 }),
+      ...bars.flatMap(({ median, low, high, text: figure, detail = '' }, row) => {
+        const y = lower(row);
+        return [
+          text(figure, left, upper(row), { fontWeight: row === 0 ? 700 : 400 }),
+          Plot.rect([0], { x1: left, x2: xOf(median), y1: y - 5, y2: y + 5, fill, fillOpacity: 0.65, rx: 2 }),
+          ...(low < high
+            ? [
+                Plot.ruleY([y], { x1: xOf(low), x2: xOf(high) }),
+                Plot.ruleX([xOf(low), xOf(high)], { y1: y - 3, y2: y + 3 }),
+              ]
+            : []),
+          text(detail, xOf(median) + (median > 0 ? 4 : 0), y, SMALL),
+        ];
+      }),
     ];
   });
+  const rules = rows.map((_, row) => HEAD_HEIGHT + ROW_HEIGHT * row);
   const svg = render(title, {
-    width: WIDTH,
     height: HEAD_HEIGHT + ROW_HEIGHT * rows.length,
     margin: 0,
-    marginTop: HEAD_HEIGHT,
     x: { type: 'identity', axis: null },
-    y: { type: 'band', domain: y, padding: 0, axis: null },
-    marks: [Plot.ruleY(y, { dy: -ROW_HEIGHT / 2, stroke: 'var(--line)' }), ...labels, ...columns],
+    y: { type: 'identity', axis: null },
+    marks: [Plot.ruleY(rules, { stroke: 'var(--line)' }), ...labels, ...bars],
   });
-  return `<div><h3>${title}</h3>${svg}</div>`;
+  return `<div><h3>${escapeHtml(title)}</h3>${svg}</div>`;
+}
+
+/** Kafka leaves the fsync to the kernel, and its acks=all waits for all in-sync replicas, never for just a majority. */
+function kafkaLabel({ acks, flush, environment, minInSyncReplicas }: CellSettings): string {
+  const isSame = flush === 'none' && (acks !== 'all' || minInSyncReplicas !== undefined);
+  return isSame && environment !== 'kafka' ? `as Kafka's acks=${acks}` : '';
 }

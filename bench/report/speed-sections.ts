@@ -1,30 +1,78 @@
 /** The chart sections of the HTML report: latency by rate, and failover. */
-import { legend, type Section, type Tone, table } from '../../harness/report/elements.js';
+import { escapeHtml, legend, type Section, type Tone, table } from '../../harness/report/elements.js';
 import { count, milliseconds, whole } from '../../harness/report/format.js';
+import type { FlushMode } from '../../src/disk/disk.js';
 import { type CellSettings, cellName } from '../plan/plan.js';
 import { groupBy } from '../result/losses.js';
-import type { BenchResult } from '../result/result.js';
+import type { BenchResult, CurveResult, RatePoint } from '../result/result.js';
 import { barChart, curveChart } from './charts.js';
+import { fellBehind, placeOf } from './sustained-table.js';
 
-export function latencySection({ curves = [] }: BenchResult): Section {
+const ACKS_TONES: Readonly<Record<CellSettings['acks'], Tone>> = { all: 'sync', 1: 'one', 0: 'none' };
+const FLUSH_LINES: Readonly<Record<FlushMode, { readonly name: string; readonly dashes: string }>> = {
+  sync: { name: 'solid', dashes: 'none' },
+  async: { name: 'dashed', dashes: '6 3' },
+  none: { name: 'dotted', dashes: '1 4' },
+};
+
+/** Draws p99 against the offered rate: until the acknowledgement, and until the consumer has a record. @returns an HTML figure */
+export function curvesFigure({ curves = [] }: BenchResult): string {
+  if (curves.length === 0) return '';
+  const hasFlush = curves[0]!.settings.environment !== 'kafka';
+  const chart = (
+    title: string,
+    some: readonly CurveResult[],
+    p99Of: (point: RatePoint) => number | undefined,
+  ): string => {
+    const lines = some.map(({ settings, points }) => ({
+      tone: ACKS_TONES[settings.acks],
+      dashes: hasFlush ? FLUSH_LINES[settings.flush].dashes : 'none',
+      points: points.flatMap((point) => {
+        const p99Ms = p99Of(point);
+        return p99Ms === undefined ? [] : { ratePerSecond: point.ratePerSecond, p99Ms, isBehind: fellBehind(point) };
+      }),
+    }));
+    if (lines.every(({ points }) => points.length === 0)) return '';
+    return `<div><h3>${escapeHtml(title)}</h3>${curveChart(title, lines)}</div>`;
+  };
+  const charts = groupBy(curves, ({ settings }) => placeOf(settings, curves)).flatMap((some) => {
+    const place = placeOf(some[0]!.settings, curves).replace(/.+/, ': $&');
+    const acknowledged = some.filter(({ settings }) => settings.acks !== 0);
+    return [
+      chart(`Until the acknowledgement${place}`, acknowledged, ({ p99Ms }) => p99Ms),
+      chart(`Until a consumer has the record${place}`, some, ({ consumer }) => consumer?.p99Ms),
+    ];
+  });
+  const acks = [...new Set(curves.map(({ settings }) => settings.acks))];
+  const flushes = hasFlush ? [...new Set(curves.map(({ settings }) => settings.flush))] : [];
+  const notes = [
+    ...flushes.map((flush) => `flush=${flush} is ${FLUSH_LINES[flush].name}.`),
+    ...(curves.some(({ points }) => points.some(fellBehind)) ? ['A cross is a rate that was not sustained.'] : []),
+  ];
+  const key = legend(acks.map((one) => [ACKS_TONES[one], `acks=${one}`]));
+  return `<figure class="curves"><div class="columns">${charts.join('')}</div><figcaption class="note">${key}${notes.join(' ')}</figcaption></figure>`;
+}
+
+/** A sustained run has the charts at the top of its page. */
+export function latencySection(result: BenchResult): Section {
+  const { curves = [], plan } = result;
   const title = 'Latency by rate';
   if (curves.length === 0) return { title, body: '' };
-  const toneOf = ({ acks, flush }: CellSettings): Tone => (acks === 1 ? 'one' : flush);
-  const points = curves.flatMap(({ settings, points }) =>
-    points.map((point) => ({ ...point, settings, tone: toneOf(settings) })),
+  const hasConsumer = plan.sustainedSeconds !== undefined;
+  const rows = curves.flatMap(({ settings, points }) =>
+    points.map(({ consumer, ...point }) => [
+      cellName(settings),
+      ...[point.ratePerSecond, point.recordsPerSecond].map(count),
+      ...[point.p50Ms, point.p99Ms, point.p999Ms].map((ms) => (settings.acks === 0 ? '–' : milliseconds(ms))),
+      ...(consumer ? [consumer.p50Ms, consumer.p99Ms].map(milliseconds) : []),
+    ]),
   );
-  const rows = points.map((point) => [
-    cellName(point.settings),
-    ...[point.ratePerSecond, point.recordsPerSecond].map(count),
-    ...[point.p50Ms, point.p99Ms, point.p999Ms].map(milliseconds),
-  ]);
+  const ofConsumer = hasConsumer ? ['consumer p50 ms', 'consumer p99 ms'] : [];
+  const head = ['setting', 'offered/s', 'reached/s', 'p50 ms', 'p99 ms', 'p99.9 ms', ...ofConsumer];
   return {
     title,
-    note: 'From when a record was due until its acknowledgement.',
-    body:
-      legend(curves.map(({ settings }) => [toneOf(settings), cellName(settings)])) +
-      curveChart(title, points) +
-      table(title, ['setting', 'offered/s', 'acknowledged/s', 'p50 ms', 'p99 ms', 'p99.9 ms'], rows, 1),
+    note: `From when a record was due until its acknowledgement${hasConsumer ? ', and until the consumer had it' : ''}.`,
+    body: (hasConsumer ? '' : curvesFigure(result)) + table(title, head, rows, 1),
   };
 }
 

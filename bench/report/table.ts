@@ -50,7 +50,11 @@ export function settingsText({ title, text, notes }: SettingsBlock): string {
 }
 
 export function tableText({ title, head, rows, leftColumns, note }: TextTable): string {
-  return `${title}\n${plainTable([head, ...rows], leftColumns)}\n${wrap(note, '')}`;
+  const plain = plainTable([head, ...rows], leftColumns);
+  const fits = plain.split('\n').every(({ length }) => length <= COLUMNS);
+  // A loss that names its own rate is too long for its column, so the rate gets a line of its own.
+  const broken = rows.map((row) => row.map((cell) => cell.replace(/( at \S+\/s)(.*)/, '$2\n$1')));
+  return `${title}\n${fits ? plain : plainTable([head, ...broken], leftColumns)}\n${wrap(note, '')}`;
 }
 
 /** A paragraph with a title and its items. Empty without items. */

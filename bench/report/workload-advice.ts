@@ -5,6 +5,7 @@ import { CODECS_BY_COST, type Objection } from '../advice/choice.js';
 import { CLIENT_DEFAULTS, clientSettings, type SettingsBlock, topicSettings } from '../clients/client-settings.js';
 import type { Verdict } from '../result/result.js';
 import { NOT_MEASURED, type TextTable } from './loss-tables.js';
+import { spanText } from './ranges.js';
 
 type Choice = Pick<Verdict, 'choice' | 'reason'>;
 
@@ -38,13 +39,14 @@ export function batchingVerdict({ present, advised, rejected, keepsBudget, workl
   // The present size is not named, since it may harm another client.
   const size =
     settings.batchBytes === present.settings.batchBytes ? 'same batch size' : `${bytes(settings.batchBytes)} batches`;
-  const risk = ` If all producers crash, about ${count(unsentRecords)} unsent records are lost (computed). Set the linger only if the application does not wait for its sends.`;
+  const today = codecStep ? ` (${milliseconds(present.measured.p99Ms)} at present)` : '';
+  const risk = ` A crash of all producers loses about ${count(unsentRecords)} unsent records (computed). Set the linger only if the application does not wait for its sends.`;
   return {
     choice: `${settings.lingerMs === 0 ? 'no' : `${settings.lingerMs} ms`} linger, ${size}`,
     reason:
-      `Records per batch go from ${count(was.recordsPerBatch)} to ${count(measured.recordsPerBatch)}, ` +
+      `${codecStep ? 'After the codec, records' : 'Records'} per batch go from ${count(was.recordsPerBatch)} to ${count(measured.recordsPerBatch)}, ` +
       `bytes per record from ${whole(was.bytesPerRecord)} to ${whole(measured.bytesPerRecord)}, and p99 from ` +
-      `${milliseconds(was.p99Ms)} to ${milliseconds(measured.p99Ms)} ms.${keepsBudget ? '' : UNCONFIRMED}${settings.lingerMs > 0 ? risk : ''}`,
+      `${milliseconds(was.p99Ms)} to ${milliseconds(measured.p99Ms)} ms${today}.${keepsBudget ? '' : UNCONFIRMED}${settings.lingerMs > 0 ? risk : ''}`,
   };
 }
 
@@ -86,7 +88,7 @@ function change(after: number, before: number): string {
 /** The lowest and the highest of some rates. */
 export function rangeText(rates: readonly number[]): string {
   if (rates.length === 0) return NOT_MEASURED;
-  return [...new Set([Math.min(...rates), Math.max(...rates)].map(count))].join('–');
+  return spanText(rates, count);
 }
 
 /** @param where the environment of the measurement */

@@ -34,6 +34,7 @@ export class Findings {
   yardstick: (YardstickReading & { readonly round: number })[] = [];
   curves: CurveResult[] = [];
   lightLoads: LightLoadResult[] = [];
+  slowFollower: BenchResult['slowFollower'];
   rankings: Ranking[] = [];
   /** One result per injected fault and setting. */
   strikeResults: SurvivalResult[] = [];

@@ -1,6 +1,24 @@
 /** Reduces the results of single fault injections to the worst one for each fault and setting. */
-import { cellName } from '../plan/plan.js';
-import type { BenchResult, KillResult, SurvivalResult } from './result.js';
+import { isSustained } from '../load/arrivals.js';
+import { type CellSettings, cellName } from '../plan/plan.js';
+import { offeredRate } from '../plan/strikes.js';
+import type { BenchResult, KillResult, StrikeFigures, SurvivalResult } from './result.js';
+
+/** The rate that an injection offered. Earlier releases always offered the highest. */
+export function offeredIn({ rate, offeredPerSecond }: StrikeFigures, { recordBytes }: CellSettings): number {
+  return offeredPerSecond ?? offeredRate(rate, recordBytes);
+}
+
+/** Whether the load fell short of its rate in this injection. */
+export function isShort(strike: StrikeFigures, settings: CellSettings): boolean {
+  return !isSustained(strike.recordsPerSecond, offeredIn(strike, settings));
+}
+
+/** The injection that a result's loss comes from. Of several with that loss, it is the one under the highest load. */
+export function worstStrike({ strikes, verified }: SurvivalResult): StrikeFigures {
+  const same = strikes.filter(({ lost }) => lost === (verified?.lost ?? null));
+  return same.toSorted((a, b) => b.recordsPerSecond - a.recordsPerSecond)[0] ?? strikes[0]!;
+}
 
 export function summarizeStrikes(
   strikes: readonly SurvivalResult[],

@@ -2,15 +2,15 @@
 import { median } from '../../harness/statistics.js';
 import type { CellSettings } from '../plan/plan.js';
 import type { RankingPlan } from '../plan/rankings.js';
-import { groupBy } from './losses.js';
 import type { Limit } from './result.js';
+import { usualLimit } from './summary.js';
 
 /** Rates within this factor are the same. Smaller differences change their sign with the number of cores. */
 export const RANKED_BEYOND = 1.2;
 
 export interface RankingRound {
   readonly recordsPerSecond: number;
-  /** Absent if nothing was saturated, because the producer waited for acknowledgements. */
+  /** Absent if nothing was saturated. */
   readonly limitedBy?: Limit;
 }
 
@@ -18,7 +18,7 @@ export interface RankedSetting extends RankingRound {
   readonly settings: CellSettings;
   /** The rate of each round. `recordsPerSecond` is their median. */
   readonly rates: readonly number[];
-  /** 'distinct' if it differs from each earlier distinct row. 'undecided' if the medians differ, but the rounds disagree. */
+  /** 'distinct' if it differs from each earlier distinct row. 'undecided' if a round contradicts what the medians say. */
   readonly verdict: 'distinct' | 'same' | 'undecided';
   /** The index of the earlier row from which this one is not distinct. */
   readonly like?: number;
@@ -35,7 +35,7 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
     const rates = own.map(({ recordsPerSecond }) => recordsPerSecond);
     const verdicts = rows.map((row) => (row.verdict === 'distinct' ? compareRates(rates, row.rates) : undefined));
     const verdict = (['same', 'undecided'] as const).find((one) => verdicts.includes(one));
-    const { limitedBy } = groupBy(own, (one) => `${one.limitedBy}`).sort((a, b) => b.length - a.length)[0]![0]!;
+    const limitedBy = usualLimit(own);
     rows.push({
       settings: settings[i]!,
       rates,
@@ -49,6 +49,7 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
 
 export function compareRates(rates: readonly number[], others: readonly number[]): RankedSetting['verdict'] {
   const ratio = median(rates) / median(others);
-  if (Math.max(ratio, 1 / ratio) < RANKED_BEYOND) return 'same';
+  const isSame = (one: number): boolean => Math.max(one, 1 / one) < RANKED_BEYOND;
+  if (isSame(ratio)) return rates.every((rate, i) => isSame(rate / others[i]!)) ? 'same' : 'undecided';
   return rates.every((rate, i) => Math.sign(rate - others[i]!) === Math.sign(ratio - 1)) ? 'distinct' : 'undecided';
 }

@@ -121,7 +121,7 @@ export interface CellRound extends RoundFigures {
   readonly processes?: readonly ProcessFigures[];
   readonly timeline?: TimelineFigures;
   readonly perRecord?: RecordCosts;
-  /** The bottleneck. Absent at a fixed rate. */
+  /** The bottleneck. Absent at a fixed rate, and if nothing was saturated. */
   readonly limitedBy?: Limit;
 }
 
@@ -168,6 +168,10 @@ export interface RatePoint extends LatencyMs {
   readonly recordsPerSecond: number;
   /** The backlog at the end: how overdue the oldest unsent record was. */
   readonly behindMs: number;
+  /** From when a record was due until the consumer had it. This and `deletedRecords` are set in a sustained run. */
+  readonly consumer?: LatencyMs;
+  /** The records that retention deleted meanwhile. */
+  readonly deletedRecords?: number;
 }
 
 /** A latency-throughput curve. Each point is measured once, in order of rising rate. */
@@ -194,6 +198,8 @@ export interface KillResult
 /** One injection of a fault. */
 export interface StrikeFigures {
   readonly rate: StrikeRate;
+  /** The rate offered to each setting. Absent in the results of earlier releases. */
+  readonly offeredPerSecond?: number;
   /** The acknowledged rate before the fault. */
   readonly recordsPerSecond: number;
   /** `lost` and `windowMs` are null if the log could not be read back. */
@@ -262,7 +268,22 @@ export interface LightLoadResult extends LightLoad, LatencyMs {
   readonly roundsP50Ms?: readonly number[];
   /** The rate of a steady load. */
   readonly ratePerSecond?: number;
+  /** For a steady load, the time from when a record was due until the consumer had it, in all rounds together. */
+  readonly consumer?: LatencyMs;
+  /** The rounds of a steady load. This and `consumer` are absent in the results of earlier releases. */
+  readonly rounds?: readonly SteadyRound[];
   readonly perRecord?: RecordCosts;
+}
+
+export interface SteadyRound extends LatencyMs {
+  readonly consumer: LatencyMs;
+}
+
+/** Steady loads on a cluster with one slow follower. `lightLoads` has the same loads without it. */
+export interface SlowFollowerResult {
+  /** What that follower's round trip was longer by. */
+  readonly delayMs: number;
+  readonly loads: readonly LightLoadResult[];
 }
 
 /** The recommendation for one environment. */
@@ -301,6 +322,7 @@ export interface BenchResult {
   readonly comparisons: readonly SettingComparison[];
   readonly curves?: readonly CurveResult[];
   readonly lightLoads?: readonly LightLoadResult[];
+  readonly slowFollower?: SlowFollowerResult;
   /** Throughput by acks and flush, by batch size and by codec, each under a load that it limits. */
   readonly rankings?: readonly Ranking[];
   readonly kills: readonly KillResult[];

@@ -1,5 +1,5 @@
 /** Reduces rounds to the summary figures that all reports quote. */
-import type { CellRound, CellSummary, FloorResult, LatencyMs, RecordCosts, RoundFigures } from './result.js';
+import type { CellRound, CellSummary, FloorResult, LatencyMs, Limit, RecordCosts, RoundFigures } from './result.js';
 import { median, type Spread, spread, typicalRatio } from '../../harness/statistics.js';
 import { groupBy } from './losses.js';
 
@@ -10,8 +10,7 @@ export function summarizeCell(rounds: readonly CellRound[]): CellSummary {
     return result;
   };
   const costs = rounds.flatMap((round) => round.perRecord ?? []);
-  const limits = rounds.flatMap((round) => round.limitedBy ?? []);
-  const [[limitedBy] = []] = groupBy(limits, String).sort((a, b) => b.length - a.length);
+  const limitedBy = usualLimit(rounds);
   const perSync = spread(rounds.flatMap((round) => round.recordsPerSync ?? []));
   return {
     recordsPerSecond: of((round) => round.recordsPerSecond),
@@ -27,6 +26,12 @@ export function summarizeCell(rounds: readonly CellRound[]): CellSummary {
     ...(costs.length > 0 && { perRecord: medianCosts(costs) }),
     ...(limitedBy !== undefined && { limitedBy }),
   };
+}
+
+/** The bottleneck of more than half of the rounds, if there is one. */
+export function usualLimit(rounds: readonly Pick<CellRound, 'limitedBy'>[]): Limit | undefined {
+  const groups = groupBy(rounds, ({ limitedBy }) => `${limitedBy}`);
+  return groups.find(({ length }) => 2 * length > rounds.length)?.[0]?.limitedBy;
 }
 
 function baselineRatio(rounds: readonly CellRound[]): Pick<CellSummary, 'ratioToFloor'> {

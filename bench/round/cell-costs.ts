@@ -3,21 +3,20 @@
  * leader's syncs and written bytes.
  */
 import { availableParallelism, cpus } from 'node:os';
-import { deviceBytesOf, stolenMs } from '../../harness/process-cost.js';
+import { deviceBytesOf } from '../../harness/process-cost.js';
 import { sum } from '../../harness/statistics.js';
 import { type LoadFigures, ProcessLoad } from '../../src/cluster/node/process-load.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import type { BenchCluster, LeaderCounters } from '../cluster/cluster.js';
+import { busyMs } from '../machine/free-cores.js';
 import type { BenchPlan, CellSettings } from '../plan/plan.js';
 import { linkCapacity } from '../result/cross-checks.js';
 import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures } from '../result/result.js';
 
 /** Bucket i of the journal's histogram counts syncs faster than 2^i times this duration. */
 const SYNC_BUCKET_MS = 0.016;
-/** The CPU usage that counts as saturated: a percentage of one core for a process, and of all cores for the machine. */
+/** The usage that counts as saturated: of one core for a process, of all cores for the machine, and of a link or a disk's time. */
 const SATURATED_PERCENT = 80;
-/** The disk can count as the bottleneck only if the leader spends at least this fraction of its time in fsync. */
-const SYNCING_SHARE = 0.25;
 
 /** The state of all processes at one moment. */
 export interface Moment {
@@ -75,6 +74,8 @@ export function costsBetween(
     const earlier = before.clients[i] as LoadFigures;
     return { role: 'client', ...processFigures(earlier, client, after.atMs - before.atMs, records) };
   });
+  const syncing = (is.journal.syncMsTotal - was.journal.syncMsTotal) / (is.uptimeMs - was.uptimeMs);
+  const limitedBy = limitOf(clients, nodes, syncing);
   return {
     ...(syncs !== undefined && { syncs }),
     writtenPerByte: {
@@ -85,11 +86,7 @@ export function costsBetween(
     },
     processes: [...clients, ...nodes],
     othersCpuPercent: othersPercent(before, after, [...clients, ...nodes]),
-    limitedBy: limitOf(
-      clients,
-      nodes,
-      (is.journal.syncMsTotal - was.journal.syncMsTotal) / (is.uptimeMs - was.uptimeMs),
-    ),
+    ...(limitedBy && { limitedBy }),
   };
 }
 
@@ -98,15 +95,21 @@ type Busy = readonly Pick<ProcessFigures, 'cpuPercent'>[];
 /**
  * Identifies the bottleneck. A loaded journal is always in an fsync, so the disk counts only if CPU time was spare.
  * @param syncing the share of the time that the leader spent in fsync
+ * @returns undefined if nothing was saturated
  */
-export function limitOf(clients: Busy, nodes: Busy, syncing: number, cores = availableParallelism()): Limit {
+export function limitOf(
+  clients: Busy,
+  nodes: Busy,
+  syncing: number,
+  cores = availableParallelism(),
+): Limit | undefined {
   const percents = (all: Busy): number[] => all.map(({ cpuPercent }) => cpuPercent);
   const [ofClients, ofNodes] = [percents(clients), percents(nodes)];
   if (sum([...ofClients, ...ofNodes]) >= SATURATED_PERCENT * cores)
     return sum(ofClients) > sum(ofNodes) ? 'client' : 'node';
   const [client, node] = [Math.max(...ofClients), Math.max(...ofNodes)];
-  if (Math.max(client, node) < SATURATED_PERCENT && syncing >= SYNCING_SHARE) return 'disk';
-  return client > node ? 'client' : 'node';
+  if (Math.max(client, node) >= SATURATED_PERCENT) return client > node ? 'client' : 'node';
+  return 100 * syncing >= SATURATED_PERCENT ? 'disk' : undefined;
 }
 
 /** Whether one process filled a core, or all of them the machine. */
@@ -144,10 +147,6 @@ export function costsPerRecord(
     ...(networkBytes >= 0 && { networkBytes }),
     fsyncs: ofNodes(({ journal }) => journal.syncs),
   };
-}
-
-function busyMs(): number {
-  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, stolenMs());
 }
 
 function othersPercent(before: Moment, after: Moment, own: readonly Pick<ProcessFigures, 'cpuPercent'>[]): number {

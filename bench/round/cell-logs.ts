@@ -5,7 +5,9 @@ import { type TopicReader, NODES } from '../cluster/cluster.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { CellSettings } from '../plan/plan.js';
 import { settledEnd } from '../cluster/settle.js';
-import { type Verification, Verifier } from '../load/verify.js';
+import type { Deliveries } from '../load/deliveries.js';
+import { type SentRun, type Verification, Verifier } from '../load/verify.js';
+import { TailConsumer } from './tail-consumer.js';
 
 export interface Settled {
   readonly records: number;
@@ -18,6 +20,7 @@ export class CellLogs {
   readonly #cell: CellSettings;
   readonly #starts: readonly number[];
   #ends: readonly number[] = [];
+  #tail: TailConsumer | undefined;
 
   private constructor(cluster: TopicReader, cell: CellSettings, topic: string, starts: readonly number[]) {
     this.#cluster = cluster;
@@ -32,7 +35,19 @@ export class CellLogs {
     return new CellLogs(cluster, cell, topic, starts);
   }
 
-  /** After the load is drained, waits until its records are readable and fully replicated. */
+  /** Starts a consumer of the load's records, and resolves once they arrive. */
+  consume(source: RecordSource, { ledger }: Pick<Clients, 'ledger'>, deliveries: Deliveries): Promise<void> {
+    this.#tail = new TailConsumer(this.#cluster, this.topic, this.#starts, { ledger, source }, deliveries);
+    return this.#tail.started();
+  }
+
+  /** The records that have been deleted from the topic so far. */
+  async deletedRecords(): Promise<number> {
+    const earliest = this.#starts.map((_, partition) => this.#cluster.offsetAt(this.topic, partition, 'earliest'));
+    return sum(await Promise.all(earliest));
+  }
+
+  /** After the load is drained, waits until its records are readable and fully replicated, and until the consumer has them. */
   async settle(load: Pick<Clients, 'ledger' | 'errors'>): Promise<Settled> {
     const hasUnacknowledged = this.#cell.acks === 0;
     const least = this.#leastEnds(load);
@@ -47,20 +62,17 @@ export class CellLogs {
       ),
     );
     await this.#cluster.replicated?.(this.topic, this.#ends, this.#cell.replicas ?? NODES);
+    await this.#tail?.reached(this.#ends);
     return { records: sum([...this.#ends]) - sum([...this.#starts]), atMs: performance.now() };
   }
 
-  /** Compares every stored record with what was sent. */
+  /** Compares every stored record with what was sent, unless the consumer has done so. */
   async readBack(
     source: RecordSource,
     load: Pick<Clients, 'ledger' | 'errors'>,
   ): Promise<{ readonly verification: Verification; readonly compressionRatio: number }> {
-    const verifier = new Verifier([{ ledger: load.ledger, source }], this.#starts[0] as number);
-    for (const [partition, start] of this.#starts.entries()) {
-      verifier.beginLog(start);
-      const end = this.#ends[partition] as number;
-      await this.#cluster.readBatches(this.topic, start, end, (batches) => verifier.addBatches(batches), partition);
-    }
+    this.close();
+    const verifier = this.#tail?.verifier ?? (await this.#readAll({ ledger: load.ledger, source }));
     const compressionRatio = verifier.storedBytes === 0 ? 1 : verifier.plainBytes / verifier.storedBytes;
     const [verification] = verifier.finish();
     return { verification: verification as Verification, compressionRatio };
@@ -68,6 +80,20 @@ export class CellLogs {
 
   async clear(): Promise<void> {
     await Promise.all(this.#ends.map((end, partition) => this.#cluster.deleteRecords(this.topic, end, partition)));
+  }
+
+  close(): void {
+    this.#tail?.close();
+  }
+
+  async #readAll(run: SentRun): Promise<Verifier> {
+    const verifier = new Verifier([run], this.#starts[0] as number);
+    for (const [partition, start] of this.#starts.entries()) {
+      verifier.beginLog(partition, start);
+      const take = (batches: readonly Buffer[]): void => verifier.addBatches(batches, partition);
+      await this.#cluster.readBatches(this.topic, start, this.#ends[partition] as number, take, partition);
+    }
+    return verifier;
   }
 
   /** Producers send to the partitions in turn, beginning with the first (cell-producer.ts). */

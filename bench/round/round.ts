@@ -1,5 +1,6 @@
 /** Measures one step of a round, a cell or a baseline, and deletes its data afterwards. */
 import type hdr from 'hdr-histogram-js';
+import { invariant } from '../../src/errors.js';
 import { CostMeter, costsBetween, costsPerRecord, isLinkFull } from './cell-costs.js';
 import { CellLogs, type Settled } from './cell-logs.js';
 import { bufferBytesFor } from '../clients/cell-producer.js';
@@ -9,6 +10,7 @@ import { ClientProcesses } from '../clients/client-processes.js';
 import { type Clients, LocalClients, type Target } from '../clients/clients.js';
 import type { BenchCluster } from '../cluster/cluster.js';
 import type { FloorCluster } from '../floor/floor-cluster.js';
+import { Deliveries } from '../load/deliveries.js';
 import { DRAIN_MS, drained, Load, type Measured } from '../load/load.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { BenchPlan, CellSettings } from '../plan/plan.js';
@@ -25,6 +27,10 @@ export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFlo
   readonly fault: string | undefined;
   /** Latencies in microseconds. */
   readonly latency: hdr.Histogram;
+  /** The time until the consumer had each record, in microseconds. Absent if the plan has no consumer. */
+  readonly consumerLatency?: hdr.Histogram;
+  /** The records that retention deleted meanwhile. Absent if the plan has no retention. */
+  readonly deletedRecords?: number;
   /** Whether the leader changed during the measurement, which indicates that the machine was overloaded. */
   readonly leaderChanged: boolean;
 };
@@ -35,32 +41,36 @@ export async function measureCell(
   cell: CellSettings,
   source: RecordSource,
 ): Promise<MeasuredCell> {
-  const logs = await CellLogs.of(cluster, cell, await cluster.topicFor(cell));
+  const logs = await CellLogs.of(cluster, cell, await cluster.topicFor({ ...cell, retentionMs: plan.retentionMs }));
+  const cleanUp = await cleanUpOf(logs, plan);
+  const deliveries = plan.consumer ? new Deliveries() : undefined;
   const { topic } = logs;
   const target = { kind: 'cell', cell, topic, brokers: cluster.brokers } as const;
   const [begun, writtenBefore] = [await cluster.counters(topic), cluster.deviceBytes()];
-  const load = await openClients(plan, target, source, cell.producers);
+  const load = await openClients(plan, target, source, cell.producers, deliveries);
   const beganMs = performance.now();
   const meter = new CostMeter();
   try {
+    if (deliveries) await logs.consume(source, load, deliveries);
     await load.warmUp(plan.warmUpSeconds * 1000);
     const momentBefore = await meter.moment(cluster, topic, await load.figures());
-    const measured = await measureSome(load, plan.seconds * 1000);
+    const measured = await measureSome(load, plan.seconds * 1000, deliveries);
     const momentAfter = await meter.moment(cluster, topic, await load.figures());
     const [before, after] = [momentBefore.leader, momentAfter.leader];
     await drained(load);
     const settled = await logs.settle(load);
-    const recordsPerSecond = rateOf(cell, measured, beganMs, settled);
+    const recordsPerSecond = rateOf(plan, cell, measured, beganMs, settled);
     const ended = await cluster.counters(topic);
     // The disk is synced while the CPU verifies the records.
     const [{ verification, compressionRatio }] = await Promise.all([
       logs.readBack(source, load),
       syncFileSystem(cluster.dataFolder(1)),
     ]);
-    const { limitedBy, ...costs } = costsBetween(momentBefore, momentAfter, cell.recordBytes);
+    const { limitedBy: busiest, ...costs } = costsBetween(momentBefore, momentAfter, cell.recordBytes);
+    const limitedBy = isLinkFull(plan, cell, recordsPerSecond / compressionRatio) ? 'network' : busiest;
     const perRecord =
       costs.processes && costsPerRecord(begun, ended, costs.processes, cluster.deviceBytes() - writtenBefore);
-    await logs.clear();
+    const retention = await cleanUp();
     // Otherwise the first fsync of the next setting would wait for what this one has left unflushed.
     if (cell.flush === 'none') await cluster.flush();
     const leaderChanged = before.node !== after.node || before.term !== after.term;
@@ -79,17 +89,17 @@ export async function measureCell(
       ...(plan.ratePerSecond !== undefined && { behindRecords: measured.behindRecords }),
       ...costs,
       ...(perRecord !== undefined && { perRecord }),
-      ...(limitedBy !== undefined &&
-        plan.ratePerSecond === undefined && {
-          limitedBy: isLinkFull(plan, cell, recordsPerSecond / compressionRatio) ? 'network' : limitedBy,
-        }),
+      ...(limitedBy !== undefined && plan.ratePerSecond === undefined && { limitedBy }),
       timeline: measured.timeline,
       fault: findFault(verification, everChanged && cell.acks === 1 ? 0 : cell.acks),
       leaderChanged: everChanged,
       latency: measured.latency,
+      ...(deliveries && { consumerLatency: deliveries.latency }),
+      ...retention,
     };
   } finally {
     meter.close();
+    logs.close();
     await load.close();
   }
 }
@@ -101,21 +111,28 @@ export async function measureRemote(
   cell: CellSettings,
   source: RecordSource,
 ): Promise<MeasuredCell> {
-  const logs = await CellLogs.of(cluster.client, cell, await cluster.topicFor(cell));
+  const logs = await CellLogs.of(
+    cluster.client,
+    cell,
+    await cluster.topicFor({ ...cell, retentionMs: plan.retentionMs }),
+  );
+  const cleanUp = await cleanUpOf(logs, plan);
+  const deliveries = plan.consumer ? new Deliveries() : undefined;
   const open = () => cluster.producer(cell, logs.topic, bufferBytesFor(plan.window, source.maxRecordBytes));
   const producers = await Promise.all(Array.from({ length: cell.producers ?? plan.producers }, open));
   const beganMs = performance.now();
-  const load = new Load(producers, source, plan.window, offeredRateOf(plan));
+  const load = new Load(producers, source, plan.window, offeredRateOf(plan), deliveries);
   try {
+    if (deliveries) await cluster.stopped.or(logs.consume(source, load, deliveries));
     await cluster.stopped.or(load.warmUp(plan.warmUpSeconds * 1000));
     const loop = performance.eventLoopUtilization();
-    const measured = await cluster.stopped.or(measureSome(load, plan.seconds * 1000));
+    const measured = await cluster.stopped.or(measureSome(load, plan.seconds * 1000, deliveries));
     const isClientBusy = performance.eventLoopUtilization(loop).utilization >= CLIENT_BUSY;
     await cluster.stopped.or(drained(load));
     if (measured.records === 0 && load.firstError !== undefined) throw load.firstError;
-    const recordsPerSecond = rateOf(cell, measured, beganMs, await logs.settle(load));
+    const recordsPerSecond = rateOf(plan, cell, measured, beganMs, await logs.settle(load));
     const { verification, compressionRatio } = await logs.readBack(source, load);
-    await logs.clear();
+    const retention = await cleanUp();
     return {
       ...figures(recordsPerSecond, measured, source),
       errors: load.errors,
@@ -130,23 +147,38 @@ export async function measureRemote(
       fault: findFault(verification, load.errors > 0 && cell.acks === 1 ? 0 : cell.acks),
       leaderChanged: false,
       latency: measured.latency,
+      ...(deliveries && { consumerLatency: deliveries.latency }),
+      ...retention,
     };
   } finally {
+    logs.close();
     await load.close();
   }
 }
 
+/** @returns the step after a measurement: it deletes the records, or, where that is left to retention, counts what retention has deleted */
+async function cleanUpOf(
+  logs: CellLogs,
+  plan: BenchPlan,
+): Promise<() => Promise<Pick<MeasuredCell, 'deletedRecords'>>> {
+  if (plan.retentionMs === undefined) return () => logs.clear().then(() => ({}));
+  const before = await logs.deletedRecords();
+  return async () => ({ deletedRecords: (await logs.deletedRecords()) - before });
+}
+
 /**
  * Computes throughput. With acks 0 or 1, or on an emulated link where one follower can starve the other,
- * acknowledgements can briefly outrun replication. In those cases, use all records ÷ the time until fully replicated.
+ * acknowledgements can briefly outrun replication, and they can always outrun a consumer. In those cases, use all records ÷ the time
+ * until they are fully replicated and consumed.
  */
 function rateOf(
+  { consumer }: BenchPlan,
   { acks, environment }: CellSettings,
   measured: Measured,
   beganMs: number,
   { records, atMs }: Settled,
 ): number {
-  const canRunAhead = acks !== 'all' || environment === 'cloud' || environment === 'custom';
+  const canRunAhead = consumer || acks !== 'all' || environment === 'cloud' || environment === 'custom';
   return canRunAhead ? (1000 * records) / (atMs - beganMs) : measured.records / measured.seconds;
 }
 
@@ -176,11 +208,13 @@ function openClients(
   target: Target,
   source: RecordSource,
   producers = plan.producers,
+  deliveries?: Deliveries,
 ): Promise<Clients> {
   const { window, processes = 1 } = plan;
   const shape = { producers, window, rate: offeredRateOf(plan) };
   const count = Math.min(processes, producers);
-  if (count === 1) return LocalClients.open(target, source, shape);
+  if (count === 1) return LocalClients.open(target, source, shape, deliveries);
+  invariant(deliveries === undefined, 'a consumer is timed only beside producers in its own process');
   return ClientProcesses.open(count, target, source, shape, plan);
 }
 
@@ -189,7 +223,12 @@ function figures(recordsPerSecond: number, { latency }: Measured, source: Record
 }
 
 /** Repeats with twice the time if the machine stalled: a rate of zero cannot be compared. */
-async function measureSome(load: Pick<Clients, 'measure' | 'errors'>, ms: number): Promise<Measured> {
+async function measureSome(
+  load: Pick<Clients, 'measure' | 'errors'>,
+  ms: number,
+  deliveries?: Deliveries,
+): Promise<Measured> {
+  if (deliveries) return deliveries.during(() => measureSome(load, ms));
   const measured = await load.measure(ms);
   return measured.records > 0 || load.errors > 0 || ms > DRAIN_MS ? measured : measureSome(load, ms * 2);
 }

@@ -1,5 +1,5 @@
 /** Measures the loads of a single producer: the light ones for latency, and those that rank the settings by throughput. */
-import { count, milliseconds } from '../../harness/report/format.js';
+import { milliseconds } from '../../harness/report/format.js';
 import type { Progress, StepKinds } from '../../harness/report/progress.js';
 import { mean, PAIRS_MIN } from '../../harness/statistics.js';
 import { environmentLabel } from '../plan/environments.js';
@@ -13,11 +13,16 @@ import { type RankingRound, rank } from '../result/rankings.js';
 import { latencyMs } from '../result/summary.js';
 import { isCpuSaturated } from './cell-costs.js';
 import type { MeasuredCell } from './round.js';
+import { type Measure, measureSteady, noteFaults, steadySteps } from './steady-loads.js';
 
 /** The most rounds of the single-writer latency test, which outside the local environment repeats while a confidence interval is wide. */
 const LATENCY_ROUNDS_MAX = 5;
-
-type Measure = (plan: BenchPlan, cell: CellSettings) => Promise<MeasuredCell>;
+/**
+ * The rounds that rank acks and flush by throughput are this many times as long as the plan's. Under a full load, a store pauses once as it
+ * switches to direct flush, which can take a fifth off a shorter round.
+ */
+const PIPELINED_ROUND_FACTOR = 1.5;
+const STEADY = 'timing a producer and a consumer';
 
 /** Rankings of the same load share their rounds. */
 function loadName({ subject }: RankingPlan): string {
@@ -30,13 +35,13 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
   return waiting?.settings.some((one) => cellName(one) === cellName(settings)) === true;
 }
 
-/**
- * Whether a setting's rounds are made longer. Under a full load, a store pauses once as it switches to direct flush, which can take a
- * fifth off a short round. The rounds of acks 0 and 1 are long as it is, since they end only when their backlog is replicated.
- */
-function isLengthened(rankings: readonly RankingPlan[], cell: CellSettings): boolean {
+function isPipelined(rankings: readonly RankingPlan[], cell: CellSettings): boolean {
   const pipelined = rankings.find(({ subject }) => subject === 'pipelined');
-  return cell.acks === 'all' && pipelined?.settings.some((one) => cellName(one) === cellName(cell)) === true;
+  return pipelined?.settings.some((one) => cellName(one) === cellName(cell)) === true;
+}
+
+function lightsOf(plan: BenchPlan, kind: LightLoad['load']): LightLoad[] {
+  return lightLoadsOf(plan).filter(({ load }) => load === kind);
 }
 
 /** The steps that `SingleProducer` reports to the progress line. */
@@ -47,7 +52,8 @@ export function singleProducerSteps(plan: BenchPlan): StepKinds {
     { count: RANKING_ROUNDS, expectedSeconds: seconds * group.flatMap(({ settings }) => settings).length },
   ]);
   return {
-    light: { count: lightLoadsOf(plan).filter((light) => !isRanked(plan, light)).length, expectedSeconds: seconds },
+    light: { count: lightsOf(plan, 'one').filter((light) => !isRanked(plan, light)).length, expectedSeconds: seconds },
+    [STEADY]: steadySteps(plan, lightsOf(plan, 'steady').length),
     ...Object.fromEntries(loads),
   };
 }
@@ -58,6 +64,8 @@ export class SingleProducer {
   readonly #progress: Progress;
   readonly #measure: Measure;
   readonly #lights: readonly LightLoad[];
+  /** The light loads with a single record in flight. */
+  readonly #writers: readonly LightLoad[];
   readonly #histograms: MeasuredCell['latency'][] = [];
 
   constructor(plan: BenchPlan, findings: Findings, progress: Progress, measure: Measure) {
@@ -66,10 +74,11 @@ export class SingleProducer {
     this.#progress = progress;
     this.#measure = measure;
     this.#lights = lightLoadsOf(plan);
+    this.#writers = this.#lights.filter(({ load }) => load === 'one');
   }
 
   async run(hasTime: () => boolean): Promise<void> {
-    for (const light of this.#lights) if (!isRanked(this.#plan, light)) await this.#light(light);
+    for (const light of this.#writers) if (!isRanked(this.#plan, light)) await this.#light(light);
     const rankings = rankingsOf(this.#plan);
     for (const group of groupBy(rankings, loadName)) {
       const rounds = await this.#rankingRounds(group);
@@ -79,6 +88,7 @@ export class SingleProducer {
           ranking.settings.map((cell) => rounds.get(cellName(cell))!),
         );
     }
+    await this.#steadyLoads();
     const { extraRounds, oneChange } = this.#plan;
     if (!extraRounds && !oneChange) return;
     const { cells, lightLoads } = this.#findings;
@@ -111,9 +121,9 @@ export class SingleProducer {
       for (const cell of order.reverse()) {
         const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, {
           window,
-          ...(isLengthened(rankings, cell) && { seconds: 2 * this.#plan.seconds }),
+          ...(isPipelined(rankings, cell) && { seconds: PIPELINED_ROUND_FACTOR * this.#plan.seconds }),
         });
-        const light = findSetting(this.#lights, cell);
+        const light = findSetting(this.#writers, cell);
         if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
         const { recordsPerSecond, limitedBy, processes } = measured;
         const isSaturated = limitedBy === 'network' || processes === undefined || isCpuSaturated(processes);
@@ -124,16 +134,26 @@ export class SingleProducer {
     return rounds;
   }
 
-  async #light(light: LightLoad): Promise<void> {
-    const { settings, load } = light;
+  async #steadyLoads(): Promise<void> {
     const plan = this.#plan;
+    const steady = this.#lights.filter(({ load }) => load === 'steady');
+    if (steady.length === 0) return;
+    const settings = steady.map((light) => light.settings);
     const peaks = referencesOf(plan).map((one) => findSetting(this.#findings.cells, one)!.rounds[0]!.recordsPerSecond);
-    const rate = load === 'steady' && { ratePerSecond: steadyRate(settings.recordBytes, Math.min(...peaks)) };
+    const ratePerSecond = steadyRate(plan, settings[0]!.recordBytes, Math.min(...peaks));
+    const loads = { plan, settings, ratePerSecond, kind: STEADY };
+    const results = await measureSteady(loads, this.#measure, this.#findings, this.#progress);
+    for (const [i, light] of steady.entries()) this.#findings.lightLoads[this.#lights.indexOf(light)] = results[i]!;
+  }
+
+  async #light(light: LightLoad): Promise<void> {
+    const { settings } = light;
+    const plan = this.#plan;
     const name = plan.oneChange
       ? `timing one write with ${durabilityName(settings)}, ${environmentLabel(settings.environment)}`
-      : `${cellName(settings)}, ${rate ? `at ${count(rate.ratePerSecond)} records/s` : 'one record at a time'}`;
+      : `${cellName(settings)}, one record at a time`;
     this.#progress.begin(name);
-    const measured = await this.#load(name, settings, { ...rate, window: rate ? plan.producers * plan.window : 1 });
+    const measured = await this.#load(name, settings, { window: 1 });
     if (this.#findings.lightLoads[this.#lights.indexOf(light)] === undefined)
       this.#progress.end(
         'light',
@@ -142,10 +162,10 @@ export class SingleProducer {
           ? `${milliseconds(measured.p50Ms)} ms`
           : `p50 ${milliseconds(measured.p50Ms)} ms, p99 ${milliseconds(measured.p99Ms)} ms`,
       );
-    this.#addLatency(light, measured, rate || undefined);
+    this.#addLatency(light, measured);
   }
 
-  #addLatency(light: LightLoad, { latency, p50Ms, perRecord }: MeasuredCell, rate?: { ratePerSecond: number }): void {
+  #addLatency(light: LightLoad, { latency, p50Ms, perRecord }: MeasuredCell): void {
     const i = this.#lights.indexOf(light);
     const earlier = this.#findings.lightLoads[i];
     if (earlier !== undefined) latency.add(this.#histograms[i]!);
@@ -154,7 +174,8 @@ export class SingleProducer {
     this.#findings.lightLoads[i] = {
       ...light,
       ...latencyMs(latency),
-      ...(rate ?? { roundsP50Ms, p50Ms: Math.exp(mean(roundsP50Ms.map(Math.log))) }),
+      roundsP50Ms,
+      p50Ms: Math.exp(mean(roundsP50Ms.map(Math.log))),
       ...(perRecord && { perRecord }),
     };
   }
@@ -162,16 +183,14 @@ export class SingleProducer {
   async #load(
     name: string,
     cell: CellSettings,
-    shape: Pick<BenchPlan, 'window' | 'ratePerSecond'> & { readonly seconds?: number },
+    shape: Pick<BenchPlan, 'window'> & { readonly seconds?: number },
   ): Promise<MeasuredCell> {
     const { oneChange, seconds } = this.#plan;
     const environments = runningEnvironments(this.#plan);
     // These loads are steady, so a short run gains more from further rounds than from longer ones.
     const plan = { ...this.#plan, environments, seconds: oneChange ? seconds / 2 : seconds, ...shape };
     const measured = await this.#measure(plan, { ...cell, producers: 1 });
-    if (measured.fault !== undefined) this.#findings.failures.push(`${name}: ${measured.fault}`);
-    if (measured.errors > 0)
-      this.#findings.warnings.push(`${name}: ${measured.errors} sends failed (${measured.firstError})`);
+    noteFaults(name, measured, this.#findings);
     return measured;
   }
 }

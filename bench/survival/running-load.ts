@@ -2,10 +2,11 @@
 import { bufferBytesFor, CellProducer, producerOptions } from '../clients/cell-producer.js';
 import { type BenchCluster, topicOf } from '../cluster/cluster.js';
 import { inTime } from '../../harness/failure.js';
+import { isSustained } from '../load/arrivals.js';
 import { Load } from '../load/load.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { CellSettings } from '../plan/plan.js';
-import { offeredRate, type StrikeRate } from '../plan/strikes.js';
+import type { PacedStrike } from '../plan/strikes.js';
 import { settledEnd } from '../cluster/settle.js';
 import { type SentRun, Verifier } from '../load/verify.js';
 import { SendTimes } from './send-times.js';
@@ -13,38 +14,65 @@ import { SendTimes } from './send-times.js';
 const WAIT_MS = 60_000;
 const PRODUCERS = 2;
 const BACKLOG_MS = 100;
-/** Records in flight per producer: enough to fill a batch, and few enough that an overloaded cluster still answers in time. */
-const WINDOW_RECORDS = 512;
-const WINDOW_BYTES = 4 * 2 ** 20;
+/** The window holds this much of the load. That is longer than a leader is isolated, so the window never bounds a loss. */
+const WINDOW_SECONDS = 2;
 
 export class RunningLoad {
   readonly cell: CellSettings;
   readonly load: Load;
   readonly run: SentRun;
   readonly times = new SendTimes(PRODUCERS);
-  readonly #beganAt = performance.now();
-  #recordsPerSecond = 0;
+  readonly #offeredPerSecond: number;
+  #sample: { readonly atMs: number; readonly records: number };
+  #recordsPerSecond: number | undefined;
   #acknowledgedBefore = 0;
   #inFlightThen = 0;
   #takenAgain: Promise<number> = Promise.resolve(0);
   #takenAgainAt = 0;
 
-  constructor(cell: CellSettings, source: RecordSource, load: StrikeRate, brokers: readonly string[]) {
-    const window = Math.min(WINDOW_RECORDS, Math.ceil(WINDOW_BYTES / source.maxRecordBytes));
+  constructor(cell: CellSettings, source: RecordSource, { rate, perSecond }: PacedStrike, brokers: readonly string[]) {
+    // Batching is compared on one producer, whose batches then hold all of the load.
+    const length = rate === 'moderate' ? 1 : PRODUCERS;
+    const window = Math.ceil((WINDOW_SECONDS * perSecond) / length);
     const settings = producerOptions(cell, brokers, bufferBytesFor(window, source.maxRecordBytes));
     this.cell = cell;
-    // Batching is compared on one producer, whose batches then hold all of the load.
-    const length = load === 'moderate' ? 1 : PRODUCERS;
+    this.#offeredPerSecond = perSecond;
     const producers = Array.from({ length }, () => new CellProducer(settings, topicOf(cell.flush)));
-    const rate = { perSecond: offeredRate(load, cell.recordBytes), backlogMsMax: BACKLOG_MS };
-    this.load = new Load(producers, source, window, rate, this.times);
+    this.load = new Load(producers, source, window, { perSecond, backlogMsMax: BACKLOG_MS }, this.times);
     this.run = { ledger: this.load.ledger, source };
+    this.#sample = { atMs: performance.now(), records: 0 };
+  }
+
+  /** Begins the interval over which the reached rate is measured. */
+  beginSample(): void {
+    this.#sample = { atMs: performance.now(), records: this.#recordsOnTime };
+  }
+
+  /** Fixes the reached rate, unless that has been done. */
+  endSample(): void {
+    this.#recordsPerSecond ??= this.#reachedPerSecond;
+  }
+
+  /** Whether the load is at its rate: neither below it, nor above it while it works off a backlog. */
+  get isSteady(): boolean {
+    const reached = this.#reachedPerSecond;
+    return isSustained(reached, this.#offeredPerSecond) && isSustained(this.#offeredPerSecond, reached);
+  }
+
+  get #reachedPerSecond(): number {
+    return (1000 * (this.#recordsOnTime - this.#sample.records)) / (performance.now() - this.#sample.atMs);
+  }
+
+  /** The acknowledged records, and those that only wait out their linger. */
+  get #recordsOnTime(): number {
+    const lingering = (this.#offeredPerSecond * (this.cell.lingerMs ?? 0)) / 1000;
+    return this.load.ledger.acknowledged + Math.min(this.load.inFlight, lingering);
   }
 
   /** Records the counters just before the fault. */
   before(): void {
+    this.endSample();
     this.#acknowledgedBefore = this.load.ledger.acknowledged;
-    this.#recordsPerSecond = (1000 * this.#acknowledgedBefore) / (performance.now() - this.#beganAt);
     this.#inFlightThen = this.load.inFlight;
     this.#takenAgain = this.load.nextAcknowledgement();
   }
@@ -62,7 +90,7 @@ export class RunningLoad {
       acknowledgedBeforeKill: this.#acknowledgedBefore,
       acknowledged: this.load.ledger.acknowledged,
       inFlightAtKill: this.#inFlightThen,
-      recordsPerSecond: this.#recordsPerSecond,
+      recordsPerSecond: this.#recordsPerSecond ?? 0,
       takenAgainAt: this.cell.acks === 0 ? leaderAt : this.#takenAgainAt,
     };
   }

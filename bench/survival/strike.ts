@@ -1,8 +1,8 @@
 /**
  * Injects one fault under load, and verifies every record afterwards.
  *
- *   load for 500 ms ── fault ── a leader again ── more records acknowledged ── read back, compare
- *                                  └ by unclean recovery, if a majority may have lost unflushed data
+ *   500 ms at the full rate ── fault ── a leader again ── more records acknowledged ── read back, compare
+ *                                          └ by unclean recovery, if a majority may have lost unflushed data
  *
  * Several loads, one per setting, may share a fault. Their records are told apart by run id.
  */
@@ -17,12 +17,14 @@ import type { RecordSource } from '../payload/record-source.js';
 import { faultKind } from '../plan/fault.js';
 import { promiseOf } from '../plan/guarantee.js';
 import type { CellSettings } from '../plan/plan.js';
-import { offeredRate, type Strike } from '../plan/strikes.js';
+import { offeredRate, type PacedStrike } from '../plan/strikes.js';
 import { whyBroken } from './promise.js';
 import { type FaultTarget, inject } from './injector.js';
 
 /** Minimum load time before the fault: many times the loss window of flush=async. */
 const LOAD_MS = 500;
+/** How many such intervals the loads get to reach their rate, since new nodes are slow at first. */
+const INTERVALS_MAX = 6;
 const TIMELINE_BEFORE_MS = 1000;
 
 /** Records of each load that must be acknowledged before the fault, and again after it. */
@@ -39,7 +41,7 @@ export interface StruckCluster extends FaultTarget {
  */
 export async function strike(
   target: StruckCluster,
-  planned: Strike,
+  planned: PacedStrike,
   sources: readonly RecordSource[],
 ): Promise<SurvivalResult[]> {
   const { flush } = planned.cells[0] as CellSettings;
@@ -47,7 +49,7 @@ export async function strike(
   await target.cluster.healthy(topic);
   const start = await target.cluster.endOffset(topic);
   const running = planned.cells.map(
-    (cell, i) => new RunningLoad(cell, sources[i] as RecordSource, planned.rate, target.cluster.brokers),
+    (cell, i) => new RunningLoad(cell, sources[i] as RecordSource, planned, target.cluster.brokers),
   );
   try {
     const outcome = await liveThrough(target, planned, topic, start, running);
@@ -75,17 +77,20 @@ interface Outcome {
 
 async function liveThrough(
   target: StruckCluster,
-  { fault }: Strike,
+  { fault }: PacedStrike,
   topic: string,
   start: number,
   running: readonly RunningLoad[],
 ): Promise<Outcome> {
   const { cluster } = target;
-  const { nodes } = faultKind(fault);
+  const { nodes, cutOffMs } = faultKind(fault);
   await allInTime(running, ({ load }) => load.acknowledged(RECORDS_MIN), 'records to be acknowledged');
   let struckAt = 0;
   const blow = await inject(target, fault, {
-    loaded: delay(LOAD_MS),
+    loaded: untilSteady(running).then(() => {
+      // An isolated leader commits nothing, so the rate of acks=all is the one before. The others must keep theirs until the kill.
+      if (cutOffMs !== undefined) for (const one of running) if (one.cell.acks === 'all') one.endSample();
+    }),
     leader: async () => (await cluster.leader(topic)) - 1,
     onStrike() {
       struckAt = performance.now();
@@ -122,9 +127,18 @@ async function liveThrough(
   }
 }
 
+/** Resolves after an interval in which every load was at its rate, or after the last one. */
+async function untilSteady(running: readonly RunningLoad[]): Promise<void> {
+  for (let interval = 0; interval < INTERVALS_MAX; interval += 1) {
+    for (const one of running) one.beginSample();
+    await delay(LOAD_MS);
+    if (running.every((one) => one.isSteady)) return;
+  }
+}
+
 function resultOf(
   target: StruckCluster,
-  { fault, rate }: Strike,
+  { fault, rate, perSecond }: PacedStrike,
   running: RunningLoad,
   outcome: Outcome,
   i: number,
@@ -151,6 +165,14 @@ function resultOf(
     ...(catchUpMs !== undefined && { catchUpMs }),
     timeline: running.load.timeline.between(struckAt - TIMELINE_BEFORE_MS, stoppedAt, struckAt),
     ...(broken !== undefined && { broken }),
-    strikes: [{ rate, recordsPerSecond, lost: verified?.lost ?? null, windowMs: window?.ms ?? null }],
+    strikes: [
+      {
+        rate,
+        offeredPerSecond: perSecond,
+        recordsPerSecond,
+        lost: verified?.lost ?? null,
+        windowMs: window?.ms ?? null,
+      },
+    ],
   };
 }

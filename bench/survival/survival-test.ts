@@ -9,7 +9,7 @@ import { BenchCluster, NODES } from '../cluster/cluster.js';
 import type { Workspace } from '../machine/workspace.js';
 import type { RecordSource } from '../payload/record-source.js';
 import { faultKind } from '../plan/fault.js';
-import type { Strike } from '../plan/strikes.js';
+import type { PacedStrike, Strike } from '../plan/strikes.js';
 import type { SurvivalResult } from '../result/result.js';
 import { type StruckCluster, strike } from './strike.js';
 import { addonLoads } from '../../src/disk/addon.js';
@@ -59,7 +59,7 @@ export class SurvivalTest {
   }
 
   /** @returns a result for each cell of the fault test, in order; the cells' records come from `sources` */
-  async run(planned: Strike, sources: readonly RecordSource[]): Promise<SurvivalResult[]> {
+  async run(planned: PacedStrike, sources: readonly RecordSource[]): Promise<SurvivalResult[]> {
     const { nodes, cutOffMs } = faultKind(planned.fault);
     const kind = cutOffMs === undefined ? nodes : 'proxied';
     const target = this.#targets.get(kind) ?? (await this.#start(kind));

@@ -35,7 +35,7 @@ export function table(
   const aligned = (i: number) => (i < leftColumns ? 'l' : '');
   const headCells = head.map((text, i) => `<th scope="col" class="${aligned(i)}">${escapeHtml(text)}</th>`).join('');
   const body = rows
-    .map((cells) => `<tr>${cells.map((cell, i) => dataCell(cell, aligned(i))).join('')}</tr>`)
+    .map((cells) => `<tr>${cells.map((cell, i) => dataCell(cell, aligned(i), head[i] ?? '')).join('')}</tr>`)
     .join('\n');
   return (
     `<div class="scroll" tabindex="0" role="region" aria-label="${escapeHtml(name)}"><table><thead><tr>${headCells}</tr></thead>` +
@@ -43,7 +43,8 @@ export function table(
   );
 }
 
-function dataCell(cell: DataCell, align: string): string {
-  if (typeof cell === 'string') return `<td class="${align}">${escapeHtml(cell)}</td>`;
-  return `<td class="${align} bad">${escapeHtml(cell.bad)}</td>`;
+/** A cell repeats its column's heading, which the style sheet shows where a row is too wide for the screen. */
+function dataCell(cell: DataCell, align: string, heading: string): string {
+  const [kind, text] = typeof cell === 'string' ? [align, cell] : [`${align} bad`, cell.bad];
+  return `<td class="${kind}" data-heading="${escapeHtml(heading)}">${escapeHtml(text)}</td>`;
 }

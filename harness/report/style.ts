@@ -26,8 +26,11 @@ a { color: var(--sync); }
 .answers section { background: var(--panel); border-radius: 6px; padding: .55rem .9rem; }
 .answers h2 { margin: 0; font-size: 1rem; font-weight: 400; } .answers p { margin: .15rem 0 0; font-size: .85rem; line-height: 1.4; }
 .answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: .3rem; }
-.safety { margin: 0; } .safety svg.chart { max-width: 40rem; margin: 0; display: block; }
-.advice { margin: 0; } .advice svg.chart { max-width: 40rem; margin: 0; display: block; } .advice .legend { margin: 0; }
+.safety { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 21rem), 1fr)); gap: .6rem 1.2rem; margin: .8rem 0 0; }
+.safety h3 { margin: .3rem 0 0; } .safety svg.chart { max-width: 26rem; margin: 0; display: block; }
+.safety figcaption { white-space: pre-line; align-self: end; } .curves { margin: 0; }
+@media (min-width: 68rem) { .safety figcaption { grid-column: span 2; } }
+.advice { margin: 0; } .advice svg.chart { max-width: 28rem; margin: 0; display: block; } .advice .legend { margin: 0; }
 .figures th { white-space: pre-line; vertical-align: bottom; line-height: 1.25; } .figures td { padding-block: .15rem; }
 :is(.figures, .columns, .safety) .note { font-size: .8rem; max-width: none; margin: .3rem 0 0; }
 header p { margin: 0; max-width: none; }
@@ -48,6 +51,10 @@ pre { font: .85rem/1.45 ui-monospace, monospace; background: var(--panel); borde
 dl { display: grid; grid-template-columns: max-content 1fr; gap: .15rem 1rem; font-size: .9rem; }
 dt { color: var(--soft); } dd { margin: 0; overflow-wrap: anywhere; }
 @media (max-width: 34rem) { dl { grid-template-columns: 1fr; } dd { margin-bottom: .4rem; } }
+@media (max-width: 44rem) { .figures :is(table, tbody) { display: block; } .figures thead { display: none; }
+  .figures tr { display: grid; grid-template-columns: repeat(3, 1fr); align-items: end; padding: .3rem 0; border-bottom: 1px solid var(--line); }
+  .figures td { text-align: left; white-space: normal; border: 0; } .figures td.l { font-weight: 600; } .figures td:empty { display: none; }
+  .figures td::before { content: attr(data-heading); display: block; color: var(--soft); font-size: .72rem; font-weight: 400; line-height: 1.2; } }
 @media (prefers-reduced-motion: reduce) { html { scroll-behavior: auto; } }
 @media print { table, svg { break-inside: avoid; } }
 `;

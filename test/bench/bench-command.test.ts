@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
 import type { BenchResult } from '../../bench/result/result.js';
+import { varve as inThisProcess } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { processesWith } from './support.js';
 
@@ -67,6 +68,7 @@ describe('varve bench, on a real cluster', () => {
       offlineUntilOperator: false,
       didNotStart: [],
     });
+    expect(kill!.strikes[0]).toMatchObject({ rate: 'high', offeredPerSecond: expect.any(Number) });
     expect(kill!.acknowledgedBeforeKill).toBeGreaterThan(0);
     expect(kill!.acknowledged).toBeGreaterThan(kill!.acknowledgedBeforeKill);
     expect(readFileSync(join(folder, 'out.html'), 'utf8')).toContain('</html>');
@@ -146,6 +148,8 @@ describe('a bad flag', () => {
     [['--size', 'big'], /--size: invalid size "big"/],
     [['--preset', 'fast'], /--preset: invalid value "fast"/],
     [['--arrivals', 'poisson'], /--arrivals: requires --rate/],
+    [['--preset', 'sustained', '--rate', '5'], /--rate: not with --preset sustained/],
+    [['--preset', 'sustained', '--processes', '2'], /--processes: not with --preset sustained/],
     [['--resume', '/nowhere/unfinished.json'], /--resume: cannot read .*\/nowhere\/unfinished\.json/],
     [['--payload', '/nowhere/events.ndjson'], /--payload: cannot read \/nowhere\/events\.ndjson/],
     [['ab', '/nowhere'], /\/nowhere\/dist\/src\/cli\/main\.js does not exist/],
@@ -162,7 +166,7 @@ describe('a bad flag', () => {
     [['peers', '--window', '0'], /--window: invalid value "0": expected an integer, 1/],
     [['--frobnicate'], /unknown option '--frobnicate'/],
   ])('%j is refused with an error message and exit code 2, and leaves no files behind', async (args, message) => {
-    const { code, stderr } = await varve([...args, '--dir', join(folder, 'data')]);
+    const { code, stderr } = await inThisProcess('bench', ...args, '--dir', join(folder, 'data'));
     expect(code).toBe(2);
     expect(stderr).toMatch(message);
     expect(existsSync(join(folder, 'data')) ? readdirSync(join(folder, 'data')) : []).toEqual([]);

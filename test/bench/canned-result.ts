@@ -58,7 +58,7 @@ const ADVICE = await adviseBy(WORKLOAD, CLIENT_DEFAULTS.varve, 'varve', GRID_AXE
   }),
 );
 
-export function cannedResult(preset: 'default' | 'start' = 'default'): BenchResult {
+export function cannedResult(preset: 'default' | 'start' | 'sustained' = 'default'): BenchResult {
   const plan = { ...PRESETS[preset], rounds: 3, strikes: 2, preset, workload: ORDINARY_WORKLOAD };
   const random = randomFrom(7);
   const noise = () => 0.92 + random() * 0.16;
@@ -124,6 +124,10 @@ export function cannedResult(preset: 'default' | 'start' = 'default'): BenchResu
         p999Ms: 6 * p50Ms,
         maxMs: 40,
         behindMs: 0,
+        ...(plan.consumer && {
+          consumer: { p50Ms: 2 * p50Ms, p99Ms: 4 * p50Ms, p999Ms: 30, maxMs: 40 },
+          deletedRecords: 100,
+        }),
       };
     });
     return { settings, points };
@@ -163,18 +167,24 @@ export function cannedResult(preset: 'default' | 'start' = 'default'): BenchResu
     cells,
     comparisons: comparisonsOf(plan, cells),
     curves,
-    lightLoads: lightLoadsOf(plan).map((one) => {
-      const p50Ms = (one.settings.environment ? 4 : 0.5) * noise() + (one.settings.lingerMs ?? 0);
-      return {
-        ...one,
-        ...(one.load === 'steady' && { ratePerSecond: 5000 }),
-        ...(one.load === 'one' && { roundsP50Ms: [p50Ms / 1.01, p50Ms, p50Ms * 1.01] }),
-        p50Ms,
-        p99Ms: 3 * p50Ms,
-        p999Ms: 30,
-        maxMs: 40,
-      };
-    }),
+    // The steady loads of a short run come with its rankings: see ranked-result.ts.
+    lightLoads: lightLoadsOf(plan)
+      .filter(({ load }) => load === 'one' || !plan.oneChange)
+      .map((one) => {
+        const p50Ms = (one.settings.environment ? 4 : 0.5) * noise() + (one.settings.lingerMs ?? 0);
+        return {
+          ...one,
+          ...(one.load === 'steady' && {
+            ratePerSecond: 5000,
+            consumer: { p50Ms: 5, p99Ms: 15, p999Ms: 30, maxMs: 40 },
+          }),
+          ...(one.load === 'one' && { roundsP50Ms: [p50Ms / 1.01, p50Ms, p50Ms * 1.01] }),
+          p50Ms,
+          p99Ms: 3 * p50Ms,
+          p999Ms: 30,
+          maxMs: 40,
+        };
+      }),
     ...summarizeStrikes(strikes),
     workloadAdvice: { ...ADVICE, environment: preset === 'start' ? 'cloud' : 'local' },
     batchingRisks: riskSettings(ADVICE).map((settings) => ({

@@ -95,7 +95,8 @@ test.each([
   ['disk', 16, 50, [60, 35, 35], 0.9],
   ['client', 16, 100, [60, 35, 35], 0.9],
   ['node', 16, 50, [110, 35, 35], 0.9],
-  ['node', 16, 30, [60, 35, 35], 0],
+  [undefined, 16, 30, [60, 35, 35], 0],
+  [undefined, 16, 30, [79, 35, 35], 0.5],
 ])(
   'the %s is reported as the bottleneck with %i cores, a client at %i and nodes at %j percent CPU',
   (limit, cores, client, nodes, syncing) => {

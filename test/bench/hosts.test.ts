@@ -12,7 +12,7 @@ test('each partition has one replica on each host, and the load reaches every no
   onTestFinished(async () => void (await cluster.stop()));
   const setting = { acks: 'all', flush: 'sync', batch: '16k', compression: 'none', size: '100', partitions: '6' };
   const { cell, measure } = await singleCell('knee', { ...setting, seconds: '0.2', warmup: '0' });
-  expect((await measure(cluster)).verified.verified).toBeGreaterThan(0);
+  expect((await measure(cluster, { consumer: true })).verified.verified).toBeGreaterThan(0);
 
   const topic = await cluster.topicFor(cell);
   const hosts = new Map<string, number[]>();

@@ -82,6 +82,15 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
     });
   });
 
+  test('on a phone, no chart has tiny text, and every column of the main tables is on the screen', async () => {
+    await open(PHONE, 'light', async (page) => {
+      const scales = "[...document.querySelectorAll('figure svg')].map((e) => e.clientWidth / e.viewBox.baseVal.width)";
+      expect(Math.min(...(await page.evaluate(scales)).filter(Boolean))).toBeGreaterThan(0.95);
+      const edges = "[...document.querySelectorAll('.figures td')].map((e) => e.getBoundingClientRect().right)";
+      expect(Math.max(...(await page.evaluate(edges)))).toBeLessThan(PHONE.width);
+    });
+  });
+
   test('shows the conclusions and the summary chart on its first screen', async () => {
     await open(DESK, 'light', async (page) => {
       const { y, height } = (await page.locator('figure.safety').boundingBox())!;
@@ -129,7 +138,7 @@ const FOCUSED = `(() => {
 /** A browser script that finds chart labels that overlap each other or stick out of the chart. */
 const OVERLAPS = `(() => {
   const charts = [...document.querySelectorAll('svg.chart')];
-  const overlaps = charts.length === 5 ? [] : ['too few charts'];
+  const overlaps = charts.length === 7 ? [] : ['too few charts'];
   for (const chart of charts) {
     const frame = chart.getBoundingClientRect();
     const boxes = [...chart.querySelectorAll('text')].filter((e) => e.textContent !== '').map((e) => [e.textContent, e.getBoundingClientRect()]);

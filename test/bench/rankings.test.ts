@@ -1,10 +1,14 @@
+import { parseHTML } from 'linkedom';
 import { expect, test } from 'vitest';
+import { slowFollowerOf } from '../../bench/plan/light-loads.js';
 import { planFrom } from '../../bench/plan/options.js';
 import { cellName } from '../../bench/plan/plan.js';
 import { rankingsOf } from '../../bench/plan/rankings.js';
+import { shownAnswers } from '../../bench/report/advice.js';
 import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
 import { strikeOutcome } from '../../bench/report/progress-text.js';
+import { steadyTables } from '../../bench/report/steady-figures.js';
 import { resultText } from '../../bench/report/table.js';
 import { rank } from '../../bench/result/rankings.js';
 import { randomFrom } from '../../harness/statistics.js';
@@ -17,24 +21,80 @@ const verdictOf = (...rates) =>
     rates.map((rounds) => rounds.map((recordsPerSecond) => ({ recordsPerSecond }))),
   ).rows.at(-1).verdict;
 
-test('each setting is ranked under the load that it limits, beside its loss', async () => {
+const plain = (text) => text.replaceAll('\u202f', '').replace(/\s+/g, ' ');
+const firstAnswer = (result) => plain(shownAnswers(result)[0].reasons.join(' '));
+const isSafe = (cell) => cellName(cell) === cellName({ ...rankingsOf(plan)[0].settings[0], producers: 1 });
+
+test('each setting is ranked under the load that it limits, beside its tail and its loss', async () => {
   const [durability, batching] = overviewTables(await rankedResult());
-  expect(durability.rows.map((row) => row.join('|').replaceAll('\u202f', ''))).toEqual([
-    'all|sync|flush.messages=1|4.0 ms|60.0k|0|0',
-    'all|async||2.0 ms|60.0k|0|200 (20 ms)',
-    'all|none|acks=all|2.0 ms|60.0k|0|5000 (500 ms*)',
-    '1|sync||3.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
-    '1|none|acks=1|1.0 ms|60.0k|4800 (480 ms*)|0, but can lose',
-    '0|sync||cannot wait|60.0k|5100 (510 ms*)|5100 (510 ms)',
+  expect(durability.rows.map((row) => plain(row.join('|')))).toEqual([
+    'all|sync|4.0 ms|60.0k|8.0 ms|8.0 ms|0|0',
+    'all|async|2.0 ms|60.0k|4.0 ms|4.0 ms|0|200 (20 ms)†',
+    'all|none|2.0 ms|60.0k|4.0 ms|4.0 ms|0|5000 (500 ms*)†',
+    '1|sync|3.0 ms|60.0k|6.0 ms|8.0 ms|4800 (480 ms*)|0, but can lose',
+    '1|none|1.0 ms|60.0k|2.0 ms|4.0 ms|4800 (480 ms*)|0, but can lose†',
+    '0|sync|cannot wait|60.0k|–|8.0 ms|5100 (510 ms*)|5100 (510 ms)',
   ]);
+  expect(durability.note).toContain('† Offline until an operator accepted the loss.');
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
-    '1 record|none|1 Gbit/s|1.25k||batches in flight',
-    '16 KiB|none|1 Gbit/s|20.0k|16×|batches in flight',
+    '1 record|none|1 Gbit/s|1.25k||',
+    '16 KiB|none|1 Gbit/s|20.0k|16×|',
     '256 KiB|none|1 Gbit/s|60.0k|48×|link',
     '256 KiB|none|50 Mbit/s|3.00k||link',
     '256 KiB|lz4|50 Mbit/s|12.0k|4×|link',
     '256 KiB|zstd|50 Mbit/s|21.0k|7×|link',
   ]);
+});
+
+test('a limit is named only if most rounds had it', () => {
+  const limitOf = (...limits) =>
+    rank(rankingsOf(plan)[1], [limits.map((limitedBy) => ({ recordsPerSecond: 1, limitedBy }))]).rows[0].limitedBy;
+  expect(limitOf('network', 'network', undefined, 'network')).toBe('network');
+  expect(limitOf('network', 'network', 'node', undefined)).toBeUndefined();
+});
+
+test('all settings of a table get rounds of the same length, and the steady ones the same rate and a consumer', async () => {
+  const loads = [];
+  await rankedResult((cell, { seconds, window, ratePerSecond, consumer }) => {
+    loads.push({ cell, seconds, window, ratePerSecond, consumer });
+    return 1;
+  });
+  const pipelined = rankingsOf(plan)[3].settings.map((cell) => cellName({ ...cell, producers: 1 }));
+  const atPeak = loads.filter(({ cell, window }) => window === plan.window && pipelined.includes(cellName(cell)));
+  expect(atPeak).toHaveLength(6 * 4);
+  expect(new Set(atPeak.map(({ seconds }) => seconds)).size).toBe(1);
+  const steady = loads.filter(({ ratePerSecond }) => ratePerSecond !== undefined);
+  expect(new Set(steady.map(({ ratePerSecond, consumer }) => `${ratePerSecond} ${consumer}`))).toEqual(
+    new Set(['1000 true']),
+  );
+});
+
+test("only the wait for all in-sync replicas is called Kafka's acks=all, and a slow follower shows the difference", async () => {
+  const result = await rankedResult();
+  expect(steadyTables(result)[1].rows.map((row) => plain(row.slice(0, 5).join('|')))).toEqual([
+    'majority|sync|healthy|4.0 ms|8.0 ms',
+    'majority|sync|slow|4.0 ms|8.0 ms',
+    'all three|sync|healthy|4.0 ms|8.0 ms',
+    'all three|sync|slow|24 ms|48 ms',
+    'majority|none|healthy|2.0 ms|4.0 ms',
+    'majority|none|slow|2.0 ms|4.0 ms',
+    'all three|none|healthy|2.0 ms|4.0 ms',
+    'all three|none|slow|22 ms|44 ms',
+  ]);
+  expect(firstAnswer(result)).toContain(
+    'With a follower 20 ms slower, that had a p99 of 44 ms, and a majority 4.0 ms.',
+  );
+  const labels = [...parseHTML(resultPage(result)).document.querySelectorAll('.safety text')].map(
+    (one) => one.textContent,
+  );
+  expect(labels.filter((_, i) => labels[i + 1] === "as Kafka's acks=all")).toEqual(['all three, none']);
+});
+
+test('a slow follower is planned only where the slow node can be nothing but a follower', () => {
+  expect(slowFollowerOf(plan).settings).toHaveLength(4);
+  for (const flags of [{ partitions: '3' }, { replicas: '2' }, { environment: 'local' }, { rate: '100' }])
+    expect(slowFollowerOf(planFrom({ preset: 'start', ...flags }))).toBeUndefined();
+  expect(slowFollowerOf(planFrom({}, 'kafka'))).toBeUndefined();
 });
 
 test('a pause of 100 ms takes less than a tenth off a round of acks=all', async () => {
@@ -61,29 +121,41 @@ test('the last screen says what safety costs each kind of producer, and what ack
   for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(100);
   // The paths of two files and the prompt fill up the 24 lines.
   const screen = lines.slice(-21).join(' ').replace(/\s+/g, ' ');
-  expect(screen).toContain('3 ms per write (4.0 against 1.0 ms) for a producer that waits');
-  expect(screen).toContain('no measurable throughput (60.0k against 60.0k records/s, both limited by the link)');
-  expect(screen).toContain('while it was isolated: 480 ms of writes (4 800 records)');
-  expect(screen).toContain('on emulated hardware. acks=all alone cost 1 ms per write.');
-  expect(screen).toContain('flush=async limits that to 50 ms');
+  expect(screen).toContain('safety cost 3.0 ms per write for a producer that waits, and no throughput for one');
+  expect(screen).toContain('acks=all alone cost 1.0 ms per write, and no measurable time until a consumer had it');
+  expect(screen).toContain('acks=1 lost 480 ms of writes');
+  expect(screen).toContain('offline until an operator accepted that');
+  expect(screen).toContain('On Kafka, acks=all waits for no fsync, but for all in-sync replicas');
 });
 
 test.each([
-  [[0.9, 0.9, 0.9, 0.9], '10\u00a0% of the throughput (54.0k against 60.0k'],
-  [[0.9, 0.9, 1.1, 0.9], 'no measurable throughput (54.0k against 60.0k'],
-  [[0.5, 0.5, 1.1, 0.5], 'too noisy to measure (30.0k–66.0k against 60.0k'],
-])('safety at %j of the rate costs "%s"', async (shares, text) => {
+  [[0.6, 0.7, 0.7, 0.75], 'distinct', '25–40 % of the throughput'],
+  [[0.9, 0.9, 1.1, 0.875], 'same', 'at most 13 % of the throughput'],
+  [[0.5, 0.5, 1.1, 0.5], 'undecided', 'a share of throughput too noisy to tell'],
+  [[0.55, 0.8, 0.9, 0.98], 'undecided', 'a share of throughput too noisy to tell'],
+])('safety at %j of the rate is ranked as %s, and costs "%s"', async (shares, verdict, text) => {
   let round = 0;
-  const result = await rankedResult((cell) =>
-    cellName(cell) === cellName({ ...rankingsOf(plan)[0].settings[0], producers: 1 }) ? shares[round++ % 4] : 1,
+  const result = await rankedResult((cell, { window }) =>
+    isSafe(cell) && window === plan.window ? shares[round++] : 1,
   );
-  expect(result.answers[0].verdicts[1].reason).toContain(text);
+  expect(result.rankings[3].rows[1].verdict).toBe(verdict);
+  expect(firstAnswer(result)).toContain(text);
+});
+
+test.each([
+  [[4, 4.5, 5, 4], 'safety cost 3.0–4.0 ms per write'],
+  [[4, 4, 0.9, 4], 'safety cost no measurable time per write'],
+  [[1.05, 1.05, 1.06, 1.05], 'safety cost no measurable time per write'],
+])('safe writes of %j ms against 1 ms read "%s"', async (roundsMs, text) => {
+  let round = 0;
+  const change = (cell, { window }) => (isSafe(cell) && window === 1 ? { p50Ms: roundsMs[round++] } : {});
+  expect(firstAnswer(await rankedResult(undefined, change))).toContain(text);
 });
 
 test('both tables give the safe setting the same rate', async () => {
   let measurements = 0;
   const [durability, batching] = overviewTables(await rankedResult(() => 1 + measurements++ / 100));
-  expect(durability.rows[0][4]).toBe(batching.rows[2][3]);
+  expect(durability.rows[0][3]).toBe(batching.rows[2][3]);
 });
 
 test.each([
@@ -92,25 +164,52 @@ test.each([
 ])('a loss %s has the span of its writes', async (_, change, spanMs) => {
   const { survival, ...result } = await rankedResult();
   const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
-  expect(overviewTables(changed)[0].rows[4][5]).toBe(`4\u202f800 (${spanMs} ms*)`);
+  expect(overviewTables(changed)[0].rows[4][6]).toBe(`4\u202f800 (${spanMs} ms*)`);
 });
 
 test('a loss that showed only at the low rate names that rate', async () => {
   const { survival, ...result } = await rankedResult();
   const strikes = [
-    { rate: 'high', lost: 0 },
-    { rate: 'low', lost: 6 },
+    { rate: 'high', recordsPerSecond: 10_000, lost: 0 },
+    { rate: 'low', recordsPerSecond: 290, lost: 6 },
   ];
   const slow = survival.map((one) => ({ ...one, verified: { ...one.verified, lost: 6 }, windowMs: 0, strikes }));
-  expect(overviewTables({ ...result, survival: slow })[0].rows[1][6]).toBe('6 at 300/s (20 ms)');
+  expect(overviewTables({ ...result, survival: slow })[0].rows[1][7]).toBe('6 at 300/s (20 ms)†');
   expect(strikeOutcome({ rate: 'high' }, [slow[0]])).toMatch(/lost 6 records at 300\/s$/);
 });
 
-test('the table states the spread of its rates', async () => {
+test('a loss under a load that fell short of its rate names the rate that it reached, within 100 columns', async () => {
+  const { survival, ...result } = await rankedResult();
+  const short = survival.map((one) => ({
+    ...one,
+    strikes: one.strikes.map((strike) => ({ ...strike, recordsPerSecond: strike.recordsPerSecond / 2.5 })),
+  }));
+  const [{ rows }] = overviewTables({ ...result, survival: short });
+  expect([rows[0][6], rows[3][6]].map(plain)).toEqual(['0 at 4.00k/s', '4800 at 4.00k/s (480 ms*)']);
+  expect(firstAnswer({ ...result, survival: short })).toContain('The safe setting lost nothing at 4.00k/s.');
+  for (const line of resultText({ ...result, survival: short }).split('\n'))
+    expect(line.length).toBeLessThanOrEqual(100);
+});
+
+test('the losses are stated at the rate that the run chose, and come from that rate', async () => {
+  const { survival, ...result } = await rankedResult();
+  const chosen = survival.map((one) => {
+    const lost = one.verified.lost / 20;
+    const strikes = [{ rate: 'high', offeredPerSecond: 500, recordsPerSecond: 495, lost }];
+    return { ...one, verified: { ...one.verified, lost }, strikes };
+  });
+  // The faults that compare batching lost 480 records under this setting, at 1,000 a second.
+  const [{ rows, note }] = overviewTables({ ...result, survival: chosen });
+  expect(plain(rows[3][6])).toBe('240 (480 ms*)');
+  expect(note).toContain('at 500/s each');
+});
+
+test('a rate is shown as the range of its rounds, and its bar has a line for that range', async () => {
   let round = 0;
   const result = await rankedResult(({ flush }) => (flush === 'async' && round++ % 2 === 0 ? 0.85 : 1));
-  const [{ note }] = overviewTables(result);
-  expect(note).toContain('which differ by up to 15\u00a0%');
+  expect(overviewTables(result)[0].rows[1][3]).toBe('51.0k–60.0k');
+  const lines = (one) => parseHTML(resultPage(one)).document.querySelectorAll('.safety line').length;
+  expect(lines(result) - lines(await rankedResult())).toBe(3);
 });
 
 test('the JSON begins with the rankings and rows of 0.4.0', async () => {
@@ -132,8 +231,9 @@ test('the rates of a single round at full speed are not shown', async () => {
   expect(resultText(result) + resultPage(result)).not.toMatch(/Throughput: |peak records\/s.*\n.*sync/);
 });
 
-test('a small difference is the same, and a large one counts only if every round has it', () => {
+test('a small or a large difference counts only if every round has it', () => {
   expect(verdictOf([100, 100, 100, 100], [115, 115, 115, 115])).toBe('same');
+  expect(verdictOf([100, 100, 100, 100], [100, 100, 55, 100])).toBe('undecided');
   expect(verdictOf([100, 100, 100, 100], [150, 150, 90, 150])).toBe('undecided');
   expect(verdictOf([100, 50, 100, 100], [150, 75, 150, 150])).toBe('distinct');
   expect(verdictOf([100, 100, 100, 100], [50, 50, 50, 50])).toBe('distinct');

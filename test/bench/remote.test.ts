@@ -50,6 +50,36 @@ test.each([
   expect((await varve('bench', '--rerun', json)).stderr).toContain(`name it again with --${kind}`);
 });
 
+test.each(['kafka', 'broker'])('a sustained run with --%s times a consumer at each rate', async (kind) => {
+  const before = await topics();
+  const setting = [
+    '--preset',
+    'sustained',
+    '--acks',
+    'all',
+    '--partitions',
+    '2',
+    ...(kind === 'broker' ? ['--flush', 'none'] : []),
+  ];
+  const { code, stdout, stderr } = await varve(
+    'bench',
+    `--${kind}`,
+    addressOf(kind),
+    ...SHORT,
+    ...setting,
+    '--json',
+    json,
+  );
+  expect(code, stderr + stdout).toBe(0);
+  const [{ points }] = readResult(json).curves!;
+  expect(points).toMatchObject(
+    Array(5).fill({ consumer: { p99Ms: expect.any(Number) }, deletedRecords: expect.any(Number) }),
+  );
+  expect(Math.max(...points.map(({ consumer }) => consumer.p99Ms))).toBeGreaterThan(0);
+  expect(stdout).toContain('p99 by offered rate');
+  expect(await topics()).toEqual(before);
+});
+
 test('a run stops at --max-bytes, and deletes its topic', async () => {
   const before = await topics();
   const { code, stderr } = await varve(

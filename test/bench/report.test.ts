@@ -69,7 +69,7 @@ describe('the page', () => {
       lossByBatching: [],
       survival: result.survival.map((one) => ({ ...one, verified: CLEAN })),
     });
-    expect(losses).toEqual(['0', ...Array(5).fill('0, but can lose')]);
+    expect(losses).toEqual(['0', ...Array(5).fill(expect.stringMatching(/^0, but can lose/))]);
   });
 
   test('does not show a setting as safe that violated its guarantee', () => {
@@ -185,7 +185,7 @@ describe.each(['start', 'default'] as const)('the report of the %s preset is con
     const [present, alone, advised] = rowsIn(result, 'The workload') as [string[], string[], string[]];
     const [durability, batching, codec] = result.answers.map(({ verdicts }) => verdicts[0]!.reason);
     expect(durability).toContain(`${p50(0)} ms, against ${p50(1)} ms with flush=async and ${p50(3)} ms`);
-    expect(batching).toContain(`p99 from ${alone[7]} to ${advised[7]} ms`);
+    expect(batching).toContain(`p99 from ${alone[7]} to ${advised[7]} ms (${present[7]} at present)`);
     expect(codec).toContain(`${alone[4]} bytes instead of ${present[4]}`);
     for (const row of [present, advised]) expect(resultPage(result)).toContain(`${row[0]}: ${row[4]} B, ${row[7]} ms`);
   });
@@ -211,6 +211,43 @@ describe.each(['start', 'default'] as const)('the report of the %s preset is con
     const advice = [...document.querySelectorAll('.answers p, .answers b, pre')].map((one) => one.textContent);
     for (const line of [...rowsIn(result, 'What').map((row) => row.join(' ')), ...advice])
       expect(text).toContain(words(line));
+  });
+});
+
+describe('a sustained run', () => {
+  const canned = cannedResult('sustained');
+  const [first, ...others] = canned.curves!;
+  const points = first!.points.map((point, i) => ({
+    ...point,
+    recordsPerSecond: point.ratePerSecond * (i < 4 ? 1 : 0.8),
+  }));
+  const result = { ...canned, curves: [{ ...first!, points }, ...others] };
+
+  test('has a row for each acks and flush setting, and no latency for a rate that was not sustained', () => {
+    const rows = rowsIn(result, 'p99 by offered rate');
+    expect(rows.map(([name]) => name)).toEqual(
+      ['all', 1, 0].flatMap((acks) => ['sync', 'async', 'none'].map((flush) => `acks=${acks} ${flush}`)),
+    );
+    expect(rows[0]!.slice(1).map((cell) => cell.split(': ')[1])).toEqual([
+      '1.3/1.8',
+      '1.7/2.3',
+      '2.4/3.2',
+      '4.0/5.3',
+      'behind',
+    ]);
+    expect(rows[6]![1]).toMatch(/: –\/1.8$/);
+    for (const line of resultText(result).split('\n')) expect(line.length, line).toBeLessThanOrEqual(100);
+  });
+
+  test('draws a line for each setting that has the latency', () => {
+    const charts = [...parseHTML(resultPage(result)).document.querySelectorAll('.curves svg')];
+    expect(charts.map((chart) => chart.querySelectorAll('[aria-label="line"] path').length)).toEqual([6, 9]);
+  });
+
+  test('says whether retention deleted anything', () => {
+    expect(resultPage(result)).toContain('deleted 4\u202f500 records');
+    const curves = [{ ...first!, points: points.map((point) => ({ ...point, deletedRecords: 0 })) }];
+    expect(resultPage({ ...result, curves })).toContain('deleted nothing');
   });
 });
 

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import { planFrom } from '../../bench/plan/options.js';
 import { cellName } from '../../bench/plan/plan.js';
-import { batchingStrikes, exposes, offeredRate, strikesOf } from '../../bench/plan/strikes.js';
+import { batchingStrikes, exposes, offeredRate, strikesOf, sustainableRate } from '../../bench/plan/strikes.js';
 import { strikeOutcome } from '../../bench/report/progress-text.js';
 import { summarizeStrikes } from '../../bench/result/losses.js';
+import { attemptStrike } from '../../bench/survival/attempts.js';
 import { strikeResult } from './canned-result.js';
 
 const ALL = strikesOf(planFrom({ strikes: '2' }));
@@ -44,6 +45,52 @@ test.each(['start', 'quick'])(
 test('the preset start drops no fault to save time', () => {
   expect(strikesOf(planFrom({ preset: 'start' })).map(({ isRequired }) => isRequired)).toEqual(Array(7).fill(true));
 });
+
+test('every fault of the preset start has the same loads on its partition', () => {
+  for (const { cells } of strikesOf(planFrom({ preset: 'start' })))
+    expect(cells.map(({ acks }) => acks)).toEqual([0, 1, 'all']);
+});
+
+test.each([
+  [[500_000, 300_000], 10_000],
+  [[500_000, 100_000], 2000],
+  [[30_000, 200_000], 1000],
+  [[900], 500],
+  [[], 1000],
+])('with peak rates of %j, every fault at the high rate offers %i records/s', (rates, expected) => {
+  const strikes = strikesOf(planFrom({ preset: 'start' }));
+  const peaks = rates.map((recordsPerSecond, i) => ({ settings: strikes[0]!.cells[i]!, recordsPerSecond }));
+  // Neither an emulated link nor unbatched records say anything about these loads.
+  const others = peaks.flatMap(({ settings }) =>
+    [{ environment: 'cloud' }, { batch: 'record' }].map((change) => ({
+      settings: { ...settings, ...change },
+      recordsPerSecond: 1,
+    })),
+  );
+  expect(new Set(strikes.map((strike) => sustainableRate(strike, [...peaks, ...others])))).toEqual(new Set([expected]));
+});
+
+test.each([
+  [[2000], true, 0],
+  [[800, 1950], true, 0],
+  [[800, 900], true, 1],
+  [[800], false, 1],
+])(
+  'a fault reaches %j of 2,000 records/s in its attempts (time left: %s), and leaves %i warnings',
+  async (reached, hasTime, count) => {
+    const strike = { ...ALL.find(({ fault }) => fault === 'cut-off')!, perSecond: 2000 };
+    const left = [...reached];
+    const inject = async () => {
+      const rates = { offeredPerSecond: 2000, recordsPerSecond: left.shift()! };
+      return strike.cells
+        .map((cell) => strikeResult(strike, cell))
+        .map((one) => ({ ...one, strikes: [{ ...one.strikes[0]!, ...rates }] }));
+    };
+    const { results, warnings } = await attemptStrike(strike, inject, () => hasTime);
+    expect(results).toHaveLength(3 * reached.length);
+    expect(warnings).toEqual(Array(count).fill(expect.stringContaining('fell short of 2.00k records/s')));
+  },
+);
 
 test('a progress line names each setting once, however often its fault was tried', () => {
   const strike = ALL.find(({ fault }) => fault === 'cut-off')!;
