@@ -13,6 +13,9 @@ const ASK_AGAIN_MS = 50;
 const FREEZE_MS = 10_000;
 const DAEMON_HINT = 'If it has daemonized, use its option to stay in the foreground. ';
 const LOG_TAIL_LINES = 15;
+/** How Go, Rust, Python, C, C++ and Java begin the report of a fatal error, whose long stack follows. */
+const PANIC =
+  /(^|\| )(panic|fatal error|Fatal Python error): |panicked at |Assertion .* failed|terminate called|Exception in thread/;
 
 /** An environment that gives a process its own disk, clock or network. */
 export interface Machine {
@@ -207,9 +210,17 @@ export class ServerProcess {
   }
 }
 
+/** The end of a program's output. The message of a panic is kept, with the line after it, however long its stack is. */
+export function lastLines(lines: readonly string[], count: number): string[] {
+  const from = Math.max(0, lines.length - count);
+  const at = lines.findLastIndex((line) => PANIC.test(line));
+  const panic = at < 0 ? [] : lines.slice(at, Math.min(at + 2, from));
+  return [...panic, ...(at >= 0 && at + 2 < from ? ['…'] : []), ...lines.slice(from)];
+}
+
 export function logTail(file: string): string {
   try {
-    return readFileSync(file, 'utf8').trimEnd().split('\n').slice(-LOG_TAIL_LINES).join('\n');
+    return lastLines(readFileSync(file, 'utf8').trimEnd().split('\n'), LOG_TAIL_LINES).join('\n');
   } catch {
     return '(it wrote nothing)';
   }

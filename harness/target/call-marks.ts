@@ -15,7 +15,7 @@ export interface CallMark {
 }
 
 /** Nothing can exist below a device. */
-const PREFIX = '/dev/null/varve-call:';
+export const MARK_PREFIX = '/dev/null/varve-call:';
 /** A line of a V8 stack that names a file: its function, if any, the file and the line. */
 const FRAME = /^ +at (?:async )?(?:(.+?) \()?((?:file:)?\/.+):(\d+):\d+\)?$/gm;
 export const FRAMES_MAX = 6;
@@ -52,7 +52,7 @@ function mark(kind: string, operand: number | string): void {
   Error.stackTraceLimit = CAPTURED_FRAMES;
   const stack = framesOf(`${new Error().stack}`);
   Error.stackTraceLimit = stackTraceLimit;
-  existsSync(PREFIX + JSON.stringify({ kind, operand, stack } satisfies CallMark));
+  existsSync(MARK_PREFIX + JSON.stringify({ kind, operand, stack } satisfies CallMark));
 }
 
 /** Marks this thread's file operations from now on. The binding is no public API: a call that bypasses it only lacks its stack. */
@@ -76,5 +76,5 @@ export function markCalls(): void {
 
 /** @returns undefined for any other path, and for a mark that strace has cut off at PATH_MAX */
 export function parseCallMark(path: string): CallMark | undefined {
-  return path.startsWith(PREFIX) && path.endsWith(']}') ? JSON.parse(path.slice(PREFIX.length)) : undefined;
+  return path.startsWith(MARK_PREFIX) && path.endsWith(']}') ? JSON.parse(path.slice(MARK_PREFIX.length)) : undefined;
 }

@@ -28,7 +28,7 @@ function checkKeys(what: string, object: object, known: readonly string[]): void
 const CHOICES = { acks: ['all', 1], flush: ['sync', 'async', 'none'], ordered: [true, false], once: [true, false] };
 
 /** The commands and functions that a store's module has. */
-export type StoreRoles = Partial<Record<StoreRole, string[] | 'function'>>;
+export type StoreRoles = Partial<Record<StoreRole | 'open', string[] | 'function'>>;
 
 export interface TargetDescription extends Required<Pick<Target, 'nodes' | 'settings'>> {
   readonly user: string | undefined;
@@ -48,7 +48,7 @@ function checkStore(target: Partial<KeyValueTarget & WorkloadTarget>): TargetDes
     'a function, or [program, ...arguments]',
   );
   if (prepare !== undefined) roles.push('prepare');
-  const store: StoreRoles = {};
+  const store: StoreRoles = isCommand(open) ? { open } : {};
   for (const role of roles) {
     const value = target[role];
     expect(isCommand(value) || typeof value === 'function', role, value, 'a function, or [program, ...arguments]');

@@ -38,9 +38,19 @@ const PROBES = new Map(
 /** The store opens, but has the wrong content. */
 export class WrongContent extends Error {}
 
-/** @throws WrongContent */
-export async function checkKeys(open: Open, history: KeyValueHistory, promise: (probe: Probe) => void): Promise<void> {
+/**
+ * @param onStep gets what to say of the store if it fails from now on
+ * @throws WrongContent
+ */
+export async function checkKeys(
+  open: Open,
+  history: KeyValueHistory,
+  promise: (probe: Probe) => void,
+  onStep: (failure: string) => void = () => {},
+): Promise<void> {
+  onStep('does not open after its restart');
   let store = await open();
+  onStep('opens after its restart, but a read fails');
   const found = await contentOf(store, KEYS);
   const prefixes = prefixesOf(store, history);
   for (const keys of history.isOrdered ? [KEYS] : KEYS.map((key) => [key])) expectPrefix(keys, found, prefixes);
@@ -48,15 +58,20 @@ export async function checkKeys(open: Open, history: KeyValueHistory, promise: (
   await expectContent(store, probes, 'a write after the first recovery was acknowledged and is lost:');
 
   const expected = new Map(KEYS.map((key) => [key, found.get(key)]));
+  onStep('opens after its restart with the right content, but a new write fails');
   for (const [key, value] of PROBES) {
     await store.put(key, `${value}`);
     promise([key, identityOf(value)]);
     expected.set(key, identityOf(value));
   }
   if (!store.close) return;
+  onStep('works after its restart, but does not close');
   await store.close();
+  onStep('works after its restart and closes, but does not open again');
   store = await open();
+  onStep('works after its restart, but a read fails once it has been closed and opened again');
   await expectContent(store, expected, 'after the recovery, new writes and a clean restart,');
+  onStep('works after its restart, but does not close a second time');
   await store.close!();
 }
 

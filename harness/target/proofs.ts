@@ -87,6 +87,16 @@ function firstLine(program: string, args: readonly string[]): Promise<string | u
   );
 }
 
+export async function isListening({ host, port }: TargetNode): Promise<boolean> {
+  const socket = connect(port, host);
+  return once(socket, 'connect', { signal: AbortSignal.timeout(CLOSE_MS) })
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => socket.destroy());
+}
+
 /**
  * Whether the port of a node that was killed keeps accepting connections. It counts attempts, not time, and one timeout proves
  * nothing, since this process may have been the one that paused.

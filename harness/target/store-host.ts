@@ -1,6 +1,7 @@
 /**
  * The process that runs one function of a store's module. It reads its `StoreTask` from standard input. Each promise goes to
- * descriptor 3 as a line of JSON, and a check that finds the wrong data says so on descriptor 4.
+ * descriptor 3 as a line of JSON, and a check that finds the wrong data says so on descriptor 4. The key-value check notes its
+ * steps on descriptor 5 in advance, since a store that aborts or hangs leaves no time for it.
  */
 import { readFileSync, writeSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -59,7 +60,12 @@ async function run(): Promise<void> {
   } else if (role === 'workload') await writeKeys(open, { ...load, seed }, promise, () => delay(idleMs));
   else {
     const isOrdered = target.settings?.[setting]?.ordered ?? true;
-    await checkKeys(open, { made: made as KeyValuePromise[], owed: owed as KeyValuePromise[], isOrdered }, promise);
+    await checkKeys(
+      open,
+      { made: made as KeyValuePromise[], owed: owed as KeyValuePromise[], isOrdered },
+      promise,
+      (step) => writeSync(5, `${step}\n`),
+    );
   }
 }
 

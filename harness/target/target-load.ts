@@ -32,6 +32,11 @@ export interface Sent {
   readonly note?: string;
 }
 
+export interface Sending {
+  readonly identity: string;
+  readonly isAcknowledged: Promise<boolean>;
+}
+
 export interface LoadObserver extends QueueObserver {
   sending?(value: string): void;
   sent?(send: Sent): void;
@@ -55,7 +60,8 @@ export class TargetLoad {
   readonly #last = new Map<number, Sent>();
   /** Set during a surge, and called at each acknowledgement. */
   #onSurge: (() => void) | undefined;
-  #recent: string[] | undefined;
+  /** Sends a record through each node whose producer is connected. */
+  readonly #senders = new Map<number, () => Sending | undefined>();
   #isProducing = true;
   #isConsuming = true;
   #isIdle = false;
@@ -150,13 +156,9 @@ export class TargetLoad {
     });
   }
 
-  /** Waits, and returns the identities of the records that were sent meanwhile. */
-  async sentDuring(ms: number): Promise<string[]> {
-    const recent: string[] = [];
-    this.#recent = recent;
-    await delay(ms);
-    this.#recent = undefined;
-    return recent;
+  /** Sends one more record through a node, even while the load is idle. @returns undefined if its producer is not connected */
+  send(id: number): Sending | undefined {
+    return this.#senders.get(id)?.();
   }
 
   /** Stops sending until `resume`, and resolves when every send has an outcome. The last operation is a send. */
@@ -262,25 +264,32 @@ export class TargetLoad {
   }
 
   async #produce(node: NodeClients, { client, isWanted }: Connection, intervalMs: number): Promise<void> {
-    const inFlight = new Set<Promise<void>>();
+    const inFlight = new Set<Promise<boolean>>();
     let error: unknown;
     const isOpen = (): boolean => isWanted() && error === undefined;
     const surge = (): void => {
       while (this.#onSurge !== undefined && isOpen() && inFlight.size < SURGE.window) send();
     };
-    const send = (): void => {
+    const send = (): Sending => {
+      const sequence = this.#sends++;
       this.#inFlight++;
-      const sending: Promise<void> = this.#send(node, client)
-        .catch((cause: unknown) => {
-          error ??= cause;
-        })
+      const isAcknowledged: Promise<boolean> = this.#send(node, client, sequence)
+        .then(
+          () => true,
+          (cause: unknown) => {
+            error ??= cause;
+            return false;
+          },
+        )
         .finally(() => {
           this.#inFlight--;
-          inFlight.delete(sending);
+          inFlight.delete(isAcknowledged);
           surge();
         });
-      inFlight.add(sending);
+      inFlight.add(isAcknowledged);
+      return { identity: `p${client}-${sequence}`, isAcknowledged };
     };
+    this.#senders.set(node.id, () => (isOpen() ? send() : undefined));
     for (let dueMs = performance.now(); isOpen(); await delay(BURST_MS)) {
       const window = this.#isCatchingUp ? 1 : this.#windows[node.id - 1]!.size;
       for (const nowMs = performance.now(); dueMs <= nowMs; dueMs += intervalMs) {
@@ -292,11 +301,10 @@ export class TargetLoad {
     if (error !== undefined) throw error;
   }
 
-  async #send(node: NodeClients, client: number): Promise<void> {
-    const [producer, sequence] = [`p${client}`, this.#sends++];
+  async #send(node: NodeClients, client: number, sequence: number): Promise<void> {
+    const producer = `p${client}`;
     const send = { producer, node: node.id, value: `${producer}-${sequence}`, begin: performance.now() };
     const window = this.#windows[node.id - 1]!;
-    this.#recent?.push(send.value);
     this.#observer.sending?.(send.value);
     const offset = await this.#cluster.module
       .call(CALL_MS, 'send', client, producer, sequence)

@@ -7,6 +7,8 @@ export class Findings {
   readonly all: TargetFinding[] = [];
   readonly #accept: readonly string[];
   readonly #keepGoing: boolean;
+  /** The names that an earlier release gave to findings, by their names today. */
+  readonly #aliases = new Map<string, Set<string>>();
 
   constructor(accept: readonly string[], keepGoing: boolean) {
     this.#accept = accept;
@@ -17,8 +19,16 @@ export class Findings {
     return this.all.some((finding) => finding.name === name);
   }
 
+  alias(name: string, released: string): void {
+    this.#aliases.set(name, (this.#aliases.get(name) ?? new Set<string>()).add(released));
+  }
+
   accepts(name: string): boolean {
-    return this.#accept.some((accepted) => covers(accepted, name));
+    return this.#accept.some((accepted) => this.#covers(accepted, name));
+  }
+
+  #covers(accepted: string, name: string): boolean {
+    return [name, ...(this.#aliases.get(name) ?? [])].some((one) => `${one}:`.startsWith(`${accepted}:`));
   }
 
   /** Keeps the first finding of each name. A failure of the tool cannot be accepted. */
@@ -33,7 +43,7 @@ export class Findings {
 
   /** The accepted names that match no finding. */
   get unmatched(): string[] {
-    return this.#accept.filter((accepted) => !this.all.some(({ name }) => covers(accepted, name)));
+    return this.#accept.filter((accepted) => !this.all.some(({ name }) => this.#covers(accepted, name)));
   }
 
   /** All findings that are not accepted, with the kind of the gravest. */
@@ -48,5 +58,3 @@ export class Findings {
     return gravest && { kind: gravest.kind, message: texts.join('\n\n') };
   }
 }
-
-const covers = (accepted: string, name: string): boolean => `${name}:`.startsWith(`${accepted}:`);

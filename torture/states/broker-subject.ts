@@ -5,14 +5,16 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { signalProcess } from '../../harness/process-family.js';
 import { CALL_MS, TargetCluster } from '../../harness/target/target-cluster.js';
+import { ALONE_MS, untilListening } from '../failover/player.js';
 import { RunError } from '../outcome/outcome.js';
 import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
-import type { TracedDisk } from '../trace/traced-disk.js';
-import { Tracer } from '../trace/tracer.js';
+import { TracedDisk } from '../trace/traced-disk.js';
+import { type TracePlace, Tracer } from '../trace/tracer.js';
 import { Clients, type Served } from './clients.js';
 import { graceOf, Ledger, NO_DEBT, NO_GRACE } from './ledger.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
+import { traceFailover } from './traced-failover.js';
 import { divergenceOf, type Symptom, symptomOf } from './verdict.js';
 
 /** The most sends with which a load waits for an injection to hit. */
@@ -80,11 +82,10 @@ export class BrokerSubject implements Subject {
       idleMs = 0,
     } = script;
     const ledger = new Ledger(graceOf(this.plan), scene.debt);
-    const cwd = realpathSync(dirname(resolve(this.plan.file)));
+    if (script.schedule) return this.#recordFailover(script, ledger);
     const tracers = this.#roots.map((root, i) => {
-      const place = { node: i + 1, file: join(this.folder, `node-${i + 1}.strace`), root, cwd };
       const paths = injection?.paths?.map((path) => join(root, path));
-      return new Tracer(place, injection ? { ...injection, paths } : script.holds?.[i], this.#needsData);
+      return new Tracer(this.#placeOf(i + 1), injection ? { ...injection, paths } : script.holds?.[i], this.#needsData);
     });
     const running = script.scene?.majority ?? this.cluster.nodeIds;
     let readyMs = Infinity;
@@ -114,7 +115,7 @@ export class BrokerSubject implements Subject {
       for (const tracer of tracers) tracer.stop();
     }
     const endMs = Date.now();
-    await this.#killTraced();
+    await this.#killTraced(this.cluster.nodeIds);
     const disks: TracedDisk[] = [];
     for (const [i, tracer] of tracers.entries())
       disks.push(await tracer.finish(script.disks?.[i] ?? scene.images[i] ?? new Map()));
@@ -124,12 +125,40 @@ export class BrokerSubject implements Subject {
     return { script, disks, ledger, readyMs, endMs, error, whyIncomplete, hits };
   }
 
+  async #recordFailover(script: Script, ledger: Ledger): Promise<Recording> {
+    const { cluster } = this;
+    this.#start({ images: this.#prepared, debt: NO_DEBT, majority: [] });
+    const nodes = {
+      cluster,
+      disks: this.#prepared.map((image, i) => new TracedDisk(i + 1, image)),
+      kill: (ids: readonly number[]) => this.#killTraced(ids),
+      start: (id: number): Tracer => {
+        const [server, tracer] = [cluster.node(id), new Tracer(this.#placeOf(id), script.injection)];
+        this.#wrappers.set(id, [...tracer.command]);
+        server.start();
+        tracer.follow(() => (server.isRunning ? server.pid : undefined));
+        return tracer;
+      },
+    };
+    return { script, ...(await traceFailover(nodes, ledger, script.schedule!, this.#aloneMs)) };
+  }
+
+  get #aloneMs(): number {
+    return this.plan.outageMs ?? ALONE_MS;
+  }
+
+  #placeOf(node: number): TracePlace {
+    const cwd = realpathSync(dirname(resolve(this.plan.file)));
+    return { node, file: join(this.folder, `node-${node}.strace`), root: this.#roots[node - 1]!, cwd };
+  }
+
   async check(scene: Scene): Promise<Symptom | undefined> {
-    const { debt, majority } = scene;
+    const { debt, majority, favorite } = scene;
     const ledger = new Ledger(NO_GRACE, debt);
     this.#clients.continueAfter(ledger);
-    this.#start(scene);
+    this.#start(favorite === undefined ? scene : { ...scene, majority: [favorite] });
     try {
+      if (favorite !== undefined) await this.#favor(favorite, majority!);
       if (majority) await this.#joinAfter(majority, scene.damaged, ledger);
       // What the majority has just acknowledged must survive the return of the others.
       const owed = [
@@ -138,16 +167,30 @@ export class BrokerSubject implements Subject {
       ];
       const all = await this.#readAll({ ...scene, debt: { ...debt, owed } }, ledger);
       const sent = [...ledger.entries.keys()];
-      return (
-        all.map((served) => symptomOf(served, { ...debt, sent, owed }, this.plan.promises)).find(Boolean) ??
-        divergenceOf(all)
-      );
+      const symptoms = all.map((served) => symptomOf(served, { ...debt, sent, owed }, this.plan.promises));
+      // The damaged node is read last, and a queue through any one node.
+      const isLog = all[0]![0]?.offset !== undefined;
+      const spread = symptoms.slice(0, this.plan.nodes - 1).find((symptom) => symptom?.isLoss);
+      if (scene.damaged !== undefined && isLog && spread) return { ...spread, hasSpread: true };
+      return symptoms.find(Boolean) ?? divergenceOf(all);
     } catch (error) {
       if (!(error instanceof RunError)) throw error;
       return { kind: error.kind, message: error.message };
     } finally {
       await this.cluster.kill(this.cluster.nodeIds);
     }
+  }
+
+  /** Pauses a node until its election timer is overdue, and resumes it once the rest of its majority has started. */
+  async #favor(favorite: number, majority: readonly number[]): Promise<void> {
+    const { cluster } = this;
+    const rest = majority.filter((id) => id !== favorite);
+    await untilListening(cluster, [favorite], this.#aloneMs);
+    cluster.node(favorite).pause();
+    await delay(this.#aloneMs);
+    cluster.start(rest);
+    await untilListening(cluster, rest, this.#aloneMs);
+    cluster.node(favorite).resume();
   }
 
   /** Starts the other nodes once the majority has accepted records, and so has settled on a log. */
@@ -191,10 +234,10 @@ export class BrokerSubject implements Subject {
   }
 
   /** Kills strace last: a program that outlived it could change its files unseen. */
-  async #killTraced(): Promise<void> {
-    const servers = this.cluster.nodeIds.map((id) => this.cluster.node(id)).filter(({ isRunning }) => isRunning);
+  async #killTraced(ids: readonly number[]): Promise<void> {
+    const servers = ids.map((id) => this.cluster.node(id)).filter(({ isRunning }) => isRunning);
     for (const { pid } of servers) signalProcess(pid!, 'SIGSTOP');
     for (const { pid, pids } of servers) for (const other of pids) if (other !== pid) signalProcess(other, 'SIGKILL');
-    await this.cluster.kill(this.cluster.nodeIds);
+    await this.cluster.kill(ids);
   }
 }

@@ -7,15 +7,19 @@ import type { Random } from '../images/random.js';
 import { withBreaks } from '../trace/breaks.js';
 import { TICK_MS } from '../trace/system-calls.js';
 import { type Change, overlaps } from '../trace/traced-disk.js';
+import { classOf } from './allowed-states.js';
 import { type CrashState, isMetadata, type Loss, lossesOf, pendingAt } from './crash-state.js';
 import { exposedOnExt4 } from './ext4.js';
 import { groupBy, inTurns, shuffled } from './lists.js';
-import { type LossKind, lossesAt } from './loss-kinds.js';
+import { type LossKind, lossesAt, lossesByClass, lossesOfJournal } from './loss-kinds.js';
 import { siteOf } from './sites.js';
+import { lastChangeOf } from './story.js';
 import type { Recording } from './subject.js';
 
 const CUTS_MAX = 1500;
 const TURNS = 2;
+/** How many cuts of one shape supply states of the kind `class`. */
+const CLASS_TURNS = 8;
 
 export interface Choice extends CrashState {
   readonly kind: LossKind;
@@ -65,8 +69,26 @@ export function droppedPages({ disks }: Recording, cutMs: number): Loss[] {
   );
 }
 
-/** The states with a cut after `fromMs`, the most promising first. */
-export async function chooseStates(recording: Recording, fromMs: number, random: Random): Promise<Choice[]> {
+/** A moment at which the power can be cut. */
+interface Cut {
+  readonly cutMs: number;
+  /** The change right before it; undefined if that was a sync. */
+  readonly last: Change | undefined;
+  /** Whether a sync returns next, or nothing follows. */
+  readonly isBeforeSync: boolean;
+  /** The call sites on both sides. */
+  readonly shape: string;
+}
+
+/** The classes of a state, each with its call site. Without a loss, only the interruption of a change to names or sizes counts. */
+export function classesOf(recording: Recording, { cutMs, losses }: CrashState): string[] {
+  if (losses.length > 0)
+    return losses.map((loss) => `${classOf(loss, cutMs)} at ${siteOf(loss.from.disk, loss.from).id}`);
+  const last = lastChangeOf(recording, cutMs);
+  return last && isMetadata(last) ? [`interrupted at ${siteOf(last.disk, last).id}`] : [];
+}
+
+export function cutsOf(recording: Recording, fromMs: number): Cut[] {
   const events = recording.disks
     .flatMap((disk) =>
       disk.operations.map((operation) => ({ operation, atMs: operation.atMs, site: siteOf(disk, operation).id })),
@@ -74,13 +96,19 @@ export async function chooseStates(recording: Recording, fromMs: number, random:
     .filter(({ atMs }) => atMs < recording.endMs)
     .sort((a, b) => a.atMs - b.atMs);
   // Each cut comes as late as it can, so that the most has been acknowledged.
-  const cuts = events
+  return events
     .map(({ operation, site }, i) => ({
       last: 'disk' in operation ? operation : undefined,
       cutMs: (events[i + 1]?.atMs ?? recording.endMs) - TICK_MS / 4,
+      isBeforeSync: !('disk' in (events[i + 1]?.operation ?? {})),
       shape: `${site}; ${events[i + 1]?.site}`,
     }))
     .filter(({ cutMs }, i) => cutMs > fromMs && cutMs > events[i]!.atMs && seenFrom(recording, cutMs) === cutMs);
+}
+
+/** The states with a cut after `fromMs`, the most promising first. Those of the kind `class` come last. */
+export async function chooseStates(recording: Recording, fromMs: number, random: Random): Promise<Choice[]> {
+  const cuts = cutsOf(recording, fromMs);
   const { ledger, disks, isStore } = recording;
   const promisedMs = new Map<Change, number>();
   for await (const change of withBreaks(disks.flatMap(({ changes }) => changes))) {
@@ -89,7 +117,8 @@ export async function chooseStates(recording: Recording, fromMs: number, random:
     else promisedMs.set(change, data?.do === 'write' && data.bytes ? ledger.promisedIn(data.bytes) : Infinity);
   }
   const sample = inTurns(groupBy(shuffled(cuts, random), ({ shape }) => shape)).slice(0, CUTS_MAX);
-  const statesAt = ({ last, cutMs, shape }: (typeof cuts)[number]): Choice[] => {
+  const turns = new Map<string, number>();
+  const statesAt = ({ last, cutMs, isBeforeSync, shape }: Cut): Choice[] => {
     const pending = pendingAt(recording, cutMs);
     const promised = new Set(
       [...promisedMs].filter(([{ atMs }, ms]) => Math.max(atMs, ms) <= cutMs).map(([one]) => one),
@@ -97,7 +126,13 @@ export async function chooseStates(recording: Recording, fromMs: number, random:
     const files = new Set([...promised].map(({ inodes }) => inodes[0]));
     const exposed = pending.filter((one) => promised.has(one) || files.has(one.named));
     const exposedMs = new Map(exposed.map(({ inodes, atMs }) => [inodes[0], atMs]));
-    return lossesAt(recording, cutMs, pending, last, random).map(([kind, losses]): Choice => {
+    turns.set(shape, (turns.get(shape) ?? 0) + 1);
+    const samples = [
+      ...lossesAt(recording, cutMs, pending, last, random),
+      ...(isBeforeSync ? lossesOfJournal(recording, cutMs) : []),
+      ...(turns.get(shape)! <= CLASS_TURNS ? lossesByClass(pending, random) : []),
+    ];
+    return samples.map(([kind, losses]): Choice => {
       const isSuspect = losses.some(({ from }) => (exposedMs.get(from.inodes[0]) ?? 0) >= from.atMs);
       const lost = [...new Set(losses.map(({ from }) => siteOf(from.disk, from).id))].sort();
       // The write of a record that is not promised yet is an append to the log, rather than a copy.
@@ -110,6 +145,13 @@ export async function chooseStates(recording: Recording, fromMs: number, random:
   const states: Choice[] = [];
   for await (const cut of withBreaks(sample)) states.push(...statesAt(cut));
   // A small group belongs to a rare operation, such as a rename, whose code has had the least testing.
-  const groups = groupBy(states, ({ group }) => group).sort((a, b) => b[0]!.rank - a[0]!.rank || a.length - b.length);
-  return inTurns(inTurns(groupBy(groups, ([first]) => first!.kind)).map((group) => group.slice(0, TURNS)));
+  const fillers = states.filter(({ kind }) => kind === 'class');
+  const groups = groupBy(
+    states.filter(({ kind }) => kind !== 'class'),
+    ({ group }) => group,
+  ).sort((a, b) => b[0]!.rank - a[0]!.rank || a.length - b.length);
+  return [
+    ...inTurns(inTurns(groupBy(groups, ([first]) => first!.kind)).map((group) => group.slice(0, TURNS))),
+    ...fillers,
+  ];
 }

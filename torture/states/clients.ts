@@ -133,8 +133,7 @@ export class Clients {
     if (!this.#isQueue) {
       for (const { identity, offset } of await this.#take(client, consumer.next)) {
         consumer.next = offset! + 1;
-        const entry = ledger.entries.get(identity);
-        if (entry?.readMs === Infinity) Object.assign(entry, { readMs: replyMs(), offset: entry.offset ?? offset });
+        ledger.read(identity, offset);
       }
       return;
     }

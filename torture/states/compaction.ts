@@ -5,7 +5,7 @@ import type { Change } from '../trace/traced-disk.js';
 import type { Recording } from './subject.js';
 
 /** Whether a change discards at least a page of data. Less is usually a header, or the rewritten tail of a log. */
-function discardsData({ disk, data, inodes, removed, allocates, isAppend, atMs }: Change): boolean {
+export function discardsData({ disk, data, inodes, removed, allocates, isAppend, atMs }: Change): boolean {
   if (removed) return disk.sizeOf(removed) >= PAGE_BYTES;
   if (data?.do === 'truncate') return disk.contentOf(inodes[0]!, atMs).size - data.size >= PAGE_BYTES;
   return data?.do === 'write' && !allocates && !isAppend && data.length >= PAGE_BYTES;

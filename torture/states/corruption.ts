@@ -1,11 +1,13 @@
 /**
  * The stage `corrupt`: one file of one node is damaged, while the others keep intact copies (Ganesan et al., "Redundancy Does Not Imply
- * Fault Tolerance", FAST 2017). That node may refuse to work. A target promises nothing about this, so a finding is a warning.
+ * Fault Tolerance", FAST 2017). That node may refuse to work. A target promises nothing about damage, so a finding is a warning, unless
+ * the cluster erases intact copies of its records too.
  */
 import { type DataChange, PAGE_BYTES } from '../images/disk-model.js';
 import type { Image, Inode } from '../trace/data-directory.js';
 import type { Random } from '../images/random.js';
 import type { BrokerSubject } from './broker-subject.js';
+import type { Evidence } from './kept-image.js';
 import { graceOf } from './ledger.js';
 import { shuffled } from './lists.js';
 import type { StagesRun } from './stages-run.js';
@@ -60,6 +62,11 @@ function placesIn(image: Image, identity: string, random: Random): [path: string
     : [...places, [other, random.below(Math.min(PAGE_BYTES, image.get(other)!.content.size))]];
 }
 
+function report({ trials }: StagesRun, what: string, evidence: Evidence): void {
+  if (evidence.symptom.hasSpread) trials.fail(`corrupt:loss:${what === 'lagging' ? what : 'one-node'}`, evidence);
+  else trials.warn(what, evidence);
+}
+
 export async function corrupt(run: StagesRun, recording: Recording): Promise<void> {
   const { random, subject, trials } = run;
   const { endMs, ledger } = recording;
@@ -77,7 +84,7 @@ export async function corrupt(run: StagesRun, recording: Recording): Promise<voi
     const symptom = await subject.check(scene);
     run.count('damaged nodes', 1);
     if (symptom)
-      trials.warn(what, { symptom, scene, story: [`fault    corrupt: on node ${index + 1} alone, ${what}`] });
+      report(run, what, { symptom, scene, story: [`fault    corrupt: on node ${index + 1} alone, ${what}`] });
     return symptom === undefined;
   };
   const [identity] = ledger.acknowledged[ledger.acknowledged.length >> 1]!;
@@ -98,8 +105,8 @@ export async function corrupt(run: StagesRun, recording: Recording): Promise<voi
  * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  */
 async function damageWhileLagging(run: StagesRun, intact: Scene): Promise<void> {
-  const { random, subject, trials, report } = run;
-  const skip = (why: string): void => void report.notTried.push(`damage to one node while another lags: ${why}`);
+  const { random, subject } = run;
+  const skip = (why: string): void => void run.report.notTried.push(`damage to one node while another lags: ${why}`);
   if (graceOf(subject.plan).kill > 0) return skip('the setting may lose records in a kill');
   if ((subject as BrokerSubject).whyNoMajority) return skip('a majority does not work alone');
   const majority = shuffled(
@@ -126,5 +133,5 @@ async function damageWhileLagging(run: StagesRun, intact: Scene): Promise<void> 
   const symptom = await subject.check(scene);
   run.count('damaged nodes', 1);
   const fault = `corrupt: on node ${damaged}, ${flips.join(' and ')}; it starts first, with the lagging node ${lagging.join(', ')}`;
-  if (symptom) trials.warn('lagging', { symptom, scene, story: [`fault    ${fault}`] });
+  if (symptom) report(run, 'lagging', { symptom, scene, story: [`fault    ${fault}`] });
 }

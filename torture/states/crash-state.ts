@@ -12,8 +12,8 @@ import { groupBy } from './lists.js';
 export interface Loss {
   readonly from: Change;
   /**
-   * Limits the loss to the bytes written in these sectors. The file keeps its size, unless the range is endless. For a truncation, see
-   * `tornTruncation`.
+   * Limits the loss to the bytes written in these sectors. The file keeps its size, unless the range is endless: then it does not grow
+   * beyond the range's start, by a write or otherwise. For a truncation that shrinks it, see `tornTruncation`.
    */
   readonly range?: Range;
 }
@@ -48,6 +48,12 @@ export function tornTruncation(from: Change): Loss | undefined {
   return { from, range: [Math.min(sizeBefore!, Math.ceil(data.size / PAGE_BYTES) * PAGE_BYTES), Infinity] };
 }
 
+/** Whether the loss of a range takes something from a change. */
+export function reaches(change: Change, range: Range): boolean {
+  const { data } = change;
+  return data?.do === 'write' ? overlaps(change, range) : range[1] === Infinity && (data?.size ?? 0) > range[0];
+}
+
 /** The changes that a loss undoes, wholly or in part. */
 export function undoneBy({ from, range }: Loss, cutMs: number): Change[] {
   const inodes = new Set(from.inodes);
@@ -55,7 +61,7 @@ export function undoneBy({ from, range }: Loss, cutMs: number): Change[] {
     if (change.atMs < from.atMs || change.atMs > cutMs || !change.inodes.some((one) => inodes.has(one))) return false;
     if (!change.attributes !== !from.attributes || !canBeLost(change, cutMs)) return false;
     for (const inode of change.inodes) inodes.add(inode);
-    return range === undefined || change === from || overlaps(change, range);
+    return range === undefined || change === from || reaches(change, range);
   });
 }
 
@@ -70,7 +76,7 @@ export function keptBy({ cutMs, losses }: CrashState, disk: TracedDisk): Map<Cha
     const { from, range } = loss;
     assert(canBeLost(from, cutMs), `the ${from.text} is durable`);
     for (const change of undoneBy(loss, cutMs)) {
-      const parts = range && kept.get(change)?.flatMap((part) => without(part, range));
+      const parts = range && kept.get(change)?.flatMap((part) => without(part, range, change));
       if (parts?.length) kept.set(change, parts);
       else kept.delete(change);
     }
@@ -83,10 +89,13 @@ export function imageAfter(state: CrashState, disk: TracedDisk): Image {
   return disk.image((change) => kept.get(change));
 }
 
-function without(data: DataChange, [start, end]: Range): DataChange[] {
-  if (data.do === 'extend') return [data];
-  if (data.do === 'truncate')
-    return [{ do: 'write', position: data.size, length: start - data.size, bytes: undefined }];
+function without(data: DataChange, [start, end]: Range, { isAppend, sizeBefore }: Change): DataChange[] {
+  if (data.do !== 'write') {
+    if (!isAppend && data.do === 'truncate' && data.size < start)
+      return [{ do: 'write', position: data.size, length: start - data.size, bytes: undefined }];
+    if (end < Infinity || data.size <= start) return [data];
+    return start > sizeBefore! ? [{ do: 'extend', size: start }] : [];
+  }
   const size = data.position + data.length;
   const part = (position: number, to: number): DataChange[] => {
     const bytes = data.bytes?.subarray(position - data.position, to - data.position);

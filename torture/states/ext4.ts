@@ -13,7 +13,8 @@ import type { Change, TracedDisk } from '../trace/traced-disk.js';
 import { type CrashState, isMetadata, keptBy, undoneBy } from './crash-state.js';
 
 /** Whether the change is invisible after a crash, unless the journal was committed after it. */
-const needsJournal = (change: Change): boolean => isMetadata(change) || Boolean(change.isAppend || change.allocates);
+export const needsJournal = (change: Change): boolean =>
+  isMetadata(change) || Boolean(change.isAppend || change.allocates);
 
 /** The time up to which syncs have forced the journal to the disk. */
 function committedMs({ syncs, changes }: TracedDisk, cutMs: number): number {

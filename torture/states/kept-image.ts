@@ -14,6 +14,7 @@ import { stepsPage } from './steps-page.js';
 import { StoreSubject } from './store-subject.js';
 import { listSteps, type Step } from './story.js';
 import type { Scene, Subject, SubjectPlan } from './subject.js';
+import type { Symptom } from './verdict.js';
 
 /** image.json. Brokers store their addresses and paths, so a replay uses the same ports and the same temporary folder. */
 interface Manifest extends Omit<Scene, 'images'> {
@@ -25,7 +26,7 @@ interface Manifest extends Omit<Scene, 'images'> {
 /** What is known about a failing image. */
 export interface Evidence {
   readonly scene: Scene;
-  readonly symptom: Failure;
+  readonly symptom: Symptom;
   readonly story: readonly string[];
   /** The operations that led to the image, if they were traced. */
   readonly steps?: readonly Step[];
@@ -69,6 +70,7 @@ function load(path: string, nodes: number): Manifest & Scene {
       [story, ports, debt?.sent, debt?.owed, debt?.settled].every(Array.isArray) &&
       /^varve-[\w-]+$/.test(folder) &&
       [...(manifest.majority ?? []), manifest.damaged ?? 1].every((id) => Number.isInteger(id) && id - 1 in ports) &&
+      (manifest.favorite === undefined || manifest.majority?.includes(manifest.favorite)) &&
       ports.every((four) => four.length === 4 && four.every(Number.isInteger)) &&
       [...debt.owed.map(({ identity }) => identity), ...debt.settled].every((identity) => debt.sent.includes(identity));
     if (!isWhole) throw new Error('its image.json is not one that varve torture wrote');

@@ -69,6 +69,12 @@ export class Ledger {
     return entry;
   }
 
+  /** Notes that a consumer of a log has got a record. */
+  read(identity: string, offset: number | undefined): void {
+    const entry = this.entries.get(identity);
+    if (entry?.readMs === Infinity) Object.assign(entry, { readMs: replyMs(), offset: entry.offset ?? offset });
+  }
+
   /** The records that were acknowledged during this recording. */
   get acknowledged(): [identity: string, entry: Entry][] {
     return [...this.entries].filter(([, { sentMs, acknowledgedMs }]) => sentMs > 0 && acknowledgedMs < Infinity);

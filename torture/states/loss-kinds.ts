@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { PAGE_BYTES, sizeAfter } from '../images/disk-model.js';
 import type { Random } from '../images/random.js';
-import { type Change, overlaps } from '../trace/traced-disk.js';
+import { type Change, overlaps, type Range } from '../trace/traced-disk.js';
+import { endsOf, pagesWrittenBy } from './allowed-states.js';
 import { isMetadata, type Loss, lossesOf, sequencesOf, tornTruncation } from './crash-state.js';
-import { exposedOnExt4 } from './ext4.js';
-import { shuffled } from './lists.js';
+import { exposedOnExt4, needsJournal } from './ext4.js';
+import { groupBy, shuffled } from './lists.js';
+import { siteOf } from './sites.js';
 import type { Recording } from './subject.js';
 
 const SECTOR_BYTES = 512;
@@ -24,8 +26,55 @@ export type LossKind =
   | 'zeros'
   | 'hole'
   | 'overtaken'
-  | 'page';
+  | 'page'
+  | 'journal'
+  | 'class';
 type Sample = [kind: LossKind, losses: Loss[]];
+
+const bySite = (changes: readonly Change[]): Change[][] => groupBy(changes, (one) => siteOf(one.disk, one).id);
+
+/** Each way in which a change of each site can be lost on its own. These fill in the classes (allowed-states.ts) that the other kinds miss. */
+export function lossesByClass(pending: readonly Change[], random: Random): Sample[] {
+  const samples = new Set(bySite(pending).flatMap((changes) => [changes[0]!, ...changes.slice(-2)]));
+  return [...samples].flatMap((from) => {
+    const [growth, ...ends] = endsOf(from);
+    const pages = pagesWrittenBy(from);
+    const ranges = [...new Set([pages[0], pages.at(-1)])].flatMap((at) =>
+      at === undefined ? [] : { from, range: [at, at + PAGE_BYTES] as const },
+    );
+    const losses = [{ from }, growth, ends[random.below(ends.length)], ...ranges];
+    return losses.flatMap((loss): Sample[] => (loss ? [['class', [loss]]] : []));
+  });
+}
+
+/**
+ * The journal stops before a change, while writeback still brings later overwrites to the disk, such as a header that counts on its
+ * file's new size. The most is overwritten right before a sync returns, so only those cuts get this kind.
+ */
+export function lossesOfJournal(recording: Recording, cutMs: number): Sample[] {
+  const exposed = exposedOnExt4(recording, cutMs);
+  const firsts = bySite(exposed.filter(needsJournal)).map(([first]) => first!);
+  return firsts.slice(-SINGLES_MAX).flatMap((first): Sample[] => {
+    const later = exposed.filter(({ disk, atMs }) => disk === first.disk && atMs >= first.atMs);
+    return later.every(needsJournal) ? [] : [['journal', sequencesOf(later).flatMap(withoutJournal)]];
+  });
+}
+
+/** The losses that leave only the overwrites of a file. */
+function withoutJournal(changes: readonly Change[]): Loss[] {
+  const count = changes.findIndex((change) => isMetadata(change) && !change.isAppend);
+  const before = count < 0 ? changes : changes.slice(0, count);
+  if (before.every(needsJournal)) return lossesOf(changes);
+  const growth = before.find(({ isAppend }) => isAppend);
+  const size = growth?.sizeBefore ?? Infinity;
+  const fills = before.filter((change) => change.allocates && overlaps(change, [0, size]));
+  const rangeOf = (pages: readonly number[]): Range => [pages[0]!, pages.at(-1)! + PAGE_BYTES];
+  return [
+    ...(growth ? [{ from: growth, range: [size, Infinity] as const }] : []),
+    ...fills.map((from) => ({ from, range: rangeOf(pagesWrittenBy(from)) })),
+    ...lossesOf(changes.slice(before.length)),
+  ];
+}
 
 /** @param last the change right before the cut; undefined if that was a sync */
 export function lossesAt(

@@ -4,20 +4,18 @@
  * when that majority is furthest behind the promises, and lets it elect a leader and accept a record before the other nodes start.
  */
 import { SYNC_CALLS } from '../trace/strace.js';
-import type { TracedDisk } from '../trace/traced-disk.js';
 import type { BrokerSubject } from './broker-subject.js';
 import { worstOnExt4 } from './choice.js';
-import { identitiesIn } from './ledger.js';
-import { crashAfterRestart } from './restarts.js';
+import { cutFailover } from './failover-cuts.js';
 import type { StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
+import { exposuresOf } from './syncs.js';
 
 /** Long enough to outlast a reply, and short enough for an election. */
 const HOLD_MS = 150;
 const RECORDS = { slowMajority: 30, inTurns: 200 };
 /** All majorities of up to five nodes. */
 const MAJORITIES_MAX = 10;
-const RESTARTS_MAX = 3;
 
 function subsetsOf(ids: readonly number[], size: number): number[][] {
   if (size === 0) return [[]];
@@ -69,27 +67,9 @@ export async function majorities(run: StagesRun, first: Recording): Promise<void
       else run.count('restarted majorities', 1);
     }
   }
-  for (const majority of all.slice(0, RESTARTS_MAX)) await crashAfterRestart(run, first, majority, HOLD_MS);
+  await cutFailover(run, all, HOLD_MS);
 }
 
-/** The time of the acknowledgement or read that came earliest, compared with when the first of these nodes had its record on disk. */
-function weakestMoment({ disks, ledger, endMs }: Recording, nodes: readonly number[]): number {
-  const clocks = nodes.map((id) => durabilityOf(disks[id - 1]!));
-  const moments = ledger.acknowledged.map(([identity, { sentMs, acknowledgedMs, readMs }]) => {
-    const atMs = Math.min(acknowledgedMs, readMs);
-    return { atMs, lagMs: Math.min(endMs, ...clocks.map((durableMs) => durableMs(identity, sentMs))) - atMs };
-  });
-  return moments.sort((a, b) => b.lagMs - a.lagMs)[0]!.atMs;
-}
-
-/** Estimates when a record became durable: by the writes that contain it, or if records are not legible, by the first sync after its send. */
-function durabilityOf({ changes, syncs }: TracedDisk): (identity: string, sentMs: number) => number {
-  const times = new Map<string, number>();
-  for (const { data, durableMs } of changes) {
-    for (const identity of data?.do === 'write' && data.bytes ? identitiesIn(data.bytes) : []) {
-      times.set(identity, Math.min(durableMs, times.get(identity) ?? Infinity));
-    }
-  }
-  return (identity, sentMs) =>
-    (times.size > 0 ? times.get(identity) : syncs.find(({ call }) => call.beginMs >= sentMs)?.call.endMs) ?? Infinity;
+function weakestMoment(recording: Recording, nodes: readonly number[]): number {
+  return exposuresOf(recording, nodes).sort((a, b) => b.lagMs - a.lagMs)[0]!.atMs;
 }

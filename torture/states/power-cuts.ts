@@ -1,13 +1,12 @@
 /** The stage `crash-states`: power cuts while idle, under load, during recoveries and during the first start. */
 import { WINDOW_MS_MAX } from '../../harness/target/striker.js';
-import { withBreaks } from '../trace/breaks.js';
 import type { TracedDisk } from '../trace/traced-disk.js';
-import { type Choice, chooseStates, unseenShare, worstOnExt4 } from './choice.js';
+import { unseenShare, worstOnExt4 } from './choice.js';
 import { lossesOf, pendingAt } from './crash-state.js';
+import { Explorer } from './explorer.js';
 import { isPossibleOnExt4 } from './ext4.js';
 import { type Grace, graceOf, SLACK_MS } from './ledger.js';
 import { inTurns } from './lists.js';
-import { type Effect, type Site, siteOf } from './sites.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
 import { sceneOf, type Trial } from './trials.js';
@@ -192,55 +191,4 @@ async function recoverInCache(run: StagesRun, trial: Trial): Promise<void> {
   const disks = trial.recording.disks.map((disk) => disk.killedAt(cutMs));
   const fault = 'crash-states: a kill, and a power cut after the recovery';
   await recover(run, after, { fault }, disks);
-}
-
-/** What a state does to which sites. Only the first lost change of a file counts, since the later ones are hidden behind it. */
-function effectsOf({ losses }: Choice): [Effect, Site][] {
-  return losses.map(({ from, range }) => [range ? 'torn' : 'lost', siteOf(from.disk, from)]);
-}
-
-class Explorer {
-  /** How many groups of states got no turn. */
-  untried = 0;
-  readonly #run: StagesRun;
-  /** The kinds of state that have caused a warning. More of them would only repeat it. */
-  readonly #warned = new Set<string>();
-
-  constructor(run: StagesRun) {
-    this.#run = run;
-  }
-
-  /**
-   * Tries `count` states, and then up to as many again for the sites that have not been lost or torn yet.
-   * @returns for each kind of state, those that passed and are possible on ext4
-   */
-  async explore(base: Omit<Trial, 'state'>, fromMs: number, count: number): Promise<Map<string, Trial[]>> {
-    const { trials, random, subject } = this.#run;
-    const { sites } = trials;
-    const all = await chooseStates(base.recording, fromMs, random);
-    const states = base.isKill ? all.filter(({ losses }) => losses.length === 0) : all;
-    const untried = new Set(states.map(({ group }) => group));
-    const passed = new Map<string, Trial[]>();
-    const enough = trials.count + count;
-    for await (const state of withBreaks(states)) {
-      const effects = base.isBeyondPromises ? [] : effectsOf(state);
-      const isNew = effects.some((effect) => !sites.has(...effect));
-      if (trials.count >= enough && !isNew) continue;
-      const isOnExt4 = isPossibleOnExt4(state);
-      const isWanted = isOnExt4 || !(base.isBeyondPromises || subject.plan.fileSystem === 'ext4');
-      if (isWanted) for (const effect of effects) sites.allow(...effect);
-      if (trials.count >= enough + count) continue;
-      untried.delete(state.group);
-      const isRepeat = !isOnExt4 && !state.isSuspect && this.#warned.has(state.kind);
-      if (!isWanted || isRepeat) continue;
-      for (const effect of effects) sites.strike(...effect);
-      const trial = { ...base, state };
-      const result = await trials.run(trial);
-      if (result !== 'passed' && base.isBeyondPromises) break;
-      if (result === 'warned') this.#warned.add(state.kind);
-      if (result === 'passed' && isOnExt4) passed.set(state.kind, [...(passed.get(state.kind) ?? []), trial]);
-    }
-    this.untried += untried.size;
-    return passed;
-  }
 }

@@ -3,9 +3,10 @@
  * hide at the rare ones, so states and errors are chosen by site.
  *
  * A site is known by its stack. Without one, the operation before it stands in: in a program with threads that on the same file, since
- * the order among files differs from run to run.
+ * the order among files differs from run to run. What a node does to recover, catch up or truncate in a failover counts apart from its
+ * ordinary work, since other code may make the same calls there.
  */
-import { basename } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import type { Change, Operation, Sync, TracedDisk } from '../trace/traced-disk.js';
 
 /** A helper that writes and its caller tell sites apart. Further frames would mostly split one site by the request that led there. */
@@ -16,14 +17,32 @@ export interface Site {
   readonly id: string;
   /** The end of a finding's name. It has no line numbers, so that it survives edits. */
   readonly name: string;
+  /** The site as a report lists it. */
+  readonly text: string;
 }
 
-/** A path without the numbers that differ between runs. */
-export const shapeOf = (path: string): string => path.replace(/[\da-f]*\d[\da-f]*/gi, 'N').replace(/[^\w./-]+/g, '_');
+const withoutNumbers = (path: string): string => path.replace(/[\da-f]*\d[\da-f]*/gi, 'N').replace(/[^\w./-]+/g, '_');
+
+/** A path without what differs between runs: numbers, UUIDs, and the random letters in the default names of temporary files. */
+export function shapeOf(path: string): string {
+  return withoutNumbers(
+    path
+      .replace(/[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/gi, '0-0-0-0-0')
+      .replace(/(?<![a-z\d])tmp(?!\d+\b)([a-z\d_]{8}|\.[A-Za-z\d]{10}|[A-Za-z\d]{6})(?![A-Za-z\d])/g, 'tmp'),
+  );
+}
+
+/** How a finding names a file. */
+export type Naming = (disk: TracedDisk, path: string) => string;
+
+export const STABLE_NAMING: Naming = (disk, path) =>
+  shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path);
+/** Release 0.5.0 kept the letters of a temporary file's name. If they are the same in each run, users have accepted such names. */
+export const RELEASED_NAMING: Naming = (_, path) => withoutNumbers(path);
 
 /** The kind of an operation and its file, such as `rename-keyN`. */
-export const labelOf = ({ text, path }: Operation): string =>
-  `${text.split(' ')[0]}-${path === '.' ? 'directory' : shapeOf(path)}`;
+export const labelOf = (disk: TracedDisk, { text, path }: Operation, naming = STABLE_NAMING): string =>
+  `${text.split(' ')[0]}-${path === '.' ? 'directory' : naming(disk, path)}`;
 
 /** The function of a frame, or the file of an anonymous one. */
 function functionOf(frame: string): string {
@@ -31,13 +50,12 @@ function functionOf(frame: string): string {
   return (name ?? basename(frame).replace(/:\d+\)?$/, '')).replace(/[^\w.-]+/g, '_');
 }
 
-function findSites(disk: TracedDisk): Map<Operation, Site> {
+function findSites(disk: TracedDisk, naming: Naming): Map<Operation, Site> {
   const sites = new Map<Operation, Site>();
   const latest = new Map<unknown, { readonly label: string; readonly before: string }>();
   let previous = 'start';
   for (const operation of disk.operations) {
-    // The names that mkstemp and its like choose have random letters, too.
-    const label = labelOf(operation).replace(/tmp[\w.]+/, 'tmp');
+    const label = labelOf(disk, operation, naming).replace(/tmp[\w.]+/, 'tmp');
     const strand = disk.hasThreads ? fileOf(operation) : operation.call?.thread;
     // A new process, such as a command of a script, continues from whatever came last.
     const last = latest.get(strand) ?? { label: disk.hasThreads ? 'start' : previous, before: previous };
@@ -48,7 +66,12 @@ function findSites(disk: TracedDisk): Map<Operation, Site> {
     const frames = operation.call?.stack.slice(0, FRAMES) ?? [];
     const name = frames.length > 0 ? frames.map(functionOf).join(':') : `after-${before}`;
     const isAppend = 'disk' in operation && operation.isAppend;
-    sites.set(operation, { name, id: [label, ...(frames.length > 0 ? frames : [before, isAppend])].join() });
+    const phase = disk.phases.findLast(({ fromMs }) => fromMs <= operation.atMs)?.name;
+    sites.set(operation, {
+      name,
+      id: [label, phase, ...(frames.length > 0 ? frames : [before, isAppend])].join(),
+      text: `${label} ${frames.length > 0 ? `at ${frames[0]}` : `after ${before}`}${phase ? ` in a ${phase}` : ''}`,
+    });
   }
   return sites;
 }
@@ -56,12 +79,15 @@ function findSites(disk: TracedDisk): Map<Operation, Site> {
 const fileOf = (operation: Change | Sync): unknown =>
   'disk' in operation ? (operation.named ?? operation.removed ?? operation.inodes[0]) : operation.inode;
 
-const found = new WeakMap<TracedDisk, Map<Operation, Site>>();
+const found = new Map(
+  [STABLE_NAMING, RELEASED_NAMING].map((naming) => [naming, new WeakMap<TracedDisk, Map<Operation, Site>>()]),
+);
 
 /** @param disk a disk whose trace has ended */
-export function siteOf(disk: TracedDisk, operation: Operation): Site {
-  if (!found.has(disk)) found.set(disk, findSites(disk));
-  return found.get(disk)!.get(operation)!;
+export function siteOf(disk: TracedDisk, operation: Operation, naming = STABLE_NAMING): Site {
+  const cache = found.get(naming)!;
+  if (!cache.has(disk)) cache.set(disk, findSites(disk, naming));
+  return cache.get(disk)!.get(operation)!;
 }
 
 export type Effect = 'lost' | 'torn' | 'shortened' | 'failed';
@@ -69,8 +95,12 @@ export type Effect = 'lost' | 'torn' | 'shortened' | 'failed';
 /** Which sites allow each kind of fault, and which of them have had it. */
 export class SiteCoverage {
   readonly #isStruck = new Map<Effect, Map<string, boolean>>();
+  readonly #texts = new Map<string, string>();
+  /** For each class of crash state at a site, whether it was tried. */
+  readonly #classes = new Map<string, boolean>();
 
   allow(effect: Effect, site: Site): void {
+    this.#texts.set(site.id, site.text);
     this.#of(effect).set(site.id, this.has(effect, site));
   }
 
@@ -80,6 +110,28 @@ export class SiteCoverage {
 
   has(effect: Effect, site: Site): boolean {
     return this.#isStruck.get(effect)?.get(site.id) ?? false;
+  }
+
+  allowClass(name: string): void {
+    this.#classes.set(name, this.hasClass(name));
+  }
+
+  strikeClass(name: string): void {
+    this.#classes.set(name, true);
+  }
+
+  hasClass(name: string): boolean {
+    return this.#classes.get(name) ?? false;
+  }
+
+  get untriedClasses(): number {
+    return [...this.#classes.values()].filter((isTried) => !isTried).length;
+  }
+
+  /** The sites that allow a fault, but have not had it. */
+  spared(effect: Effect): string[] {
+    const ids = [...(this.#isStruck.get(effect) ?? [])].filter(([, isStruck]) => !isStruck);
+    return [...new Set(ids.map(([id]) => this.#texts.get(id)!))];
   }
 
   get counts(): Partial<Record<Effect, { covered: number; total: number }>> {

@@ -12,6 +12,7 @@ import { failWrites } from './full-disk.js';
 import { failSyncs, holdSyncs } from './injections.js';
 import { graceOf } from './ledger.js';
 import { majorities } from './majorities.js';
+import { noteOmissions } from './omissions.js';
 import { crashStates } from './power-cuts.js';
 import { type StagesReport, StagesRun } from './stages-run.js';
 import { PROMISES_MAX, StoreSubject } from './store-subject.js';
@@ -32,7 +33,7 @@ interface Stage {
 export const STAGES: Readonly<Record<TargetStage, Stage>> = {
   'hold-fsync': { about: 'fsyncs that take seconds', needsSync: true, run: holdSyncs },
   majorities: {
-    about: 'slow fsyncs on each majority, which restarts first after a power cut',
+    about: 'power cuts with slow fsyncs and in a failover, after which a majority restarts first',
     needsSync: true,
     needsImages: true,
     needsMajority: true,
@@ -50,7 +51,7 @@ export const STAGES: Readonly<Record<TargetStage, Stage>> = {
     run: failWrites,
   },
   corrupt: {
-    about: 'a damaged or lost file on one node; findings are warnings',
+    about: 'a damaged or lost file on one node, which must not cost the others their copies',
     needsImages: true,
     needsMajority: true,
     run: corrupt,
@@ -84,7 +85,7 @@ export async function runStages(
       : BrokerSubject.create(plan, folder, cleanup));
     const trials = new Trials(subject, findings, savedIn, onProgress);
     const run = new StagesRun(subject, trials, seeded(seed), onProgress);
-    await runEach(run, stages).catch((error: unknown) => {
+    await runEach(run, stages, findings).catch((error: unknown) => {
       if (error instanceof RunError) findings.add('trace', error);
       else if (!(error instanceof RunEnded)) throw error;
     });
@@ -97,7 +98,7 @@ export async function runStages(
   }
 }
 
-async function runEach(run: StagesRun, stages: readonly TargetStage[]): Promise<void> {
+async function runEach(run: StagesRun, stages: readonly TargetStage[], findings: Findings): Promise<void> {
   const { untraceable, inconclusive, notTried } = run.report;
   const first = await run.recordFirst(RECORDS);
   const { disks, readyMs, whyIncomplete, isStore, ledger } = first;
@@ -123,4 +124,5 @@ async function runEach(run: StagesRun, stages: readonly TargetStage[]): Promise<
       });
     } else await STAGES[fault].run(run, first);
   }
+  if (whyIncomplete === undefined && findings.failure === undefined) await noteOmissions(run, first, stages);
 }

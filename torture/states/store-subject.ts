@@ -1,12 +1,22 @@
 /** A store under test: its workload runs under strace, and its check on an image. The ledger has an entry for each promise. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
 import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
 import { marked, newMark, signalFamily, signalProcess } from '../../harness/process-family.js';
+import { findProgram } from '../../harness/programs.js';
 import { logTail } from '../../harness/server-process.js';
 import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
 import { VarveError } from '../../src/errors.js';
@@ -15,13 +25,17 @@ import { RunError } from '../outcome/outcome.js';
 import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
 import { addNativeStacks } from '../trace/native-stacks.js';
-import { stacksCommand } from '../trace/strace.js';
+import { pythonVariables } from '../trace/python-stacks.js';
+import { SYNC_CALLS, stacksCommand } from '../trace/strace.js';
 import { parseCalls, pathOf, type SystemCall } from '../trace/system-calls.js';
 import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
+import { unreached, writingFunctionsOf } from '../trace/writing-functions.js';
 import { quoted } from './clients.js';
 import { writesUntilCompaction } from './compaction.js';
+import { imageAfter } from './crash-state.js';
 import { type Debt, graceOf, Ledger, lineOf, NO_DEBT } from './ledger.js';
+import { shapeOf } from './sites.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
 import type { Symptom } from './verdict.js';
 
@@ -195,18 +209,52 @@ export class StoreSubject implements Subject {
   async addStacks({ script, disks }: Recording, operations: readonly Operation[]): Promise<void> {
     const calls = operations.flatMap(({ call }) => (call?.stack.length === 0 ? call : []));
     if (calls.length === 0) return;
+    const names = [...calls.map(({ name }) => name), 'access', 'faccessat'];
+    const second = await this.#traceStacks(script.scene, names, pythonVariables(this.folder));
+    const { operations: all, temporaries, calls: first } = disks[0]!;
+    const lasting = new Set(
+      all.filter(({ path }) => !temporaries.has(path)).map(({ path }) => shapeOf(basename(path))),
+    );
+    // The temporary files of the second run have new names.
+    const isTemporary = (path: string): boolean =>
+      temporaries.size > 0 && path.startsWith(`${this.#root}/`) && !lasting.has(shapeOf(basename(path)));
+    addNativeStacks(calls, first, second.calls, (path) => (isTemporary(path) ? 'tmp' : shapeOf(path)));
+  }
+
+  async unreachedFunctions({ disks, ledger }: Recording): Promise<string[]> {
+    const { open, workload = open } = this.plan.store!;
+    const [program] = Array.isArray(workload) ? workload : [];
+    const path = program?.includes('/') ? resolve(this.#cwd, program) : program && findProgram(program);
+    if (!path || !existsSync(path)) return [];
+    const binary = realpathSync(path);
+    const functions = await writingFunctionsOf(binary);
+    if (functions.length === 0) return [];
+    const names = [...SYNC_CALLS, 'write', 'writev', 'pwrite64', 'pwritev', 'pwritev2'];
+    const cutMs = ledger.lastAcknowledgedMs;
+    const killed = { images: [imageAfter({ cutMs, losses: [] }, disks[0]!)], debt: ledger.debtAt(cutMs, 'kill') };
+    const runs = [await this.#traceStacks(undefined, names), await this.#traceStacks(killed, names)];
+    if (!runs.every(({ hasEnded }) => hasEnded)) return [];
+    return unreached(
+      binary,
+      functions,
+      runs.flatMap(({ calls }) => calls),
+    );
+  }
+
+  /** Runs the workload, or on a given scene the check, and records these calls with their stacks. */
+  async #traceStacks(
+    scene: Scene | undefined,
+    names: readonly string[],
+    variables?: readonly string[],
+  ): Promise<{ calls: SystemCall[]; hasEnded: boolean }> {
     const file = join(this.folder, 'stacks');
     // It stays empty if strace was built without -k.
     writeFileSync(file, '');
-    const scene = script.scene ?? { images: [this.#prepared], debt: NO_DEBT };
-    await this.#run(script.scene ? 'check' : 'workload', {
-      scene,
-      wrapper: stacksCommand(
-        file,
-        calls.map(({ name }) => name),
-      ),
+    const symptom = await this.#run(scene ? 'check' : 'workload', {
+      scene: scene ?? { images: [this.#prepared], debt: NO_DEBT },
+      wrapper: stacksCommand(file, names, variables),
     });
-    addNativeStacks(calls, disks[0]!.calls, await parseCalls(readFileSync(file)));
+    return { calls: await parseCalls(readFileSync(file)), hasEnded: symptom === undefined };
   }
 
   keepCheck(path: string, scene: Scene): string {
@@ -225,7 +273,7 @@ trap 'rm -rf "$folder"' EXIT
 trap 'exit 130' INT TERM
 cp -a "$image/node-1" ${shellWord(this.#root)}
 cd ${shellWord(this.#cwd)}
-${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>&2
+${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>&2 5>/dev/null
 `,
     );
     return `sh ${shellWord(join(path, 'check.sh'))}`;
@@ -282,10 +330,13 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const log = logTail(join(this.folder, 'log'));
     const told = (headline: string): string => [headline, ...(log === '' ? [] : quoted(log))].join('\n');
     const name = role === 'prepare' ? role : `the ${role}`;
+    const step = readFileSync(join(this.folder, 'steps'), 'utf8').trim().split('\n').at(-1);
     if (exit === undefined) {
       return {
         kind: 'liveness',
-        message: told(`${name} made no progress for ${this.plan.patienceMs / 1000} s (--patience)`),
+        message: told(
+          `${step ? `the store ${step}: it` : name} made no progress for ${this.plan.patienceMs / 1000} s (--patience)`,
+        ),
       };
     }
     if (role !== 'check') return { kind: 'crash', message: told(`${name} fails (${exit})`) };
@@ -293,7 +344,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     if (headline) return { kind: 'correctness', message: [headline, ...more.flatMap(quoted)].join('\n'), isLoss: true };
     if (Array.isArray(this.plan.store!.check))
       return { kind: 'correctness', message: told(`the check fails (${exit})`), isLoss: true };
-    return { kind: 'crash', message: told(`the store does not work after its restart (${exit})`) };
+    return { kind: 'crash', message: told(`the store ${step || 'does not work after its restart'} (${exit})`) };
   }
 
   /** The command line of a role, and its standard input. */
@@ -328,6 +379,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const log = openSync(join(this.folder, 'log'), 'w');
     const said = openSync(this.#said, 'w');
     const complaint = openSync(join(this.folder, 'complaint'), 'w');
+    const steps = openSync(join(this.folder, 'steps'), 'w');
     const words = [
       'PYTHONUNBUFFERED=1',
       ...(scene?.hasRebooted ? rebootCommand(this.folder) : []),
@@ -337,9 +389,9 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const line: [string, string[]] = this.#mark === undefined ? ['env', words] : marked(this.#mark, 'env', words);
     const stdio = Array.isArray(this.plan.store![role])
       ? [input, role === 'workload' ? said : log, log]
-      : [input, log, log, said, complaint];
+      : [input, log, log, said, complaint, steps];
     const child = this.#cleanup.spawn(...line, { cwd: this.#cwd, detached: true, stdio });
-    for (const fd of [input, log, said, complaint]) closeSync(fd);
+    for (const fd of [input, log, said, complaint, steps]) closeSync(fd);
     return child;
   }
 

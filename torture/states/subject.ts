@@ -1,6 +1,8 @@
 /** The program under test, a broker or a store, on plain directories. It either runs under strace, or is restarted on an image and checked. */
 import type { StoreRoles } from '../../harness/target/checks.js';
 import type { TargetPromises } from '../../harness/target/target.js';
+import type { Played } from '../failover/player.js';
+import type { Round } from '../failover/schedule.js';
 import type { Image } from '../trace/data-directory.js';
 import { RunError } from '../outcome/outcome.js';
 import type { Injection } from '../trace/strace.js';
@@ -20,6 +22,7 @@ export interface SubjectPlan {
   readonly nodes: number;
   readonly promises: TargetPromises;
   readonly patienceMs: number;
+  readonly outageMs?: number | undefined;
   /** Undefined for a broker. */
   readonly store: StoreRoles | undefined;
   readonly states: number;
@@ -34,6 +37,8 @@ export interface Scene {
   readonly hasRebooted?: boolean | undefined;
   /** The nodes that start, and accept a record, before the others do. In a recording, the others stay down. */
   readonly majority?: readonly number[] | undefined;
+  /** The node of that majority which is the first to campaign. */
+  readonly favorite?: number | undefined;
   /** A node whose image is damaged, and which may refuse to work. */
   readonly damaged?: number;
 }
@@ -46,6 +51,8 @@ export interface Script {
   readonly injection?: Injection | undefined;
   /** Each node's own holds, in place of `injection`. */
   readonly holds?: readonly (Injection | undefined)[];
+  /** A failover that takes the place of the load. */
+  readonly schedule?: readonly Round[];
   /** How many records a broker is sent. With an injection into only some calls, they count from its first hit. */
   readonly records: number;
   /** The most sends with which a load waits for that hit. */
@@ -70,6 +77,8 @@ export interface Recording {
   /** How many calls were held or failed. */
   readonly hits: number;
   readonly isStore?: boolean;
+  /** What the schedule of a failover has done. */
+  readonly played?: Played;
 }
 
 export interface Subject {
@@ -87,6 +96,8 @@ export interface Subject {
   adapt?(first: Recording, notes: { readonly notTried: string[]; readonly warnings: string[] }): Promise<boolean>;
   /** Tries to find the stacks that these operations lack. */
   addStacks?(recording: Recording, operations: readonly Operation[]): Promise<void>;
+  /** The functions of the program that write or sync, and that neither the first recording nor a recovery reaches. */
+  unreachedFunctions?(first: Recording): Promise<string[]>;
   /** Saves a script beside a kept image, which runs the check on it and nothing else. @returns the command */
   keepCheck?(path: string, scene: Scene): string;
 }

@@ -1,7 +1,8 @@
 /** What a recording's syncs show by themselves. This also holds for a program that writes through mmap. */
 import { SYNC_CALLS } from '../trace/strace.js';
 import type { SystemCall } from '../trace/system-calls.js';
-import type { Sync } from '../trace/traced-disk.js';
+import type { Sync, TracedDisk } from '../trace/traced-disk.js';
+import { identitiesIn } from './ledger.js';
 import type { Recording } from './subject.js';
 
 export function syncsOf({ disks }: Recording): Sync[] {
@@ -23,6 +24,29 @@ export function earlyAcknowledgements(recording: Recording): { atMs: number; tex
           : `before the ${next.text} returned`;
     return [{ atMs, text: `${identity} was acknowledged ${when}` }];
   });
+}
+
+/** For each record, when it was first acknowledged or read, and how much later the first of these nodes had it on disk. */
+export function exposuresOf(recording: Recording, nodes: readonly number[]): { atMs: number; lagMs: number }[] {
+  const { disks, ledger, endMs } = recording;
+  const clocks = nodes.map((id) => durabilityOf(disks[id - 1]!));
+  return [...ledger.entries].flatMap(([identity, { sentMs, acknowledgedMs, readMs }]) => {
+    const atMs = Math.min(acknowledgedMs, readMs);
+    if (sentMs === 0 || atMs === Infinity) return [];
+    return { atMs, lagMs: Math.min(endMs, ...clocks.map((durableMs) => durableMs(identity, sentMs))) - atMs };
+  });
+}
+
+/** Estimates when a record became durable: by the writes that contain it, or if records are not legible, by the first sync after its send. */
+function durabilityOf({ changes, syncs }: TracedDisk): (identity: string, sentMs: number) => number {
+  const times = new Map<string, number>();
+  for (const { data, durableMs } of changes) {
+    for (const identity of data?.do === 'write' && data.bytes ? identitiesIn(data.bytes) : []) {
+      times.set(identity, Math.min(durableMs, times.get(identity) ?? Infinity));
+    }
+  }
+  return (identity, sentMs) =>
+    (times.size > 0 ? times.get(identity) : syncs.find(({ call }) => call.beginMs >= sentMs)?.call.endMs) ?? Infinity;
 }
 
 /** The call that is most frequent under load, and the most times that one node made it before the load. */

@@ -1,5 +1,7 @@
 /** Restarts the program on crash states, and turns one on which it misbehaves into a finding or a warning, with its cause and image. */
 import { join } from 'node:path';
+import { lastLines } from '../../harness/server-process.js';
+import { stepLines } from '../failover/player.js';
 import type { Findings } from '../outcome/findings.js';
 import type { Change } from '../trace/traced-disk.js';
 import { causeOf, rootLosses, shrink } from './cause.js';
@@ -7,16 +9,18 @@ import { seenFrom } from './choice.js';
 import { type CrashState, imageAfter, type Loss } from './crash-state.js';
 import { isPossibleOnExt4 } from './ext4.js';
 import { type Evidence, keepImage } from './kept-image.js';
-import { labelOf, SiteCoverage, siteOf } from './sites.js';
+import { labelOf, type Naming, RELEASED_NAMING, SiteCoverage, STABLE_NAMING, siteOf } from './sites.js';
 import { around, describeState, labelled, lastChangeOf, listSteps, stackLines, stepsOf, suspectsOf } from './story.js';
 import type { Recording, Scene, Subject } from './subject.js';
 import type { Symptom } from './verdict.js';
 
 const WARNING_LOG_LINES = 2;
+/** How many of a failover's steps before the cut a report shows. */
+const STEPS_MAX = 20;
 /** The most restarts that the reduction of one failing state takes. */
 const SHRINK_CHECKS = 24;
 
-export interface Trial extends Pick<Scene, 'majority'> {
+export interface Trial extends Pick<Scene, 'majority' | 'favorite'> {
   /** The stage, a colon and the fault, as the report names them. */
   readonly fault: string;
   readonly recording: Recording;
@@ -34,42 +38,45 @@ export interface Trial extends Pick<Scene, 'majority'> {
 /** Thrown after the finding that ends the run. */
 export class RunEnded extends Error {}
 
-export function sceneOf({ recording, state, majority, isKill = false }: Trial): Scene {
+export function sceneOf({ recording, state, majority, favorite, isKill = false }: Trial): Scene {
   return {
     images: recording.disks.map((disk) => imageAfter(state, disk)),
     debt: recording.ledger.debtAt(state.cutMs, isKill ? 'kill' : 'power-cut'),
     majority,
+    favorite,
     hasRebooted: !isKill && recording.disks.some(({ readsBootId }) => readsBootId),
   };
 }
 
 /** The call site that a finding is named after: that of its first loss, or else of the operation that failed or was interrupted. */
-function placeOf({ recording, state, error }: Trial, losses: readonly Loss[]): string[] {
+function placeOf({ recording, state, error }: Trial, losses: readonly Loss[], naming: Naming): string[] {
   const [first] = losses.map(({ from }) => from).sort((a, b) => a.atMs - b.atMs);
-  if (first) return [siteOf(first.disk, first).name];
+  if (first) return [siteOf(first.disk, first, naming).name];
   const last = error?.write ?? lastChangeOf(recording, state.cutMs);
-  return last ? [labelOf(last), siteOf(last.disk, last).name] : [];
+  return last ? [labelOf(last.disk, last, naming), siteOf(last.disk, last, naming).name] : [];
 }
 
 /** The site comes last, so that a name without one, as release 0.4.0 gave it, still accepts the finding. */
-function nameOf(trial: Trial, { kind, isLoss }: Symptom, losses: readonly Loss[]): string {
+function nameOf(trial: Trial, { kind, isLoss }: Symptom, losses: readonly Loss[], naming = STABLE_NAMING): string {
   const { fault, isKill } = trial;
-  const cause = [...new Set(losses.map(causeOf))].sort().slice(0, 3).join('+') || 'no-write';
+  const cause = [...new Set(losses.map((loss) => causeOf(loss, naming)))].sort().slice(0, 3).join('+') || 'no-write';
   // The loss of unsynced writes has one name, whichever stage comes across it.
   const isPlain = !isKill && losses.length > 0 && losses.every(({ from }) => from.failedMs === Infinity);
   return [
     isPlain ? 'crash-states' : fault.split(':')[0],
     isLoss ? 'loss' : kind,
     cause,
-    ...placeOf(trial, losses),
+    ...placeOf(trial, losses, naming),
   ].join(':');
 }
 
 function evidenceOf(trial: Trial, symptom: Symptom, isSmallest: boolean): Evidence {
-  const { fault, recording, state, after, error, isKill } = trial;
+  const { fault, recording, state, after, error, isKill, majority } = trial;
+  const played = recording.played?.steps.filter(({ atMs }) => atMs <= state.cutMs) ?? [];
   const scene = sceneOf(trial);
   const story = [
-    `fault    ${fault}`,
+    `fault    ${fault}${recording.played && majority ? `, and nodes ${majority.join(', ')} start first` : ''}`,
+    ...(played.length > 0 ? ['schedule', ...stepLines(played).slice(-STEPS_MAX)] : []),
     ...(error ? [`error    in the ${error.write.text}`, ...stackLines(error.write)] : []),
   ];
   // The recording of a real kill has only what the program left.
@@ -121,6 +128,7 @@ export class Trials {
     const isFailure =
       !trial.isBeyondPromises && (isOnExt4 || losesUnderLoad || this.#subject.plan.fileSystem === 'posix');
     const name = nameOf(trial, symptom, rootLosses(state));
+    this.#findings.alias(name, nameOf(trial, symptom, rootLosses(state), RELEASED_NAMING));
     if ((isFailure ? this.#findings : this.warnings).has(name)) return isFailure ? 'failed' : 'warned';
     if (isFailure && !this.#findings.accepts(name)) {
       const { error } = trial;
@@ -131,7 +139,7 @@ export class Trials {
       );
     }
     const evidence = evidenceOf({ ...trial, state }, symptom, isSmallest);
-    if (isFailure) this.#fail(name, evidence);
+    if (isFailure) this.fail(name, evidence);
     else this.warn(name, evidence);
     return isFailure ? 'failed' : 'warned';
   }
@@ -139,7 +147,8 @@ export class Trials {
   warn(name: string, evidence: Evidence): void {
     const [replay] = keepImage(join(this.#savedIn, `warning-${this.warnings.size + 1}`), this.#subject, evidence);
     const [headline, ...log] = evidence.symptom.message.split('\n').filter((line) => !/^[ |]+at /.test(line));
-    this.warnings.set(name, [headline, ...log.slice(-WARNING_LOG_LINES), ...evidence.story, replay].join('\n'));
+    const shown = lastLines(log, WARNING_LOG_LINES);
+    this.warnings.set(name, [headline, ...shown, ...evidence.story, replay].join('\n'));
   }
 
   /** @throws RunEnded */
@@ -148,7 +157,9 @@ export class Trials {
     if (this.#findings.endsRun) throw new RunEnded();
   }
 
-  #fail(name: string, evidence: Evidence): void {
+  /** @throws RunEnded */
+  fail(name: string, evidence: Evidence): void {
+    if (this.#findings.has(name)) return;
     const { symptom, story, steps } = evidence;
     const { length } = this.#findings.all;
     const path = join(this.#savedIn, length === 0 ? 'image' : `image-${length + 1}`);

@@ -7,6 +7,8 @@ import type { Debt } from './ledger.js';
 export interface Symptom extends Failure {
   /** Whether a promised record is gone. */
   readonly isLoss?: boolean;
+  /** Whether it is gone from a node whose own files were not damaged. */
+  readonly hasSpread?: boolean;
 }
 
 const wrong = (message: string): Symptom => ({ kind: 'correctness', message });

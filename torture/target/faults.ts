@@ -5,18 +5,17 @@ import type { LossFault } from '../../harness/target/losses.js';
 import type { Striker } from '../../harness/target/striker.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import type { TargetLoad } from '../../harness/target/target-load.js';
+import { ALONE_MS, type Played } from '../failover/player.js';
+import type { Round } from '../failover/schedule.js';
 import { type BasicArena, faulted, type Nemesis } from '../processes/arena.js';
 import { DISK_NEMESES } from '../processes/disk-nemeses.js';
 import { NETWORK_NEMESES, others } from '../processes/network-nemeses.js';
 import { type Strike, strikeOf } from '../processes/plan.js';
 import { POWER_NEMESES } from '../processes/power-nemeses.js';
 import { BLINK_MS, PROCESS_NEMESES } from '../processes/process-nemeses.js';
-import { kill, loneLeader, staleNode, stopAll } from './failovers.js';
+import { failover, kill } from './failovers.js';
 import type { TargetFault, TargetStage } from './options.js';
 import { STAGES } from '../states/stages.js';
-
-/** How long a node runs alone in a failover. */
-const ALONE_MS = 3000;
 
 /** A fault that strikes running nodes under load. */
 export type LiveFault = Exclude<TargetFault, TargetStage>;
@@ -28,6 +27,12 @@ export interface TargetArena extends BasicArena {
   readonly round: TargetStrike['round'];
   /** Reports what the fault, although it struck, did not test. */
   readonly notTried: (what: string) => void;
+  /** The rounds of a failover; none for any other fault. */
+  readonly schedule: readonly Round[];
+  /** Keeps what a failover plays for the report. */
+  readonly watch: (played: Played) => void;
+  /** Whether the history has an anomaly already, so that a failover should end. */
+  readonly hasFailed: () => Promise<boolean>;
 }
 
 interface TargetNemesis extends Nemesis<TargetArena> {
@@ -57,20 +62,20 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
   },
   'lone-leader': {
     ...PROCESS_NEMESES['kill-all'],
-    about: 'the leader runs alone and is replaced; it returns from a pause, and then as the first node to start',
+    about: 'a generated schedule in which leaders leave unreplicated records, and are replaced or return',
     crash: 'kill',
-    strike: loneLeader,
+    strike: failover,
   },
   'stale-node': {
     ...PROCESS_NEMESES['kill-all'],
-    about: 'each node in turn misses records, and is then the first to start',
+    about: 'a generated schedule in which nodes miss records, and are then needed or start first',
     crash: 'kill',
-    strike: staleNode,
+    strike: failover,
   },
   'stop-all': {
     ...PROCESS_NEMESES['kill-all'],
-    about: 'graceful stop of all nodes under load; the leader is the last to start again',
-    strike: stopAll,
+    about: 'a generated schedule in which all nodes stop gracefully, and only some start again',
+    strike: failover,
   },
   pause: {
     ...PROCESS_NEMESES.pause,
@@ -177,6 +182,8 @@ export interface TargetStrike extends Strike {
   readonly restMs: number;
   /** How many faults of this kind came before. */
   readonly round: number;
+  /** The rounds of a failover, in place of those that its seed gives. */
+  readonly schedule?: readonly Round[];
 }
 
 /** Plans the faults. Each occurs once before any repeats, and a smaller `count` gives a prefix of the same plan. */

@@ -20,8 +20,10 @@ function byReason(label: string, faults: TargetReport['skipped']): string[] {
 export function targetText(report: TargetReport): string {
   const { setting, seed, replay, tookMs, acknowledged, lost, happened, skipped, folder, failure } = report;
   const { inconclusive = [], notTried = [], warnings = [], findings = [] } = report;
+  // The count is that of the reads under load, which says nothing about what a crash state has lost.
+  const isLossReported = [...findings.map(({ message }) => message), ...warnings].some((text) => /\blost\b/.test(text));
   const losses =
-    lost === undefined
+    lost === undefined || (lost === 0 && (isLossReported || failure?.kind === 'correctness'))
       ? ''
       : `, ${whole(lost)} lost${lost > 0 && !failure && findings.length === 0 ? ' as the setting permits' : ''}`;
   const accepted = findings.filter(({ isAccepted }) => isAccepted);

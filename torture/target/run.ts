@@ -1,15 +1,18 @@
 /** One run on a target: the failovers, the traced stages, the other faults under load, and one report on all. */
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { stepLines } from '../failover/player.js';
+import { shrinkSchedule } from '../failover/shrink.js';
 import { Findings } from '../outcome/findings.js';
 import { gapsOf } from './coverage.js';
-import { isFailover, strikesOf } from './faults.js';
+import { isFailover, strikesOf, type TargetStrike } from './faults.js';
 import { runLive } from './live-run.js';
 import type { TargetReport } from './options.js';
 import { replayLineOf, type TargetPlan } from './plan.js';
+import type { TrialResult } from './trial.js';
 import { runStages } from '../states/stages.js';
 
-/** Records per second in a failover. It depends on which node has a record, and more of them only slow each restart down. */
+/** Records per second between failovers. More would only slow each restart down. */
 const FAILOVER_RECORDS_MAX = 100;
 const ENDED = 'an anomaly ended the run';
 
@@ -37,7 +40,13 @@ export async function runTarget(
   const strikeUntil = async (end: number, livePlan: TargetPlan, folder: string): Promise<void> => {
     for (let into = folder; struck < end && !findings.endsRun; into = join(folder, `from-fault-${struck + 1}`)) {
       const live = await runLive(livePlan, seed, strikes.slice(struck, end), into, onProgress);
-      for (const name of live.names) findings.add(name, live.failure!);
+      if (live.failure !== undefined) {
+        const isKnown = live.names.every((name) => findings.accepts(name) || findings.has(name));
+        const strike = strikes[struck + live.struck - 1];
+        const lines = isKnown ? [] : await scheduleLines(livePlan, seed, strike, live, into, onProgress);
+        const message = [live.failure.message, ...lines].join('\n');
+        for (const name of live.names) findings.add(name, { ...live.failure, message });
+      }
       parts.push(live);
       struck += Math.max(1, live.struck);
       if (live.failure === undefined) break;
@@ -92,6 +101,39 @@ export async function runTarget(
     findings: findings.all,
     ...(failure && { failure }),
   };
+}
+
+/** The steps of the shortest schedule that fails like a failover has. There are none if another kind of fault failed. */
+async function scheduleLines(
+  plan: TargetPlan,
+  seed: number,
+  strike: TargetStrike | undefined,
+  { played, failure }: TrialResult,
+  savedIn: string,
+  onProgress: (text: string) => void,
+): Promise<string[]> {
+  if (played === undefined || strike === undefined) return [];
+  const folder = join(savedIn, 'shrunk');
+  let shortest = played;
+  // Each attempt at a cluster that hangs would take the whole patience.
+  const failed = failure!.kind === 'correctness' || failure!.kind === 'crash' ? played.rounds : [];
+  await shrinkSchedule(
+    failed.map(({ round }) => round),
+    async (schedule) => {
+      onProgress(`shrinking the schedule to ${schedule.length} rounds`);
+      let again: TrialResult | undefined;
+      await replacing(folder, async () => {
+        // A cluster that does not start this time must not take the place of the finding.
+        again = await runLive(plan, seed, [{ ...strike, schedule }], folder, () => {}).catch(() => undefined);
+        if (again?.failure?.kind !== failure!.kind) rmSync(folder, { recursive: true, force: true });
+      });
+      if (again?.played === undefined || again.failure?.kind !== failure!.kind) return undefined;
+      shortest = again.played;
+      return shortest.rounds.map(({ round }) => round);
+    },
+  );
+  const origin = `, shrunk from ${played.steps.length} steps; its history is in ${folder}`;
+  return ['', `schedule of ${strike.fault}${shortest === played ? '' : origin}`, ...stepLines(shortest.steps)];
 }
 
 /**

@@ -2,7 +2,7 @@
  * Strikes a running target under load, and judges it by its promises. Before each fault there is something to lose.
  * After it every node must answer, and the records are counted, so that a loss is tied to its fault.
  */
-import { readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import type { LostRecord } from '../../harness/target/losses.js';
@@ -13,12 +13,14 @@ import { VarveError } from '../../src/errors.js';
 import type { Permitted } from '../checker/anomaly.js';
 import { checkHistoryFile, checkHistoryStream } from '../checker/history-file.js';
 import type { Operation } from '../checker/operation.js';
+import { type Played, stepLines } from '../failover/player.js';
+import { generateSchedule } from '../failover/schedule.js';
 import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
 import { Timeline } from '../outcome/timeline.js';
 import { HistoryRecorder } from '../processes/load/history-recorder.js';
 import { describeStrike } from '../processes/plan.js';
 import { anomalyLines, withLosses } from './anomalies.js';
-import { type LiveFault, TARGET_NEMESES, type TargetArena, type TargetStrike } from './faults.js';
+import { isFailover, type LiveFault, TARGET_NEMESES, type TargetArena, type TargetStrike } from './faults.js';
 import type { TargetReport } from './options.js';
 import { QueueVerdict } from './queue-verdict.js';
 
@@ -37,6 +39,8 @@ export interface TrialResult extends Omit<TargetReport, 'setting' | 'seed' | 're
   readonly struck: number;
   /** The names of the findings that make up the failure. */
   readonly names: readonly string[];
+  /** What the last fault played, if it was a failover. */
+  readonly played: Played | undefined;
 }
 
 export class Trial {
@@ -60,6 +64,8 @@ export class Trial {
   #permitted: readonly Permitted[] = [];
   #lost: number | undefined;
   #auditMs = 0;
+  #played: Played | undefined;
+  #isCutShort = false;
 
   /** Starts the load. The history is written to `folder`. */
   constructor(cluster: TargetCluster, folder: string, recordsPerSecond: number, onProgress: (text: string) => void) {
@@ -102,7 +108,7 @@ export class Trial {
       (one) => `${this.#at(one.atMs).padStart(9)}  ${describeStrike({ ...one, nemesis: one.fault })}`,
     );
     const message = [...failures.map((failure) => failure.message), '', 'faults', ...faults].join('\n');
-    if (this.#struck.length < strikes.length && error === undefined && failures.length === 0) {
+    if ((this.#isCutShort || this.#struck.length < strikes.length) && error === undefined && failures.length === 0) {
       this.#doubt('acknowledged records were missing after it, and returned later: a longer --patience may help');
     }
     return {
@@ -112,6 +118,7 @@ export class Trial {
       happened: this.#happened,
       struck: this.#struck.length,
       names: [...this.#names],
+      played: this.#played,
       inconclusive: this.#inconclusive,
       notTried: [...this.#notTried, ...(this.#load.isQueue ? this.#queue.notTried : [])],
       warnings: [...this.#striker.warnings],
@@ -147,7 +154,7 @@ export class Trial {
     await this.#load.started();
     for (const [i, strike] of strikes.entries()) {
       if (i > 0) await this.#audit();
-      if (this.#forbiddenLosses.length > 0 || this.#queue.anomalies.length > 0) break;
+      if (this.#isCutShort || this.#forbiddenLosses.length > 0 || this.#queue.anomalies.length > 0) break;
       // Check the history only after 1, 2, 4, … faults, which keeps the total cost linear.
       if (Number.isInteger(Math.log2(i)) && (await this.#hasAnomaly())) break;
       this.#onProgress(`${i + 1} of ${strikes.length}: ${describeStrike({ ...strike, nemesis: strike.fault })}`);
@@ -169,9 +176,15 @@ export class Trial {
     await this.#striker.expose(nemesis.crash ?? 'other', nodes, restMs);
     this.#struck.push({ ...strike, atMs: performance.now() });
     if (nemesis.needsDisks) await this.#striker.proveOnDisks(nodes);
-    await nemesis.strike(this.#arena(strike.round), strike);
+    this.#played = undefined;
+    await nemesis.strike(this.#arena(strike), strike).finally(() => this.#saveSteps(fault));
     this.#load.resume();
     await this.#load.answers();
+  }
+
+  #saveSteps(fault: LiveFault): void {
+    if (this.#played === undefined) return;
+    appendFileSync(join(this.#folder, 'schedules.txt'), [fault, ...stepLines(this.#played.steps), ''].join('\n'));
   }
 
   async #audit(): Promise<void> {
@@ -199,7 +212,7 @@ export class Trial {
     return anomalies.some(({ anomaly }) => anomaly !== 'corrupt-served' && anomaly !== 'stuck');
   }
 
-  #arena(round: number): TargetArena {
+  #arena({ fault, round, seed, schedule }: TargetStrike): TargetArena {
     const [target, load] = [this.#cluster, this.#load];
     return {
       target,
@@ -224,6 +237,14 @@ export class Trial {
       },
       notApplied: (reason) => this.#doubt(reason),
       notTried: (what) => void this.#notTried.add(what),
+      schedule: schedule ?? (isFailover(fault) ? generateSchedule(fault, target.nodeIds.length, seed).rounds : []),
+      watch: (played) => {
+        this.#played = played;
+      },
+      hasFailed: async () => {
+        this.#isCutShort = this.#queue.anomalies.length > 0 || (await this.#hasAnomaly());
+        return this.#isCutShort;
+      },
     };
   }
 

@@ -58,6 +58,8 @@ export class Interpreter {
   readonly #uncertain: string[] = [];
   /** The files outside the data directory that were opened for writing. */
   readonly #writtenOutside = new Set<string>();
+  /** The paths that were created exclusively and for their owner alone, as mkstemp and its like do it. */
+  readonly #exclusive = new Set<string>();
 
   /** @param root the real path of the data directory */
   constructor(disk: TracedDisk, root: string, cwd: string) {
@@ -155,6 +157,7 @@ export class Interpreter {
     } else if (flags.includes('O_TMPFILE')) inode = this.#newInode(call, 'file');
     else if (inode === undefined && flags.includes('O_CREAT')) {
       inode = this.#newInode(call, 'file');
+      if (flags.includes('O_EXCL') && modeOf(call) === 0o600) this.#exclusive.add(path);
       this.#disk.changeNames(operationOf(call, path, `creation of ${path}`), [path, inode]);
     } else if (inode?.kind === 'file' && flags.includes('O_TRUNC')) this.#truncate(call, path, inode, 0);
     const [isSynchronous, isAppending] = [/O_D?SYNC/.test(flags), flags.includes('O_APPEND')];
@@ -292,6 +295,7 @@ export class Interpreter {
     const disk = this.#disk;
     const [path, inode] = this.#operand(call, args.at(-1)!.includes('AT_SYMLINK_FOLLOW'));
     const [, to] = this.#paths(call);
+    if (to !== undefined && this.#exclusive.has(path!)) disk.temporaries.add(path!);
     if (path === undefined || inode === undefined) {
       if (to !== undefined) disk.whyIncomplete ??= `${to} comes from outside node.data`;
     } else if (name.startsWith('link')) {

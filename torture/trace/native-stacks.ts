@@ -1,94 +1,63 @@
 /**
- * Finds the stacks of a few calls of a compiled program. `strace -k` takes milliseconds for each call, which is too slow for a recording.
- * So after a failure the program runs once more, with only those kinds of call traced, and the two runs are matched up.
+ * Finds the stacks of a few calls of a program that is compiled, or written in Python. `strace -k` takes milliseconds for each call, which
+ * is too slow for a recording. So after a failure the program runs once more, with only those kinds of call traced, and the two runs are
+ * matched up.
  */
-import { spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { basename } from 'node:path';
 import { FRAMES_MAX } from '../../harness/target/call-marks.js';
+import { pythonStacks } from './python-stacks.js';
+import { describeFrames, parseFrame } from './source-lines.js';
 import { bytesOf, pathOf, type SystemCall } from './system-calls.js';
 
-/** The frames between a program and the kernel: those of the C library, libuv, and the runtimes of Go and Rust. */
-const PLUMBING = /\/lib(c|pthread)[.-][^/]*\(|\((uv_|syscall\.|runtime[./]|internal\/|os\.|<?std::)/;
-const PT_LOAD = 1;
-/** addr2line reads all debug information of a binary first, which can be hundreds of megabytes. */
-const LOOKUP_MS_MAX = 20_000;
+const C_LIBRARY = /\/lib(c|pthread)[.-][^/]*\(/;
+/** Enough to get past the plumbing, whose frames are only known by their lines. */
+const RESOLVED_FRAMES_MAX = 32;
 
-/** What strace prints as `/bin/db(commit+0x1f) [0x11a9]`. */
-interface Frame {
-  readonly binary: string;
-  readonly symbol: string;
-  readonly offset: number;
-}
-
-/** Equal for a call and its counterpart in another run. */
-function signatureOf({ name, args }: SystemCall): string {
-  const isWrite = name.includes('write');
-  const paths = isWrite ? [pathOf(args[0])] : args.map((arg) => pathOf(arg) || `${bytesOf([arg])}`);
-  return [name, paths.join().replace(/\d+/g, 'N')].join();
-}
-
-/** The stack of a call of the first run. If the second run differs, only the frames on which all candidates agree. */
-function stackOf(call: SystemCall, first: readonly SystemCall[], second: readonly SystemCall[]): Frame[] {
+/** The calls of the second run that may be this call of the first. */
+function counterpartsOf(
+  call: SystemCall,
+  first: readonly SystemCall[],
+  second: readonly SystemCall[],
+  shapeOf: (path: string) => string,
+): SystemCall[] {
+  const signatureOf = ({ name, args }: SystemCall): string => {
+    const paths = name.includes('write') ? [pathOf(args[0])] : args.map((arg) => pathOf(arg) || `${bytesOf([arg])}`);
+    return paths.map(shapeOf).join();
+  };
   const signature = signatureOf(call);
   const isAlike = (other: SystemCall): boolean => other.name === call.name && signatureOf(other) === signature;
   const [before, again] = [first.filter(isAlike), second.filter(isAlike)];
   if (!before.includes(call)) return [];
-  const ofSameResult = again.filter(({ result }) => result === call.result);
-  const similar = ofSameResult.length > 0 ? ofSameResult : again;
-  const candidates = before.length === again.length ? [again[before.indexOf(call)]!] : similar;
-  const stack = candidates[0]?.stack ?? [];
-  const differs = stack.findIndex((frame, i) => candidates.some((other) => other.stack[i] !== frame));
-  const frames = stack.slice(0, differs < 0 ? undefined : differs).filter((frame) => !PLUMBING.test(frame));
-  return frames.slice(0, FRAMES_MAX).flatMap((frame) => {
-    const [, binary, symbol = '', offset] = /^(\/.*?)\((.*)\) \[(0x[\da-f]+)\]$/.exec(frame) ?? [];
-    return binary === undefined ? [] : { binary, symbol, offset: Number(offset) };
-  });
+  // A descriptor's number says nothing, and differs if the second run has loaded more.
+  const isSame = (a: SystemCall, b: SystemCall): boolean => a.result === b.result || !call.name.includes('write');
+  if (before.length === again.length && before.every((one, i) => isSame(one, again[i]!)))
+    return [again[before.indexOf(call)]!];
+  const ofSameResult = again.filter((one) => isSame(one, call));
+  return ofSameResult.length > 0 ? ofSameResult : again;
 }
 
-/** Gives calls of the first run their stacks. A frame reads `commit (db.c:12)`, or without debug information `commit+0x1f (db)`. */
+/** The innermost frames, as far as all stacks agree on them. */
+function commonFrames([stack = [], ...others]: readonly (readonly string[])[]): readonly string[] {
+  const differs = stack.findIndex((frame, i) => others.some((other) => other[i] !== frame));
+  return differs < 0 ? stack : stack.slice(0, differs);
+}
+
+/** Gives calls of the first run their stacks. @param shapeOf takes from a path what differs between runs */
 export function addNativeStacks(
   calls: readonly SystemCall[],
   first: readonly SystemCall[],
   second: readonly SystemCall[],
+  shapeOf: (path: string) => string,
 ): void {
-  const stacks = calls.map((call) => stackOf(call, first, second));
-  const texts = new Map<Frame, string>();
-  for (const binary of new Set(stacks.flat().map((frame) => frame.binary))) {
-    const frames = stacks.flat().filter((frame) => frame.binary === binary);
-    // A frame has the address to return to, which may belong to the next line.
-    const input = addressesOf(
-      binary,
-      frames.map(({ offset }) => offset - 1),
-    )
-      .map((address) => `${address.toString(16)}\n`)
-      .join('');
-    const { stdout } = spawnSync('addr2line', ['-Cfe', binary], { input, encoding: 'utf8', timeout: LOOKUP_MS_MAX });
-    const answers = stdout?.split('\n') ?? [];
-    for (const frame of frames) {
-      const [name, place = ''] = answers.splice(0, 2);
-      const line = /^[^?].*:[1-9]\d*/.exec(place)?.[0];
-      if (line) texts.set(frame, `${name} (${line})`);
-      else if (frame.symbol) texts.set(frame, `${frame.symbol} (${basename(binary)})`);
+  const ofPython = pythonStacks(second);
+  const native = calls.flatMap((call) => {
+    const candidates = counterpartsOf(call, first, second, shapeOf);
+    if (candidates.some((one) => ofPython.has(one))) {
+      call.stack = commonFrames(candidates.map((one) => ofPython.get(one) ?? []));
+      return [];
     }
-  }
-  for (const [i, call] of calls.entries()) call.stack = stacks[i]!.flatMap((frame) => texts.get(frame) ?? []);
-}
-
-/** The addresses at which a 64-bit ELF file loads the bytes at these offsets (elf(5)); none for any other file, or one that is gone. */
-function addressesOf(binary: string, offsets: readonly number[]): number[] {
-  try {
-    const elf = readFileSync(binary);
-    const word = (at: number): number => Number(elf.readBigUInt64LE(at));
-    const headers = Array.from({ length: elf.readUInt16LE(56) }, (_, i) => word(32) + i * elf.readUInt16LE(54));
-    const segments = headers
-      .filter((at) => elf.readUInt32LE(at) === PT_LOAD)
-      .map((at) => ({ start: word(at + 8), address: word(at + 16) }));
-    return offsets.map((offset) => {
-      const { start, address } = segments.findLast((segment) => segment.start <= offset)!;
-      return address + offset - start;
-    });
-  } catch {
-    return [];
-  }
+    const texts = commonFrames(candidates.map(({ stack }) => stack)).filter((text) => !C_LIBRARY.test(text));
+    return { call, frames: texts.slice(0, RESOLVED_FRAMES_MAX).flatMap((text) => parseFrame(text) ?? []) };
+  });
+  const lines = describeFrames(native.flatMap(({ frames }) => frames));
+  for (const { call, frames } of native) call.stack = frames.flatMap((frame) => lines.get(frame)!).slice(0, FRAMES_MAX);
 }

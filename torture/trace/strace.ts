@@ -70,10 +70,13 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
   return [...shield, 'strace', ...flags, ...expressions.flatMap((expression) => ['-e', expression]), '--'];
 }
 
-/** Like `straceCommand`, but records only these calls, each with its native stack. */
-export function stacksCommand(file: string, calls: readonly string[]): string[] {
+/**
+ * Like `straceCommand`, but records only these calls, each with its native stack.
+ * @param variables are added to the program's environment
+ */
+export function stacksCommand(file: string, calls: readonly string[], variables: readonly string[] = []): string[] {
   const expressions = ['-e', `trace=${setOf([...calls, ...DENIED_CALLS])}`, '-e', DENIAL];
-  return ['strace', ...FORMAT, '-k', '-o', file, ...expressions, '--'];
+  return ['strace', ...FORMAT, '-k', '-o', file, ...variables.flatMap((one) => ['-E', one]), ...expressions, '--'];
 }
 
 /** Why this machine cannot trace a program; undefined if it can. */

@@ -94,6 +94,10 @@ export class TracedDisk {
   readonly unseen: (readonly [fromMs: number, toMs: number])[] = [];
   /** The calls that needed space in a data file. */
   readonly writes: { readonly call: SystemCall; readonly path: string }[] = [];
+  /** What a node of a failover had to do from each time on; no name for its ordinary work. */
+  readonly phases: { readonly name: string | undefined; readonly fromMs: number }[] = [];
+  /** The paths that were created as mkstemp does it, and then renamed or linked. */
+  readonly temporaries = new Set<string>();
   readsBootId = false;
   /** Whether the program asked for io_uring or Linux AIO. */
   wasDenied = false;
@@ -125,6 +129,7 @@ export class TracedDisk {
       const copy = disk.#add(change);
       if (change.durableMs <= cutMs) copy.durableMs = change.durableMs;
     }
+    for (const path of this.temporaries) disk.temporaries.add(path);
     disk.syncs.push(...this.syncs.filter(({ atMs }) => atMs <= cutMs));
     return disk;
   }

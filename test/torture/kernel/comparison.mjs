@@ -1,10 +1,12 @@
 // Holds the crash model against the kernel: traces a generated program on a real file system, cuts the power, and searches the model's
-// states for the one that the kernel left.
+// states for the one that the kernel left. The search for crash states must build each class that this state has.
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { cutPower } from '../../../dist/harness/power/powered-disk.js';
+import { seeded } from '../../../dist/torture/images/random.js';
+import { chooseStates, classesOf } from '../../../dist/torture/states/choice.js';
 import {
   imageAfter,
   keptBy,
@@ -13,6 +15,7 @@ import {
   tornTruncation,
 } from '../../../dist/torture/states/crash-state.js';
 import { isPossibleOnExt4 } from '../../../dist/torture/states/ext4.js';
+import { Ledger, NO_DEBT, NO_GRACE } from '../../../dist/torture/states/ledger.js';
 import { readImage, writeImage } from '../../../dist/torture/trace/data-directory.js';
 import { overlaps } from '../../../dist/torture/trace/traced-disk.js';
 import { Tracer } from '../../../dist/torture/trace/tracer.js';
@@ -131,10 +134,19 @@ export async function compare(powered, fileSystem, seed, folder) {
   writeImage(rebuilt, whole);
   if (listingOf(rebuilt) !== before)
     return result(`the image without losses is\n${listingOf(rebuilt)}instead of\n${before}`);
-  let problem = 'the model excludes the state';
+  const recording = { disks: [disk], ledger: new Ledger(NO_GRACE, NO_DEBT), readyMs: 0, endMs: cutMs, isStore: true };
+  const chosen = await chooseStates(recording, 0, seeded(seed));
+  const built = new Set(chosen.flatMap((state) => classesOf(recording, state)));
+  let problem;
   for (const state of statesWith(real, disk, cutMs)) {
-    if (fileSystem !== 'ext4' || isPossibleOnExt4(state)) return result(undefined);
-    problem = 'the model says that ext4 cannot leave the state';
+    if (fileSystem === 'ext4' && !isPossibleOnExt4(state)) {
+      problem ??= 'the model says that ext4 cannot leave the state';
+      continue;
+    }
+    const missing = classesOf(recording, state).find((name) => !built.has(name));
+    if (missing === undefined) return result(undefined);
+    problem = `the search builds no state of the class "${missing}"`;
   }
+  problem ??= 'the model excludes the state';
   return result(problem);
 }

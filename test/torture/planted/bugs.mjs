@@ -44,5 +44,7 @@ export const REPLICATION_BUGS = {
   'stop-drops-uncommitted': 'A graceful stop drops the entries that the node does not know to be committed.',
   'forgets-vote': 'A restarted node takes its term from its last entry, and forgets its vote.',
   'trusts-page-cache': 'A restarted node continues in a new file, without an fsync of the old one.',
+  'catch-up-not-synced': 'A follower does not fsync the large batches with which it catches up.',
+  'commits-old-terms': 'A new leader commits the entries of earlier terms by counting their copies.',
   'truncates-at-damage': 'Recovery takes a damaged entry for a torn tail, and drops all entries after it.',
 };

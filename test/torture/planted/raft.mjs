@@ -130,7 +130,7 @@ function advance() {
   const own = bug === 'leader-counts-unsynced' ? log.length - 1 : durable;
   const isAlone = bug === 'leader-commits-alone' || (bug === 'quorum-shrinks' && peers.every(({ isGone }) => isGone));
   const index = isAlone ? own : [own, ...peers.map(({ match }) => match)].sort((a, b) => b - a)[majority - 1];
-  if (log[index]?.term === term) commitTo(index);
+  if (log[index]?.term === term || bug === 'commits-old-terms') commitTo(index);
 }
 
 function commitTo(index) {
@@ -153,7 +153,8 @@ const handlers = {
     if (leader !== 0 || votes?.add(peer.id).size !== majority) return;
     [leader, durable] = [me.id, 0];
     for (const one of peers) Object.assign(one, { next: log.length, match: 0, probe: 0 });
-    propose();
+    if (bug === 'commits-old-terms') durable = log.length - 1;
+    else propose();
   },
   append(peer, { index, previous, entries, commit: committed, probe }) {
     leader = peer.id;
@@ -164,6 +165,7 @@ const handlers = {
       return send(peer, 'refused', { next, probe });
     }
     for (const [i, entry] of entries.entries()) if (!has(index + i, entry.term)) store(index + i, entry);
+    if (bug === 'catch-up-not-synced' && entries.length > 100) isDirty = false;
     const match = index + entries.length - 1;
     commitTo(Math.min(committed, match));
     if (bug === 'follower-acks-before-fsync') send(peer, 'stored', { match });

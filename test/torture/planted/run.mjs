@@ -37,8 +37,6 @@ const totals = { found: 0, MISSED: 0, passed: 0, ACCUSED: 0, INCONCLUSIVE: 0, SL
 
 function outcomeOf({ setting, failure, inconclusive, warnings }) {
   if (failure ? failure.kind === 'tool' : inconclusive.length > 0) return 'INCONCLUSIVE';
-  // No setting promises to survive damage, so that is found as a warning.
-  if (setting === 'truncates-at-damage') return warnings.some((text) => text.includes('lagging')) ? 'found' : 'MISSED';
   if (setting in BUGS) return failure ? 'found' : 'MISSED';
   return failure || warnings.length > 0 ? 'ACCUSED' : 'passed';
 }

@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
 import { findProgram } from '../../../harness/programs.js';
+import { tortureTarget } from '../../../torture/main.js';
 import { Clients } from '../../../torture/states/clients.js';
+import { targetText } from '../../../torture/target/report.js';
 import { whyNoTrace } from '../../../torture/trace/strace.js';
 import { varve } from '../../cli/varve.js';
 import { BUGS, REPLICATION_BUGS } from '../planted/bugs.mjs';
@@ -84,28 +86,21 @@ test('without strace, a run is inconclusive', async () => {
   });
 });
 
-test.for([
-  ['truncates-to-commit', 'majorities', 10, /is lost.*nodes \d, \d start first/s],
-  ['leader-commits-alone', 'crash-states,lone-leader', 10, /finding +lone-leader:lost-write.*skipped crash-states/s],
-  ['raft', 'lone-leader,stale-node', 0, /, 0 lost/],
-] as const)(
-  'the replicated broker "%s" under %s exits with %d',
-  { timeout: 600_000 },
-  async ([setting, only, code, text], { skip }) => {
-    skip(reason !== undefined, reason);
-    const ended = await torture(
-      join(PLANTED, 'raft-target.mjs'),
-      setting,
-      '--only',
-      only,
-      '--outage',
-      '1ms',
-      '--records',
-      '100',
-    );
-    expect(ended).toMatchObject({ code, stdout: expect.stringMatching(text) });
-  },
-);
+test.concurrent.for([
+  ['truncates-to-commit', ['majorities'], /^FAILED.*is lost.*nodes \d, \d start first/s],
+  [
+    'leader-commits-alone',
+    ['crash-states', 'lone-leader'],
+    /^FAILED.*schedule of lone-leader.* \d+\. kill node.*finding +lone-leader:lost-write.*skipped crash-states/s,
+  ],
+  ['raft', ['lone-leader'], /, 0 lost.*passed/s],
+  ['raft', ['stale-node'], /, 0 lost.*passed/s],
+] as const)('the replicated broker "%s" under %s', { timeout: 600_000 }, async ([setting, only, text], { skip }) => {
+  skip(reason !== undefined, reason);
+  const options = { setting, only, seed: 1, outageMs: 1, records: 100, out };
+  const report = await tortureTarget(join(PLANTED, 'raft-target.mjs'), options).catch((error) => error.report);
+  expect(targetText(report)).toMatch(text);
+});
 
 test.for([
   ['crash-states', BUGS],

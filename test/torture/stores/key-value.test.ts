@@ -92,6 +92,16 @@ test.concurrent('a store that cannot take concurrent writes gets them one at a t
   });
 });
 
+test.concurrent('a report says at which step the check failed, and keeps the message of a panic', async () => {
+  const file = logWith(`if (entry[0] === 'probe0' && map.size < 4) {
+    fs.writeSync(2, 'panic: too few keys\\n' + 'a frame\\n'.repeat(50));
+    process.exit(2);
+  }`);
+  expect(await verdictOf(file, { states: 1 })).toMatch(
+    /the store opens after its restart with the right content, but a new write fails \(code 2\)\n.*panic: too few keys/,
+  );
+});
+
 test.concurrent('the workload goes on until the store has compacted', async () => {
   const file = logWith(
     "if (++puts === 90) fs.writeFileSync(path, [...map].map((one) => JSON.stringify(one) + '\\n').join(''));",

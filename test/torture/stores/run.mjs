@@ -73,7 +73,14 @@ async function cutAfter(promises, file, setting) {
     const task = { file, role, data, setting, seed: 1, idleMs: 0, load: SHORTEST_LOAD, made, owed: made };
     fs.writeFileSync(join(folder, 'input'), isCommand ? lines.join('\n') : JSON.stringify(task));
     const fd = fs.openSync(said, 'w');
-    const stdio = [fs.openSync(join(folder, 'input')), fd, role === 'check' ? fd : 'ignore', fd, fd];
+    const stdio = [
+      fs.openSync(join(folder, 'input')),
+      fd,
+      role === 'check' ? fd : 'ignore',
+      fd,
+      fd,
+      fs.openSync('/dev/null', 'w'),
+    ];
     return cleanup.spawn(...disk.command('env', [...wrapper, ...command]), { cwd, stdio, detached: true });
   };
   fs.mkdirSync(data);

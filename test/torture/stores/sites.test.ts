@@ -4,7 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { findProgram } from '../../../harness/programs.js';
+import { shapeOf } from '../../../torture/states/sites.js';
 import { targetText } from '../../../torture/target/report.js';
+import { sized } from '../../size.js';
 import { storeModules } from './modules.js';
 
 const { out, torture, verdictOf, moduleOf, scripts } = storeModules();
@@ -44,16 +46,86 @@ test('a report names the line that wrote, its sync and the line of the check, an
   expect(await verdictOf(file, { accept: ['crash-states:loss:write-log'] })).toBe('passed');
 });
 
-test('a report names the line of a C program', async ({ skip }) => {
-  const hasStacks = spawnSync('strace', ['-k', '-e', 'trace=none', 'true']).status === 0;
-  skip(!hasStacks || !findProgram('cc') || !findProgram('addr2line'), 'needs strace -k, cc and addr2line');
-  const source = `#include <fcntl.h>
-    #include <unistd.h>
-    void save(int fd) { write(fd, "1", 1); }
-    int main() { save(creat("a", 0600)); write(1, "a\\n", 2); }`;
-  writeFileSync(join(out, 'db.c'), source);
-  execFileSync('cc', ['-g', '-w', '-no-pie', '-o', 'db', 'db.c'], { cwd: out });
-  expect(await verdictOf(scripts(`${out}/db`))).toMatch(/at save \(\S*db.c:3\)\n +at main \(\S*db.c:4\)/);
+const hasStacks = spawnSync('strace', ['-k', '-e', 'trace=none', 'true']).status === 0;
+const WRITTEN_IN_C = `#include <fcntl.h>
+  #include <unistd.h>
+  void save(int fd) { write(fd, "1", 1); }
+  int main(int count, char **words) { chdir(words[1]); save(creat("a", 0600)); if (words[2][0] == 's') sync(); write(1, "a\\n", 2); }
+  void compact(int fd) { fsync(fd); }`;
+const NEEDS_A = ['sh', '-c', '! read name || test -s $0/a'];
+
+function compiled(name: string, source: string, ...command: string[]): string {
+  writeFileSync(join(out, name), source);
+  execFileSync(command[0]!, [...command.slice(1), '-o', `${name}.exe`, name], { cwd: out });
+  return join(out, `${name}.exe`);
+}
+
+test.for(['-no-pie', '-pie'])(
+  'a report names the line of a C program that is linked with %s',
+  async (flag, { skip }) => {
+    skip(!hasStacks || !findProgram('cc') || !findProgram('addr2line'), 'needs strace -k, cc and addr2line');
+    const workload = [compiled('db.c', WRITTEN_IN_C, 'cc', '-g', '-w', '-fPIE', flag)];
+    expect(await verdictOf(moduleOf({ workload, prepare: ['sh', '-c', ':>$0/b'], check: NEEDS_A }))).toMatch(
+      /at save \(\S*db.c:3\)\n +at main \(\S*db.c:4\)/,
+    );
+  },
+);
+
+test('a pass names the functions that sync and were not reached, and the faults that did not apply', async ({
+  skip,
+}) => {
+  skip(!hasStacks || !findProgram('cc') || !findProgram('objdump'), 'needs strace -k, cc and objdump');
+  const workload = [compiled('db.c', WRITTEN_IN_C, 'cc', '-w')];
+  const { notTried } = await torture(moduleOf({ settings: { synced: {} }, workload, check: NEEDS_A }));
+  expect(notTried).toContainEqual(expect.stringMatching(/neither the workload nor a recovery reached:\s+compact$/));
+  expect(notTried).toContainEqual(expect.stringMatching(/^a lost operation: the load left nothing unsynced/));
+});
+
+test('a report names the line of a Go program', async ({ skip }) => {
+  skip(sized(true, false) || !hasStacks || !findProgram('go'), 'needs FULL_SIZE=1, strace -k and Go');
+  const source = `package main; import "os"
+    func main() { os.WriteFile(os.Args[1] + "/a", []byte("1"), 0600)
+      os.Stdout.WriteString("a\\n") }`;
+  const workload = [compiled('db.go', source, 'go', 'build')];
+  expect(await verdictOf(moduleOf({ workload, prepare: ['sh', '-c', ':>$0/b'], check: NEEDS_A }))).toMatch(
+    /lost .*\n +at main.main \(\S*db.go:2\)/,
+  );
+});
+
+test('a report names the line of a Python thread, and a temporary file without its random letters', async ({
+  skip,
+}) => {
+  const python = spawnSync('python3', ['-c', 'import sys; print(sys.executable)'], { encoding: 'utf8' }).stdout?.trim();
+  skip(!hasStacks || !python, 'needs strace -k and python3');
+  const source = `import os, sys, tempfile, threading
+def save(data):
+    fd, name = tempfile.mkstemp(dir=data, prefix='count')
+    os.write(fd, b'1')
+    os.replace(name, data + '/a')
+    os.fsync(os.open(data, os.O_RDONLY))
+    print('a')
+threading.Thread(target=save, args=sys.argv[1:2]).start()`;
+  writeFileSync(join(out, 'db.py'), source);
+  const workload = [python, '-S', join(out, 'db.py')];
+  expect(await verdictOf(moduleOf({ workload, prepare: ['sh', '-c', ':>$0/b'], check: NEEDS_A }))).toMatch(
+    /\n +at save \(\S*db.py:4\)\n.*finding +crash-states:loss:(torn-)?write-tmp:after-\w+(-tmp)?$/ms,
+  );
+});
+
+test('the name that release 0.5.0 gave to a finding on a temporary file is still accepted', async () => {
+  const file = scripts('(umask 77; echo 1 >tmpvalues); mv tmpvalues a; sync .; echo a');
+  const accept = ['crash-states:loss:write-tmpvalues', 'crash-states:loss:torn-write-tmpvalues'];
+  expect(await verdictOf(file, { accept })).toBe('passed');
+});
+
+test.for([
+  ['tmpq_x81zkw', 'tmp'],
+  ['d/.tmpAb3xYz/data', 'd/.tmp/data'],
+  ['tmp.kQwErTyUiO', 'tmp'],
+  ['0bcdefab-abcd-4bcd-abcd-0bcdefabcdef.json', 'N-N-N-N-N.json'],
+  ['000012.log.tmp', 'N.log.tmp'],
+] as const)('a finding calls the file %s %s', ([path, name]) => {
+  expect(shapeOf(path)).toBe(name);
 });
 
 /** It stops at an error of its log, and moves the log into a snapshot after the fifth record. */
@@ -93,6 +165,14 @@ test('a pass counts the sites that it covered', async () => {
   const report = await torture(checkpointing('echo 12345 >>snapshot; sync snapshot'), { only: ['fail-write'] });
   expect(report.sites).toEqual({ failed: { covered: 2, total: 2 } });
   expect(targetText(report)).toContain('call sites: 2 of 2 failed');
+});
+
+test('a pass names the sites that got no error', async () => {
+  const { notTried } = await torture(checkpointing('echo 12345 >>snapshot; sync snapshot'), {
+    only: ['fail-write'],
+    states: 1,
+  });
+  expect(notTried).toContainEqual(expect.stringMatching(/^an error at these call sites.*\s+write-log after \S+$/));
 });
 
 test.for([

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { Losses, type LossFault } from '../../../harness/target/losses.js';
 import type { TargetPromises } from '../../../harness/target/target.js';
 import { QueueVerdict } from '../../../torture/target/queue-verdict.js';
+import { targetText } from '../../../torture/target/report.js';
 
 const fault = (kind: LossFault['kind'], begin: number, nodes = 3): LossFault => ({
   kind,
@@ -41,6 +42,14 @@ test('a power cut excuses neither what an earlier kill lost nor what a later one
     losses.audited(100 * i + 50, (value) => Number(value) > i);
   }
   expect(losses.lost.map(({ isExcused }) => isExcused)).toEqual([false, true, false]);
+});
+
+test('a summary does not say "0 lost" beside a loss', () => {
+  const report = { setting: 'a', seed: 1, tookMs: 1, acknowledged: 9, lost: 0, happened: {}, skipped: [] };
+  const message = 'p1-1 was acknowledged and is lost';
+  expect(targetText(report)).toContain(', 0 lost');
+  expect(targetText({ ...report, warnings: [message] })).not.toContain('0 lost');
+  expect(targetText({ ...report, findings: [{ name: 'full', message, isAccepted: true }] })).not.toContain('0 lost');
 });
 
 test('a message that is consumed before its confirmation arrives is not lost', () => {

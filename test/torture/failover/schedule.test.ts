@@ -1,0 +1,28 @@
+// The generator of failovers, and the shrinking of one that fails.
+import { expect, test } from 'vitest';
+import { AIMS, generateSchedule } from '../../../torture/failover/schedule.js';
+import { shrinkSchedule } from '../../../torture/failover/shrink.js';
+import { sized } from '../../size.js';
+
+test.for(Object.keys(AIMS))('every schedule of %s has what it needs, and a majority in each round', (aim) => {
+  for (let seed = 1; seed <= sized(3, 100); seed++) {
+    const nodes = [3, 4, 5][seed % 3];
+    const { rounds, situations } = generateSchedule(aim, nodes, seed);
+    expect(situations, `seed ${seed}`).toEqual(expect.arrayContaining(AIMS[aim].needs));
+    for (const { members, leader } of rounds) {
+      expect(2 * new Set(members).size).toBeGreaterThan(nodes);
+      expect(members).toContain(leader);
+    }
+  }
+});
+
+test('the seed fixes a schedule', () => {
+  const [first, again, other] = [1, 1, 2].map((seed) => generateSchedule('stop-all', 3, seed).rounds);
+  expect(again).toEqual(first);
+  expect(other).not.toEqual(first);
+});
+
+test('a failing schedule shrinks to the rounds that it needs', async () => {
+  const failsAfter = async (rounds) => (rounds.includes(6) && rounds.includes(8) ? rounds : undefined);
+  expect(await shrinkSchedule([1, 2, 3, 4, 5, 6, 7, 8], failsAfter)).toEqual([6, 8]);
+});

@@ -1,0 +1,332 @@
+/**
+ * Plays a schedule on a running target. It needs no root: a node is cut off by pausing or killing the others, and a killed node loses the
+ * messages that had reached its sockets. The load rests meanwhile, so that the schedule decides which node gets which records.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { hasAnyRecord, isListening } from '../../harness/target/proofs.js';
+import type { TargetCluster } from '../../harness/target/target-cluster.js';
+import type { TargetLoad } from '../../harness/target/target-load.js';
+import { VarveError } from '../../src/errors.js';
+import type { Exit, Round } from './schedule.js';
+
+/** How long a node runs alone, unless --outage says otherwise. */
+export const ALONE_MS = 3000;
+/** The waits within which a leader stores a record. Together they are too short for paused followers to start an election afterwards. */
+const PROBE_WAITS_MS = [20, 60, 200];
+const PROBES_PER_NODE = 3;
+/** After so many rounds without any sign of a leader, the records count as illegible. */
+const BLIND_ROUNDS_MAX = 2;
+const IN_FLIGHT_MS = 100;
+const POLL_MS = 20;
+const BATCH_RECORDS = 100;
+/** A slow broker gets fewer records than its round asks for. */
+const WRITE_MS_MAX = 10_000;
+
+/** What a node has to do between its return and the next acknowledgement. */
+export type Phase = 'recovery' | 'catch-up' | 'truncation';
+
+/** How the nodes are started and ended, which differs under strace, and who is told. */
+export interface Controls {
+  start(ids: readonly number[]): void;
+  /** @param away all nodes that do not work afterwards @param begin when the first of the killed stopped working */
+  kill(ids: readonly number[], away: readonly number[], begin: number): Promise<void>;
+  stop(ids: readonly number[]): Promise<void>;
+  pause(id: number): Promise<void>;
+  onPauseEnd?(id: number, begin: number): void;
+  onPhase?(id: number, phase: Phase | undefined): void;
+  /** Asked after each round's writes. */
+  hasFailed?(): Promise<boolean>;
+}
+
+export interface PlayedStep {
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
+  readonly text: string;
+}
+
+export interface PlayedRound {
+  readonly round: Round;
+  /** Milliseconds since 1970. */
+  readonly beganMs: number;
+  readonly ids: readonly number[];
+}
+
+export interface Played {
+  readonly rounds: readonly PlayedRound[];
+  readonly steps: readonly PlayedStep[];
+  readonly notTried: ReadonlySet<string>;
+  /** Set if a majority has not worked without the other nodes, which no target promises. */
+  readonly whyNoMajority: string | undefined;
+}
+
+const named = (ids: readonly number[]): string => `node${ids.length > 1 ? 's' : ''} ${ids.toSorted().join(', ')}`;
+const counted = (records: number): string => `${records} record${records === 1 ? '' : 's'}`;
+
+/** Waits until the nodes accept connections. Some brokers do so only once they have a leader, so the wait may end without that. */
+export async function untilListening(target: TargetCluster, ids: readonly number[], limitMs: number): Promise<void> {
+  const endMs = performance.now() + limitMs;
+  for (const id of ids) {
+    while (performance.now() < endMs && !(await isListening(target.contexts[id - 1]!.node))) await delay(POLL_MS);
+  }
+}
+
+export class Player implements Played {
+  readonly rounds: PlayedRound[] = [];
+  readonly steps: PlayedStep[] = [];
+  readonly notTried = new Set<string>();
+  whyNoMajority: string | undefined;
+  readonly #target: TargetCluster;
+  readonly #load: TargetLoad;
+  readonly #controls: Controls;
+  readonly #aloneMs: number;
+  /** The node that has each role. */
+  readonly #cast: number[];
+  readonly #down = new Set<number>();
+  /** When each paused node was paused. */
+  readonly #paused = new Map<number, number>();
+  readonly #due = new Map<number, Phase>();
+  /** The sends that the last round did not wait for. */
+  #unanswered: Promise<unknown> = Promise.resolve();
+  #hasFoundLeader = false;
+  #blindRounds = 0;
+
+  constructor(target: TargetCluster, load: TargetLoad, controls: Controls, aloneMs: number) {
+    this.#target = target;
+    this.#load = load;
+    this.#controls = controls;
+    this.#aloneMs = aloneMs;
+    this.#cast = [...target.nodeIds];
+  }
+
+  /**
+   * All nodes run before, and have acknowledged a record afterwards. The load is left idle.
+   * @throws VarveError TIMEOUT if they do not; CLOSED if a node exits
+   */
+  async play(rounds: readonly Round[]): Promise<void> {
+    const { nodeIds } = this.#target;
+    await this.#load.idle();
+    for (const round of rounds) {
+      const ids = round.members.map((role) => this.#cast[role]!);
+      const hasLeader = (this.rounds.at(-1)?.round.leaderExit ?? 'stay') === 'stay';
+      this.rounds.push({ round, beganMs: Date.now(), ids });
+      await this.#assemble(ids, round.headStart);
+      // New records would be synced together with what a returning node has fetched, and so would hide a missing sync.
+      if (hasLeader) await this.#within(this.#aloneMs, this.#unanswered);
+      if (round.records === 0) await this.#wait(`let ${named(ids)} elect a leader`);
+      else if (!(await this.#works(ids))) break;
+      // A pause may permit a loss, and enters the history only at its end.
+      else if (this.#paused.size === 0 && (await this.#controls.hasFailed?.())) break;
+      await this.#finish(round, ids);
+    }
+    this.#bringBack(nodeIds);
+    await this.#untilAnswers(nodeIds);
+  }
+
+  get #running(): number[] {
+    return this.#target.nodeIds.filter((id) => !this.#down.has(id) && !this.#paused.has(id));
+  }
+
+  async #assemble(ids: readonly number[], headStart: Round['headStart']): Promise<void> {
+    await this.#leave({ kill: this.#running.filter((id) => !ids.includes(id)) });
+    const [first, ...rest] = ids as [number, ...number[]];
+    if (headStart === 'none' || this.#running.length > 0) return this.#bringBack(ids);
+    if (headStart === 'alone') {
+      this.#bringBack([first]);
+      await this.#wait(`let node ${first} run alone`);
+      return this.#bringBack(rest);
+    }
+    if (this.#down.has(first)) {
+      this.#bringBack([first]);
+      await untilListening(this.#target, [first], this.#aloneMs);
+      await this.#leave({ pause: [first] });
+    }
+    await this.#wait(`let the timers of node ${first} expire`);
+    this.#bringBack(rest);
+    await untilListening(this.#target, rest, this.#aloneMs);
+    this.#bringBack([first]);
+  }
+
+  /** Finds the leader, stores the round's records, and ends the round. */
+  async #finish(round: Round, ids: readonly number[]): Promise<void> {
+    const { records, ending, unanswered, leaderExit } = round;
+    const leader = await this.#isolateLeader(round.leader, ids);
+    const followers = ids.filter((id) => id !== leader);
+    if (records > 0) {
+      this.#resume(followers);
+      await this.#write(leader, records);
+    }
+    const leaveEarly = ending.moment === 'tail' || ending.isLong;
+    if (leaveEarly) await this.#leave({ [ending.followers === 'vanish' ? 'pause' : ending.followers]: followers });
+    if (unanswered > 0) {
+      this.#note(`send ${counted(unanswered)} to node ${leader}, and do not wait`);
+      const sends = this.#send(leader, unanswered);
+      this.#unanswered = Promise.all(sends);
+      await this.#within(IN_FLIGHT_MS, Promise.race(sends));
+    }
+    if (ending.moment === 'tail' && leaderExit !== 'stay') this.#due.set(leader, 'truncation');
+    if (ending.isLong) await this.#wait(`let node ${leader} run alone`);
+    const followersExit = ending.followers === 'vanish' ? 'kill' : leaveEarly ? 'stay' : ending.followers;
+    const exits: Partial<Record<Exit, number[]>> = { [followersExit]: followers };
+    exits[leaderExit] = [leader, ...(exits[leaderExit] ?? [])];
+    await this.#leave(exits);
+  }
+
+  /** Pauses all members but the leader, which is the one that still stores new records, and gives it its role. */
+  async #isolateLeader(role: number, ids: readonly number[]): Promise<number> {
+    const expected = ids.includes(this.#cast[role]!) ? this.#cast[role]! : ids[0]!;
+    const candidates = [expected, ...ids.filter((id) => id !== expected)];
+    // On a slow machine a probe starts an election, which the probed node tends to win. So later probes stay with one node.
+    const probes = [...candidates, ...candidates.flatMap((id) => Array<number>(PROBES_PER_NODE - 1).fill(id))];
+    for (const id of this.#hasFoundLeader || this.#blindRounds < BLIND_ROUNDS_MAX ? probes : []) {
+      const others = ids.filter((other) => other !== id);
+      await this.#pause(others);
+      if (await this.#storesAlone(id)) {
+        this.#hasFoundLeader = true;
+        this.#cast[this.#cast.indexOf(id)] = this.#cast[role]!;
+        this.#cast[role] = id;
+        this.#note(`node ${id} leads`);
+        return id;
+      }
+      this.#resume(others);
+      await delay(IN_FLIGHT_MS);
+    }
+    this.#blindRounds++;
+    this.notTried.add('some failovers of a known leader: no node stored a legible record alone, so one was guessed');
+    this.#note(`take node ${expected} for the leader`);
+    return expected;
+  }
+
+  async #storesAlone(id: number): Promise<boolean> {
+    const probe = this.#load.send(id);
+    for (const ms of PROBE_WAITS_MS) {
+      await delay(ms);
+      if (probe && (await hasAnyRecord(this.#target.contexts[id - 1]!.node.data, [probe.identity]))) return true;
+    }
+    return false;
+  }
+
+  #send(id: number, count: number): Promise<boolean>[] {
+    return Array.from({ length: count }, () => this.#load.send(id)?.isAcknowledged ?? Promise.resolve(false));
+  }
+
+  /** Resolves in the instant of the last acknowledgement, when only the leader knows of that commit. */
+  async #write(id: number, records: number): Promise<void> {
+    const endMs = performance.now() + WRITE_MS_MAX;
+    let stored = 0;
+    while (stored < records && performance.now() < endMs) {
+      const outcomes = await Promise.all(this.#send(id, Math.min(BATCH_RECORDS, records - stored)));
+      stored += outcomes.filter(Boolean).length;
+      if (outcomes.includes(false)) await this.#target.module.failure.or(delay(POLL_MS));
+    }
+    this.#note(`write ${counted(stored)}`);
+    if (stored < records) this.notTried.add(`a write of ${counted(records)} in a failover: the broker took too long`);
+  }
+
+  async #works(ids: readonly number[]): Promise<boolean> {
+    try {
+      await this.#untilAnswers(ids);
+      return true;
+    } catch (error) {
+      const isBare = ids.length < this.#target.nodeIds.length;
+      if (!isBare || !(error instanceof VarveError) || error.code !== 'TIMEOUT') throw error;
+      this.whyNoMajority = error.message;
+      this.notTried.add('the rest of a failover, after a majority did not work without the other nodes');
+      return false;
+    }
+  }
+
+  /** Keeps one send in flight on each node, until each has acknowledged one. */
+  async #untilAnswers(ids: readonly number[]): Promise<void> {
+    const waiting = new Set(ids);
+    const busy = new Set<number>();
+    this.#note(`write a record through ${ids.length > 1 ? 'each of ' : ''}${named(ids)}`);
+    await this.#target.until(
+      () => `an acknowledgement from ${named([...waiting])}`,
+      () => {
+        const ended = ids.map((id) => this.#target.node(id)).find(({ isRunning }) => !isRunning);
+        if (ended?.failure) throw ended.failure;
+        for (const id of [...waiting].filter((one) => !busy.has(one))) {
+          busy.add(id);
+          void this.#send(id, 1)[0]!.then((isAcknowledged) => (isAcknowledged ? waiting : busy).delete(id));
+        }
+        return waiting.size === 0;
+      },
+    );
+    for (const id of this.#target.nodeIds) {
+      if (ids.includes(id)) {
+        this.#due.delete(id);
+        this.#controls.onPhase?.(id, undefined);
+      } else if (!this.#due.has(id)) this.#due.set(id, 'catch-up');
+    }
+  }
+
+  #bringBack(ids: readonly number[]): void {
+    const [down, paused] = [ids.filter((id) => this.#down.has(id)), ids.filter((id) => this.#paused.has(id))];
+    if (down.length > 0) this.#note(`start ${named(down)}`);
+    if (paused.length > 0) this.#note(`resume ${named(paused)}`);
+    for (const id of down) {
+      this.#down.delete(id);
+      this.#controls.onPhase?.(id, this.#due.get(id) ?? 'recovery');
+    }
+    this.#controls.start(down);
+    this.#resume(paused);
+  }
+
+  /** Takes the nodes away in the same instant. */
+  async #leave(exits: Partial<Record<Exit, readonly number[]>>): Promise<void> {
+    const { kill: killed = [], stop: stopped = [], pause: paused = [] } = exits;
+    for (const [exit, ids] of Object.entries(exits)) {
+      if (exit !== 'stay' && ids.length > 0) this.#note(`${exit} ${named(ids)}`);
+    }
+    const begin = Math.min(performance.now(), ...killed.map((id) => this.#paused.get(id) ?? Infinity));
+    for (const id of [...killed, ...stopped]) {
+      this.#endPause(id);
+      this.#down.add(id);
+    }
+    const pausing = this.#pause(paused);
+    const away = this.#target.nodeIds.filter((id) => !this.#running.includes(id));
+    await Promise.all([
+      pausing,
+      killed.length > 0 && this.#controls.kill(killed, away, begin),
+      stopped.length > 0 && this.#controls.stop(stopped),
+    ]);
+  }
+
+  async #pause(ids: readonly number[]): Promise<void> {
+    const fresh = ids.filter((id) => !this.#paused.has(id));
+    for (const id of fresh) this.#paused.set(id, performance.now());
+    await Promise.all(fresh.map((id) => this.#controls.pause(id)));
+  }
+
+  #resume(ids: readonly number[]): void {
+    for (const id of ids) {
+      this.#target.node(id).resume();
+      this.#endPause(id);
+    }
+  }
+
+  #endPause(id: number): void {
+    if (this.#paused.has(id)) this.#controls.onPauseEnd?.(id, this.#paused.get(id)!);
+    this.#paused.delete(id);
+  }
+
+  #wait(why: string): Promise<void> {
+    this.#note(`${why} for ${this.#aloneMs / 1000} s`);
+    return this.#target.module.failure.or(delay(this.#aloneMs));
+  }
+
+  async #within(limitMs: number, work: Promise<unknown>): Promise<void> {
+    const timer = new AbortController();
+    await Promise.race([work, delay(limitMs, undefined, { signal: timer.signal })]);
+    timer.abort();
+  }
+
+  #note(text: string): void {
+    this.steps.push({ atMs: Date.now(), text });
+  }
+}
+
+/** The lines of a report that list the steps. */
+export function stepLines(steps: readonly PlayedStep[]): string[] {
+  return steps.map(({ text }, i) => `${`${i + 1}.`.padStart(8)} ${text}`);
+}

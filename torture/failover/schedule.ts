@@ -1,0 +1,345 @@
+/**
+ * Generates the schedule of a failover from a seed. A schedule is a list of rounds. In each, some nodes return until a majority runs, that
+ * majority stores records, and then its leader and its followers may leave.
+ *
+ * Random rounds seldom matter, since a healthy node repairs a loss before anyone sees it. So the generator follows what each node's log
+ * holds in a cluster that keeps the rules of Raft, names the situations that a schedule brings about, and searches for one that has many
+ * different ones. The broker decides who leads, so a schedule has roles, which the player (player.ts) gives to nodes as it goes.
+ */
+import { Prng } from '../../harness/prng.js';
+
+export type Exit = 'stay' | 'kill' | 'pause' | 'stop';
+
+export interface Ending {
+  /**
+   * When the followers leave: in the instant of an acknowledgement, with sends in flight, or before the leader gets its last sends, which
+   * then remain its unreplicated tail.
+   */
+  readonly moment: 'acknowledged' | 'in-flight' | 'tail';
+  /** Followers that vanish are paused, and killed after the tail. As in a partition, their connections stay open but deliver nothing. */
+  readonly followers: Exit | 'vanish';
+  /** Whether the leader is left alone for long enough to give up on its followers. */
+  readonly isLong?: boolean;
+}
+
+export interface Round {
+  /** The roles that run in this round. The first gets the head start. */
+  readonly members: readonly number[];
+  /**
+   * How the first member is helped to win an election. One that runs alone for a while campaigns in ever higher terms. One that is paused
+   * until its timer is overdue campaigns first, in the very next term.
+   */
+  readonly headStart: 'none' | 'alone' | 'overdue';
+  /** The role that goes to whichever member turns out to lead. */
+  readonly leader: number;
+  /** How many records the majority stores. With none, the leader commits nothing in its own term. */
+  readonly records: number;
+  readonly ending: Ending;
+  /** How many sends the round does not wait for. */
+  readonly unanswered: number;
+  readonly leaderExit: Exit;
+}
+
+/** What a schedule is made of. */
+interface Aim {
+  /** The fewest rounds. More are added until the schedule has all that it needs. */
+  readonly rounds: number;
+  /** The situations that every seed brings about. */
+  readonly needs: readonly string[];
+  readonly endings: readonly Ending[];
+  readonly leaderExits: readonly Exit[];
+  readonly records: readonly number[];
+  /** Whether a round now and then stores `FAR_RECORDS`. */
+  readonly hasLags?: boolean;
+}
+
+/** A node that has missed this many records needs several batches to catch up, or a snapshot. */
+export const FAR_RECORDS = 1000;
+const TAILS = [2, 60];
+const IN_FLIGHT = 8;
+/** The records with which the player waits for a majority and finds its leader. */
+const PROBES = 6;
+const MUTATIONS = 600;
+const EXTENSIONS_MAX = 100_000;
+/** What a needed situation is worth, which is more than all others together. */
+const NEEDED_WEIGHT = 1000;
+
+const QUIET: Ending = { moment: 'acknowledged', followers: 'stay' };
+const VANISHING: Ending = { moment: 'tail', followers: 'vanish' };
+const KILLS: readonly Ending[] = [
+  { moment: 'acknowledged', followers: 'kill' },
+  { moment: 'in-flight', followers: 'kill' },
+];
+const STOPS: readonly Ending[] = [
+  { moment: 'acknowledged', followers: 'stop' },
+  { moment: 'in-flight', followers: 'stop' },
+];
+
+export const AIMS = {
+  'lone-leader': {
+    rounds: 13,
+    needs: [
+      'tail, followers vanish for long, leader is replaced',
+      'tail, followers kill for long, leader is replaced',
+      'longer but older campaigns first',
+      'diverged wakes while its clients wait',
+      '3 leaders in a row leave tails',
+      '2 tails meet',
+      'a rival replaces the leader',
+    ],
+    endings: [
+      QUIET,
+      VANISHING,
+      { moment: 'tail', followers: 'vanish', isLong: true },
+      { moment: 'tail', followers: 'kill', isLong: true },
+      { moment: 'tail', followers: 'pause' },
+    ],
+    leaderExits: ['stay', 'kill', 'pause'],
+    records: [0, 1, 20],
+  },
+  'stale-node': {
+    rounds: 7,
+    needs: [
+      'behind campaigns first',
+      'acknowledged, followers kill, leader is replaced',
+      'several nodes campaign at once',
+      'the leader needs a node that is far behind',
+    ],
+    endings: [QUIET, ...KILLS, { moment: 'acknowledged', followers: 'pause', isLong: true }],
+    leaderExits: ['stay', 'kill', 'pause'],
+    records: [1, 20],
+    hasLags: true,
+  },
+  'stop-all': {
+    rounds: 4,
+    needs: ['acknowledged, followers stop, leader is replaced', 'in-flight, followers stop, leader is replaced'],
+    endings: STOPS,
+    leaderExits: ['stop'],
+    records: [1, 20],
+  },
+  /** The schedule that runs under strace. */
+  majorities: {
+    rounds: 9,
+    needs: [
+      'a current node misses an election',
+      'current returns from a stop',
+      'in-flight, followers kill, leader is replaced',
+      'in-flight waits for a node that is current',
+      'tail waits for a node that is diverged',
+      'tail waits for a node that is far behind',
+    ],
+    endings: [QUIET, ...KILLS, STOPS[0]!, VANISHING],
+    leaderExits: ['stay', 'kill'],
+    records: [1],
+    hasLags: true,
+  },
+} satisfies Record<string, Aim>;
+
+export type AimName = keyof typeof AIMS;
+
+/** What the generator expects of a node. */
+interface Replica {
+  exit: Exit;
+  roundsAway: number;
+  /** The waits since its last sends. Its clients give up after a few. */
+  waits: number;
+  /** The committed records that it lacks. */
+  missed: number;
+  /** The records that only it has. */
+  tail: number;
+  /** Whether the others have adopted an older tail than its own, and have committed nothing since. It can still win (Raft, figure 8). */
+  isRival: boolean;
+}
+
+function standingOf({ missed, tail, isRival }: Replica): string {
+  if (missed === 0) return isRival ? 'rival' : tail > 0 ? 'ahead' : 'current';
+  if (tail === 0) return missed >= FAR_RECORDS ? 'far behind' : 'behind';
+  return tail > missed ? 'longer but older' : 'diverged';
+}
+
+const waitsOf = ({ headStart, ending, records }: Round): number =>
+  [headStart !== 'none', ending.isLong, records === 0].filter(Boolean).length;
+
+type Situation = readonly [name: string, weight: number];
+
+/** The expected state of a cluster between two rounds. */
+class Forecast {
+  readonly #replicas: Replica[];
+  #last: Round | undefined;
+  #tailsInARow = 0;
+
+  constructor(nodes: number) {
+    this.#replicas = Array.from({ length: nodes }, () => ({
+      exit: 'stay',
+      roundsAway: 0,
+      waits: 0,
+      missed: 0,
+      tail: 0,
+      isRival: false,
+    }));
+  }
+
+  get #hasLeader(): boolean {
+    return (this.#last?.leaderExit ?? 'stay') === 'stay';
+  }
+
+  /** Draws a round that can follow. */
+  draw(aim: Aim, random: Prng): Round {
+    const replicas = this.#replicas;
+    const roles = replicas.map((_, role) => role);
+    // The first round may leave out nodes that run.
+    const members = roles.filter((role) => replicas[role]!.exit === 'stay' && (this.#last !== undefined || role === 0));
+    const isAnyRunning = members.length > 0;
+    const size = random.chance(0.3) ? roles.length : (roles.length >> 1) + 1;
+    // More often than not, the last leader is the last to return, and a node with a tail is the first.
+    const [shunsLeader, favorsTails] = [random.chance(0.6), random.chance(0.6)];
+    const turnOf = (role: number): number =>
+      shunsLeader && role === this.#last?.leader ? 2 : favorsTails && replicas[role]!.tail > 0 ? -1 : random.next();
+    const away = roles.filter((role) => !members.includes(role)).map((role) => ({ role, turn: turnOf(role) }));
+    for (const { role } of away.sort((a, b) => a.turn - b.turn)) if (members.length < size) members.push(role);
+    const isLag = aim.hasLags && random.chance(0.1);
+    // A round without records must know who wins, since a record that finds the leader by way of a follower would be committed.
+    const isWinnerKnown = !isAnyRunning && this.#fittestOf(members) === members[0];
+    const records = isLag ? FAR_RECORDS : random.pick(aim.records) || Number(!isWinnerKnown);
+    const helps = records === 0 || (random.chance(0.6) && !isAnyRunning);
+    const headStart = !helps ? 'none' : replicas[members[0]!]!.roundsAway > 0 ? 'alone' : 'overdue';
+    const leader = this.#hasLeader ? (this.#last?.leader ?? 0) : this.#fittestOf(members);
+    const ending = records === 0 ? VANISHING : random.pick(aim.endings);
+    const unanswered = { acknowledged: 0, 'in-flight': IN_FLIGHT, tail: random.pick(TAILS) }[ending.moment];
+    // A node that stops gracefully may wait for the others, so all stop at once.
+    const leaderExit = ending.followers === 'stop' ? 'stop' : records === 0 ? 'kill' : random.pick(aim.leaderExits);
+    return { members, headStart, leader, records, ending, unanswered, leaderExit };
+  }
+
+  #fittestOf(members: readonly number[]): number {
+    const fitness = (role: number): number => {
+      const { missed, tail, isRival } = this.#replicas[role]!;
+      return missed > 0 ? 0 : 1 + Number(tail > 0) + Number(isRival);
+    };
+    return members.toSorted((a, b) => fitness(b) - fitness(a))[0]!;
+  }
+
+  /** What a round's beginning puts to the test. The heavier a situation, the more rules of Raft depend on it. */
+  situationsOf({ members, headStart }: Round): Situation[] {
+    if (this.#last === undefined) return [];
+    const { ending, leader } = this.#last;
+    const present = members.map((role) => this.#replicas[role]!);
+    const absent = this.#replicas.filter((replica) => !present.includes(replica));
+    const returning = present.filter(({ exit }) => exit !== 'stay');
+    const ended = `${ending.moment}, followers ${ending.followers}${ending.isLong ? ' for long' : ''}`;
+    const fate = this.#hasLeader ? 'stays' : members.includes(leader) ? 'returns' : 'is replaced';
+    const first = standingOf(present[0]!);
+    const found: Situation[] = [
+      [`${ended}, leader ${fate}`, fate === 'is replaced' ? 8 : 2],
+      [`${this.#tailsInARow} leaders in a row leave tails`, 2 * this.#tailsInARow],
+      [`${present.filter(({ tail }) => tail > 0).length} tails meet`, 4],
+      [`${ended}, ${fate}, ${headStart}, ${present.map((one) => `${standingOf(one)} ${one.exit}`)}`, 1],
+    ];
+    for (const replica of returning) {
+      const standing = standingOf(replica);
+      found.push([`${standing} returns from a ${replica.exit}`, 3]);
+      if (replica.exit === 'pause' && replica.roundsAway <= 1 && replica.waits === 0 && headStart === 'none')
+        found.push([`${standing} wakes while its clients wait`, 3]);
+      if (!this.#hasLeader || absent.length === 0) continue;
+      found.push([`the leader needs a node that is ${standing}`, 4]);
+      if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
+    }
+    // A leader that wakes from a pause does not campaign, but still gives orders.
+    if (headStart !== 'none' && absent.length > 0)
+      found.push(present[0]!.exit === 'pause' ? [`${first} wakes first`, 4] : [`${first} campaigns first`, 7]);
+    if (first === 'rival' && fate === 'is replaced') found.push(['a rival replaces the leader', 4]);
+    if (
+      headStart === 'overdue' &&
+      present.every(({ tail }) => tail === 0) &&
+      absent.some((one) => one.roundsAway === 0 && standingOf(one) === 'current')
+    )
+      found.push(['a current node misses an election', 8]);
+    const overdue = returning.filter(({ exit }) => exit === 'pause' && ending.isLong && ending.followers === 'pause');
+    if (overdue.length > 1 && headStart === 'none' && this.#last.leaderExit === 'kill')
+      found.push(['several nodes campaign at once', 8]);
+    return found;
+  }
+
+  apply(round: Round): void {
+    const { members, leader, records, ending, unanswered, leaderExit } = round;
+    const adoptsTail = members.some((role) => standingOf(this.#replicas[role]!) === 'ahead');
+    const followersExit = ending.followers === 'vanish' ? 'kill' : ending.followers;
+    for (const [role, replica] of this.#replicas.entries()) {
+      if (members.includes(role)) {
+        const exit = role === leader ? leaderExit : followersExit;
+        // A paused follower gets the tail when it wakes.
+        const tail = role === leader && ending.moment === 'tail' && followersExit === 'kill' ? unanswered : 0;
+        this.#replicas[role] = { exit, roundsAway: 0, waits: ending.isLong ? 1 : 0, missed: 0, tail, isRival: false };
+        continue;
+      }
+      if (replica.exit === 'stay') replica.exit = 'kill';
+      replica.isRival = records === 0 && adoptsTail && replica.roundsAway === 0 && this.#last?.records === 0;
+      replica.isRival &&= replica.tail > 0;
+      replica.missed += records > 0 ? records + PROBES : 0;
+      replica.roundsAway++;
+      replica.waits += waitsOf(round);
+    }
+    this.#tailsInARow =
+      this.#replicas[leader]!.tail > 0 && leaderExit !== 'stay' ? Math.min(3, this.#tailsInARow + 1) : 0;
+    this.#last = round;
+  }
+}
+
+export interface Schedule {
+  readonly rounds: readonly Round[];
+  /** The situations that it is expected to bring about. */
+  readonly situations: readonly string[];
+}
+
+/** @param seeds one for each round */
+function scheduleFrom(aim: Aim, nodes: number, seeds: readonly number[]): Schedule & { readonly score: number } {
+  const forecast = new Forecast(nodes);
+  const times = new Map<string, number>();
+  const rounds: Round[] = [];
+  let score = 0;
+  for (const seed of seeds) {
+    const round = forecast.draw(aim, new Prng(seed));
+    for (const [name, weight] of forecast.situationsOf(round)) {
+      times.set(name, (times.get(name) ?? 0) + 1);
+      // Timing decides whether a situation exposes a bug, so a repetition is still worth a little.
+      score += weight / times.get(name)! ** 2;
+    }
+    forecast.apply(round);
+    rounds.push(round);
+    // Waits and further rounds take time, and a long log slows every later round.
+    score -= 1.5 * waitsOf(round) + (rounds.length > aim.rounds ? 20 : 0);
+    if (round.records === FAR_RECORDS) score -= 20 + seeds.length - rounds.length;
+  }
+  score += NEEDED_WEIGHT * aim.needs.filter((name) => times.has(name)).length;
+  return { rounds, situations: [...times.keys()], score };
+}
+
+/** Climbs from a random schedule to a good one by drawing a few neighboring rounds anew, appends what it still needs, and climbs on. */
+export function generateSchedule(name: AimName, nodes: number, seed: number): Schedule {
+  const aim: Aim = AIMS[name];
+  const random = new Prng(seed);
+  const draw = (length: number): number[] => Array.from({ length }, () => random.below(2 ** 32));
+  let seeds = draw(aim.rounds);
+  let best = scheduleFrom(aim, nodes, seeds);
+  const adopt = (others: number[], gainMin: number): void => {
+    const candidate = scheduleFrom(aim, nodes, others);
+    if (candidate.score < best.score + gainMin) return;
+    seeds = others;
+    best = candidate;
+  };
+  const climb = (): void => {
+    for (let i = 0; i < MUTATIONS; i++) {
+      const from = random.below(seeds.length);
+      const count = Math.min(1 + random.below(3), seeds.length - from);
+      const isShorter = seeds.length > aim.rounds && random.chance(0.5);
+      adopt(seeds.toSpliced(from, count, ...draw(count - Number(isShorter))), 0);
+    }
+  };
+  climb();
+  for (let i = 0; i < EXTENSIONS_MAX && !aim.needs.every((need) => best.situations.includes(need)); i++) {
+    // The last round is drawn anew as well, since nothing has depended on its ending so far.
+    adopt([...seeds.slice(0, -1), ...draw(2 + random.below(4))], NEEDED_WEIGHT / 2);
+  }
+  climb();
+  return best;
+}

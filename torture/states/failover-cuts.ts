@@ -1,0 +1,125 @@
+/**
+ * The second half of the stage `majorities`: a generated schedule runs under strace, so that recoveries, elections, catch-ups, snapshots
+ * and truncations are in the trace. The power is then cut within each of them, and the majority that has the least starts first.
+ */
+import { generateSchedule } from '../failover/schedule.js';
+import { SYNC_CALLS } from '../trace/strace.js';
+import type { Change } from '../trace/traced-disk.js';
+import { worstOnExt4 } from './choice.js';
+import { discardsData } from './compaction.js';
+import { type CrashState, lossesOf } from './crash-state.js';
+import { Explorer } from './explorer.js';
+import { exposedOnExt4 } from './ext4.js';
+import { identitiesIn } from './ledger.js';
+import { groupBy } from './lists.js';
+import { SAMPLES, type StagesRun } from './stages-run.js';
+import { lastChangeOf } from './story.js';
+import type { Recording } from './subject.js';
+import { exposuresOf } from './syncs.js';
+
+/** The most states for the call sites of a failover, as a share of `--states`. */
+const SITES_SHARE = 1 / 3;
+const ELECTIONS_MAX = 3;
+const FAULT = 'majorities: a power cut in a failover';
+
+/** @param holdMs for how long each sync is held, which stretches the elections and leaves unsynced data to each kill */
+export async function cutFailover(run: StagesRun, majorities: readonly number[][], holdMs: number): Promise<void> {
+  const { report, trials, random, subject } = run;
+  const { rounds } = generateSchedule('majorities', subject.plan.nodes, random.below(2 ** 32));
+  const recording = await run.record('majorities: a failover', {
+    schedule: rounds,
+    injection: { calls: SYNC_CALLS, holdMs },
+    records: 0,
+  });
+  const { played, error, whyIncomplete, disks, ledger, readyMs, endMs } = recording;
+  const whyUseless = readyMs === Infinity ? error!.message : whyIncomplete;
+  if (whyUseless !== undefined) return void report.notTried.push(`power cuts in a failover: ${whyUseless}`);
+  run.count('traced failover rounds', played!.rounds.length);
+  report.notTried.push(...played!.notTried);
+  // A restart without strace tells whether an early end is the fault of what the nodes have stored.
+  await trials.run({ fault: 'majorities: a failover', recording, state: { cutMs: endMs, losses: [] } });
+  if (error) report.notTried.push(`the rest of a traced failover: ${error.message}`);
+  if (!disks.some(({ changes }) => changes.some((change) => change.atMs > readyMs && discardsData(change)))) {
+    const records = ledger.acknowledged.length;
+    report.notTried.push(
+      `a catch-up from a snapshot: no node reused any space in ${records} records; configure the broker to compact early`,
+    );
+  }
+  await cutAtEarlyPromises(run, recording, majorities);
+  await cutElections(run, recording);
+  const explorer = new Explorer(run, (state) => leastStocked(recording, state, majorities));
+  await explorer.explore({ fault: FAULT, recording }, readyMs, 0, subject.plan.states * SITES_SHARE);
+}
+
+/** Cuts at the promises that came before any node of some majority had their record on its disk. */
+async function cutAtEarlyPromises(
+  run: StagesRun,
+  recording: Recording,
+  majorities: readonly number[][],
+): Promise<void> {
+  const early = majorities
+    .flatMap((majority) => exposuresOf(recording, majority).map((exposure) => ({ ...exposure, majority })))
+    .filter(({ lagMs }) => lagMs > 0)
+    .sort((a, b) => b.lagMs - a.lagMs);
+  const roundAt = (atMs: number): number => recording.played!.rounds.findLastIndex(({ beganMs }) => beganMs <= atMs);
+  for (const [first] of groupBy(early, ({ atMs }) => roundAt(atMs)).slice(0, SAMPLES)) {
+    const { atMs, majority } = first!;
+    await run.trials.run({ fault: FAULT, recording, majority, state: worstOnExt4(recording, atMs) });
+  }
+}
+
+/** The first write of each record on any node, in their order. Only a leader makes those. */
+function firstWritesOf({ disks }: Recording): Change[] {
+  const seen = new Set<string>();
+  return disks
+    .flatMap(({ changes }) => changes)
+    .sort((a, b) => a.atMs - b.atMs)
+    .filter(({ data }) => {
+      const { size } = seen;
+      for (const identity of data?.do === 'write' && data.bytes ? identitiesIn(data.bytes) : []) seen.add(identity);
+      return seen.size > size;
+    });
+}
+
+/**
+ * Cuts as the winner of an election stores its first record, which its voters lack. They return without it, and a node that missed the
+ * election campaigns for the same term. If a voter has forgotten its vote, that term gets a second leader.
+ */
+async function cutElections(run: StagesRun, recording: Recording): Promise<void> {
+  const { disks, played } = recording;
+  const writes = firstWritesOf(recording);
+  if (writes.length === 0)
+    return void run.report.notTried.push('a restart within an election: the records are not legible in the files');
+  const elections = played!.rounds.flatMap(({ beganMs, ids, round }, i) => {
+    const before = played!.rounds[i - 1];
+    const write = writes.find(({ atMs }) => atMs > beganMs);
+    // A node that had left earlier lacks records, and would get no vote.
+    const rival = before?.ids.find((id) => !ids.includes(id));
+    if (before?.round.leaderExit === 'stay' || rival === undefined || write === undefined) return [];
+    // Without a head start, a split vote may have used up the next term.
+    return { write, ids, rival, isNextTerm: round.headStart === 'overdue' };
+  });
+  elections.sort((a, b) => Number(b.isNextTerm) - Number(a.isNextTerm));
+  for (const { write, ids, rival } of elections.slice(0, ELECTIONS_MAX)) {
+    const voters = disks.filter((disk) => disk !== write.disk && ids.includes(disk.node));
+    const absent = disks.map(({ node }) => node).filter((id) => id !== rival && !ids.includes(id));
+    const result = await run.trials.run({
+      fault: `majorities: the power is cut as node ${write.disk.node} wins an election`,
+      recording,
+      majority: [rival, ...absent, ...voters.map(({ node }) => node)].slice(0, ids.length),
+      favorite: rival,
+      state: { cutMs: write.atMs, losses: lossesOf(exposedOnExt4({ disks: voters }, write.atMs)) },
+    });
+    if (result !== 'unseen') run.count('interrupted elections', 1);
+  }
+}
+
+/** The majority that has the node which the state harms, and otherwise the nodes that have not written for longest. */
+function leastStocked(recording: Recording, state: CrashState, majorities: readonly number[][]): number[] {
+  const { cutMs, losses } = state;
+  const latest = losses.map(({ from }) => from).sort((a, b) => b.atMs - a.atMs)[0] ?? lastChangeOf(recording, cutMs);
+  const writtenMs = recording.disks.map(({ changes }) => changes.findLast(({ atMs }) => atMs <= cutMs)?.atMs ?? 0);
+  const stockOf = (ids: readonly number[]): number => ids.reduce((sum, id) => sum + writtenMs[id - 1]!, 0);
+  const candidates = majorities.filter((ids) => ids.includes(latest?.disk.node ?? 1));
+  return candidates.sort((a, b) => stockOf(a) - stockOf(b))[0] ?? majorities[0]!;
+}
