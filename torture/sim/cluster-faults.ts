@@ -345,6 +345,7 @@ export class ClusterFaults {
       }
       case 'disk-error': {
         const operation = random.pick(['write', 'sync'] as const);
+        machine.fileSystem.failedWriteShare = (number % 4) / 4;
         node.faults = (call) => {
           if (call.operation !== operation) return undefined;
           node.faults = undefined;

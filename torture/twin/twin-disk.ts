@@ -29,6 +29,7 @@ import { TwinDirectory, type TwinFileSystem, TwinSystemError } from './twin-file
 import { twinJournalHost } from './twin-journal-host.js';
 import { type TwinFaults, type TwinOperation, TwinProcess, type TwinScheduler } from './twin-process.js';
 import { TwinSegment } from './twin-segment.js';
+import { twinWrite } from './twin-write.js';
 
 const MAX_RESERVE_BYTES = 2 ** 40;
 
@@ -415,10 +416,7 @@ export class TwinDisk implements Disk {
   }
 
   #write(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
-    return this.#call('write', path, bytes.length, () => {
-      this.#fileSystem.takeSpace(position + bytes.length - file.size, 'write');
-      file.write(position, bytes);
-    });
+    return twinWrite(this.#process, path, file, position, bytes);
   }
 
   /** Writes a temporary file, and deletes it if the disk is full. */

@@ -87,6 +87,8 @@ export class TwinFileSystem {
   lockedBy: object | undefined;
   /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
+  /** The share of its bytes that a write stores before an injected error. */
+  failedWriteShare = 0;
   /** The data directories of other nodes on the same disk, which take from the same free space. */
   neighbours: () => readonly TwinFileSystem[] = () => [];
   /** The machine's shared memory, which a power cut does not keep. */

@@ -3,6 +3,7 @@ import type { JournalHandle, JournalHost } from '../../src/disk/journal-host.js'
 import { VarveError } from '../../src/errors.js';
 import type { TwinFile } from './twin-file.js';
 import type { TwinProcess } from './twin-process.js';
+import { twinWrite } from './twin-write.js';
 
 export function twinJournalHost(process: TwinProcess): JournalHost {
   const { fileSystem, scheduler } = process;
@@ -39,16 +40,8 @@ function handle(process: TwinProcess, path: string, file: TwinFile): JournalHand
     get size() {
       return file.size;
     },
-    write: (position, bytes) =>
-      process.call('write', path, bytes.length, () => {
-        fileSystem.takeSpace(position + bytes.length - file.size, 'write');
-        file.write(position, bytes);
-      }),
-    writeZeros: (from, to) =>
-      process.call('write', path, to - from, () => {
-        fileSystem.takeSpace(to - file.size, 'write');
-        file.writeZeros(from, to);
-      }),
+    write: (position, bytes) => twinWrite(process, path, file, position, bytes),
+    writeZeros: (from, to) => twinWrite(process, path, file, from, to - from),
     allocate: (bytes) =>
       process.call('allocate', path, bytes - file.size, () => {
         fileSystem.takeSpace(bytes - file.size, 'fallocate');

@@ -3,6 +3,10 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { type Choose, PAGE_BYTES, TwinFile } from '../../../torture/twin/twin-file.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import { TwinProcess } from '../../../torture/twin/twin-process.js';
+import { twinWrite } from '../../../torture/twin/twin-write.js';
+import { sized } from '../../size.js';
+import { BASE, imagesAfter, programOf, textOf } from '../states/programs.js';
 
 const nothing: Choose = () => 0;
 const everything: Choose = (count) => count - 1;
@@ -148,4 +152,53 @@ test('the state after a power cut is durable, and the original file system is un
   expect(after.afterPowerCut(nothing).files()).toEqual(after.files());
   before.file('f', '').write(0, Buffer.from('X'));
   expect(after.files().get('f')!.toString()).toBe('abc');
+});
+
+const processOn = (fileSystem: TwinFileSystem, faults?) =>
+  new TwinProcess(fileSystem, { complete: (_, task) => queueMicrotask(task) }, '/twin', faults);
+
+test('a power cut can leave every state that the model of traced programs allows', async () => {
+  for (let seed = 1; seed <= sized(20, 500); seed++) {
+    const fileSystem = new TwinFileSystem();
+    const files = Object.fromEntries(Object.keys(BASE).map((name) => [name, fileSystem.createFile(name)]));
+    for (const [name, file] of Object.entries(files)) {
+      file.write(0, BASE[name]);
+      file.finishSync(file.beginSync());
+    }
+    fileSystem.finishDirectorySync(fileSystem.directory('', 'fsync'), fileSystem.beginDirectorySync());
+    // The simulated append has one size in its middle, so none may cross two pages.
+    const program = programOf(seed, 3);
+    if (program.some(({ position, bytes }) => (position % PAGE_BYTES) + bytes?.length > 2 * PAGE_BYTES)) continue;
+    for (const { file: name, ...one } of program) {
+      const file = files[name];
+      if (one.do === 'write') await twinWrite(processOn(fileSystem), name, file, one.position, one.bytes);
+      else if (one.do === 'truncate') file.truncate(one.size);
+      else if (one.do === 'rename') fileSystem.rename(one.from, one.to);
+      else file.finishSync(file.beginSync());
+    }
+    const left = outcomes((choose) => textOf(fileSystem.afterPowerCut(choose).files()));
+    expect(
+      imagesAfter(program).filter((image) => !left.has(image)),
+      `seed ${seed}`,
+    ).toEqual([]);
+  }
+});
+
+test('a write stores the pages that fit on a full disk, and a share of its bytes before an injected error', async () => {
+  const fileSystem = new TwinFileSystem();
+  const [full, failing] = ['full', 'failing'].map((name) => fileSystem.createFile(name));
+  const bytes = Buffer.alloc(10_000, 1);
+  fileSystem.foreignBytes = fileSystem.freeSpace().freeBytes - 5000;
+  await expect(twinWrite(processOn(fileSystem), 'full', full, 0, bytes)).rejects.toThrow('ENOSPC');
+  fileSystem.failedWriteShare = 1 / 4;
+  await expect(
+    twinWrite(
+      processOn(fileSystem, () => 'EIO'),
+      'failing',
+      failing,
+      0,
+      bytes,
+    ),
+  ).rejects.toThrow('EIO');
+  expect([content(full), content(failing)]).toEqual([bytes.subarray(0, PAGE_BYTES), bytes.subarray(0, 2500)]);
 });
