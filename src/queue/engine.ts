@@ -238,7 +238,7 @@ export class Engine implements QueueEngine {
     const { absent } = shard;
     const sessions = options.client !== undefined && absent.mayExist ? await absent.usersOf(queue.id) : [];
     if (sessions.length === 0) return this.#consume(shard, queue, options);
-    // The consumer is added at once, so that an auto-delete queue outlives the lost one. If the wait fails, so has this node's session.
+    // The consumer is added at once, unless the lost one excludes it. If the wait fails, so has this node's session.
     const released = absent.whenReleased(queue.id).catch(() => {});
     return this.#consume(shard, queue, options, { sessions, released }).catch(async (error: VarveError) => {
       if (error.code !== 'QUEUE_IN_USE') throw error;
@@ -407,7 +407,7 @@ export class Engine implements QueueEngine {
    * queue that the topology cannot vouch for is looked up afterwards.
    */
   #publishToAll(queues: readonly Queue[], message: Message): Promise<boolean> {
-    const isReported = supports(this.#node.cluster.commonLevel, 'queue-workers');
+    const isReported = supports(this.#node.cluster.view.featureLevel, 'queue-workers');
     const published = this.#publish(queues, message, isReported);
     const targets = [...queues];
     const { topology } = this;

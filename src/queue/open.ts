@@ -32,6 +32,8 @@ const MIN_SHARDS = 4;
 const GROWTH_FACTOR = 1.5;
 /** In a starting cluster, queue topics wait this long for all replicas. Then they start with fewer, and grow. */
 const ALL_REPLICAS_MS = 10_000;
+/** How long opening waits for the cluster's feature level to rise, and how often it looks. */
+const LEVEL_WAIT = { totalMs: 5000, stepMs: 10 };
 /** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
 const SEGMENT = { maxBytes: 64 * MIB, minBytes: MIB, perDisk: 64 };
 
@@ -116,7 +118,18 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
   node.addActivity(queueActivity(engine.shards, node.environment));
   node.addReadinessCheck(queueReadiness(node, engine, lifetime));
   await engine.topology.whenCurrent();
+  await whenLevelHasRisen(node, lifetime);
   return engine;
+}
+
+/**
+ * A new cluster takes a moment to reach the feature level that all its nodes announce, and its first callers should have those features.
+ * The announced level itself does not allow them, since a node may still go back to a release that cannot apply their commands.
+ */
+async function whenLevelHasRisen({ cluster, environment }: Node, lifetime: Lifetime): Promise<void> {
+  const deadline = environment.monotonic() + LEVEL_WAIT.totalMs;
+  while (cluster.view.featureLevel < cluster.commonLevel && environment.monotonic() < deadline && !lifetime.isClosed)
+    await lifetime.wait(LEVEL_WAIT.stepMs);
 }
 
 /** One shard for each node; undefined unless that is much more than `present`. */

@@ -1,4 +1,5 @@
 /** The owner of exclusive queues. Their shards also tie them to this node's sessions, which covers the loss of the node. */
+import { VarveError } from '../main.js';
 import type { Queue, QueueOwner } from './contract/types.js';
 import type { Shards } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
@@ -26,10 +27,12 @@ export class Owner implements QueueOwner {
     this.#closeAfter(declaration.then(({ queue }) => queue.owner === this.id && this.#add(queue)));
   }
 
-  async adopt(queue: Queue): Promise<boolean> {
+  async adopt(queue: Queue, connection: number): Promise<boolean> {
     const { session } = this.#shards.of(queue);
     if (!this.isOpen || !session.supports('shard-version-5')) return false;
-    const adopted = session.submit<'adopt'>(['adopt', queue.id, this.id]).then((refusal) => {
+    const adopted = session.submit<'adopt'>(['adopt', queue.id, this.id, connection]).then((refusal) => {
+      if (refusal === 'QUEUE_IN_USE')
+        throw new VarveError(refusal, `queue ${JSON.stringify(queue.name)} belongs to a later connection`);
       if (refusal === undefined) this.#add(queue);
       return refusal === undefined;
     });

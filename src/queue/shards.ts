@@ -39,9 +39,7 @@ export class Shard {
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
     this.absent = new AbsentSessions(node, index, lifetime);
-    // A worker may need its feature as soon as a new cluster has opened its queues, while the view's level is still rising.
-    this.supports = (feature) =>
-      supports(feature === 'queue-workers' ? node.cluster.commonLevel : node.cluster.view.featureLevel, feature);
+    this.supports = (feature) => supports(node.cluster.view.featureLevel, feature);
     this.#lifetime = lifetime;
     this.#onError = onError;
   }

@@ -32,6 +32,13 @@ export const queueMutants = [
     killer: { files: ['test/queue/lost-connections.test.ts'], test: 'marked and not failed' },
   },
   {
+    name: 'queue-interruption-overflows',
+    says: "a full queue drops its head when a lost node's messages return",
+    file: 'src/queue/shard/queue-state.ts',
+    changes: [['this.#exceeds(-excess.count, -excess.bodySize)', 'this.#exceeds(0, 0)']],
+    killer: { files: ['test/queue/lost-connections.test.ts'], test: 'a takeover drops nothing' },
+  },
+  {
     name: 'queue-snapshot-without-ids',
     says: 'a snapshot omits the ids for deduplication',
     file: 'src/queue/shard/shard-snapshot.ts',

@@ -2,7 +2,7 @@
  * Generated programs call the queue engine with outdated handles, passed deadlines and batches of which only some parts apply. Each
  * answer, and what the queues hold afterwards, must be what a small model says. ANSWER_SEEDS=1..1000 chooses the seeds.
  */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import type { Delivery, Queue } from '../../src/queue/main.js';
 import { simulate } from './simulate.js';
@@ -242,6 +242,8 @@ test('during an upgrade, a publish or a transaction to a deleted queue fails too
     1,
     async (cluster) => {
       const engine = cluster.engine(1);
+      // All nodes announce the next level, but until it has begun, one of them may still go back to its release.
+      vi.spyOn(cluster.nodes[0].node.cluster, 'commonLevel', 'get').mockReturnValue(10);
       const { queue } = await engine.declare('jobs');
       await engine.delete(queue);
       const { queue: again } = await engine.declare('jobs');

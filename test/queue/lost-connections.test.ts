@@ -21,8 +21,10 @@ async function holdThree(cluster: SimulatedCluster, settings = {}, options = {})
   const { queue } = await engine.declare('jobs', settings);
   const held = [];
   await engine.consume(queue, { prefetch: 3, onDelivery: (delivery) => held.push(delivery), ...options });
-  await Promise.all(TEN.map((number) => engine.publish([queue], { body: Buffer.from(`${number}`) })));
+  const publish = (number: number) => engine.publish([queue], { body: Buffer.from(`${number}`) });
+  await Promise.all(TEN.slice(0, 3).map(publish));
   await cluster.until(() => held.length === 3);
+  await Promise.all(TEN.slice(3).map(publish));
   return queue;
 }
 
@@ -41,6 +43,9 @@ test.each([
   ['an ordinary queue', {}, {}],
   ['an auto-delete queue', { autoDelete: true }, {}],
   ['a queue with an exclusive consumer', {}, { exclusive: true }],
+  ['an auto-delete queue with an exclusive consumer', { autoDelete: true }, { exclusive: true }],
+  ['a full queue with an exclusive consumer', { maxLength: 7 }, { exclusive: true }],
+  ['a full queue with a filter', { maxBytes: 7 }, { filter: () => true }],
   ['a queue that allows one delivery', { maxDeliveries: 1, backoffMs: [60_000] }, {}],
 ])('an anonymous client gets the messages of %s in order after a kill, marked and not failed', (_, settings, options) =>
   simulate(async (cluster) => {
@@ -125,6 +130,32 @@ test('an identified client takes over without waiting for the session, and its e
     expect(await cluster.engine(3).stats(queue)).toMatchObject({ consumers: 1 });
   }, NEVER_ENDING));
 
+test('a takeover drops nothing from a full queue, whose limit applies again once it has been drained', () =>
+  simulate(async (cluster) => {
+    const [first, second] = [1, 2].map((connection) => ({ id: 'worker', connection }));
+    const queue = await holdThree(cluster, { maxLength: 7 }, { client: first });
+    const engine = cluster.engine(2);
+    cluster.sim(1).kill();
+    await engine.takeOver(queue, second);
+    expect(numbersOf(await engine.peek(queue, 20))).toEqual(TEN);
+    await engine.publish([queue], { body: Buffer.from('10') });
+    expect(await engine.purge(queue)).toBe(10);
+    await Promise.all(TEN.map((number) => engine.publish([queue], { body: Buffer.from(`${number}`) })));
+    expect(await engine.stats(queue)).toMatchObject({ ready: 7 });
+  }, NEVER_ENDING));
+
+test.each([true, false])('an auto-delete queue outlives a takeover only if a consumer follows: %s', (follows) =>
+  simulate(async (cluster) => {
+    const [first, second] = [1, 2].map((connection) => ({ id: 'worker', connection }));
+    const queue = await holdThree(cluster, { autoDelete: true }, { client: first });
+    await cluster.engine(2).takeOver(queue, second);
+    await cluster.sleep(9000);
+    if (follows) await drain(cluster, 2, queue, { client: second });
+    await cluster.sleep(2000);
+    expect(cluster.engine(3).topology.queue('jobs') !== undefined).toBe(follows);
+  }),
+);
+
 test("the deliveries to a handler in the node's own process count as failed when the node is lost", () =>
   simulate(async (cluster) => {
     const { queue: failed } = await cluster.engine(2).declare('failed');
@@ -140,7 +171,8 @@ test.each(['closes', 'is lost'])(
       const [first, second] = [cluster.engine(1).owner(), cluster.engine(2).owner()];
       const { queue } = await cluster.engine(1).declare('replies', {}, first);
       await cluster.engine(3).publish([queue], { body: Buffer.from('7') });
-      expect(await second.adopt(queue)).toBe(true);
+      expect(await second.adopt(queue, 2)).toBe(true);
+      await expect(first.adopt(queue, 1)).rejects.toMatchObject({ code: 'QUEUE_IN_USE' });
       if (how === 'closes') await first.close();
       else cluster.sim(1).kill();
       await cluster.sleep(10_000);

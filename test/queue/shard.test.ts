@@ -210,7 +210,7 @@ test('random commands have the effect that the model says, also after snapshots'
         [4, run(['flow', consumer(), random.below(4), random.below(99)])],
         [2, run(['cancel', consumer(), lastSeen, isRemote()])],
         [4 * Number(isRemote()), run(['takeOver', queue(), client()])],
-        [2 * Number(isRemote()), run(['adopt', queue(), owner()])],
+        [2 * Number(isRemote()), run(['adopt', queue(), owner(), random.below(3)])],
         [2, run(['yield', consumer(), lastSeen])],
         [4, run(['resume', consumer()])],
         [4, run(['get', queue(), ++consumers, undefined, isRemote() ? client() : undefined])],

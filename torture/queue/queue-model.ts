@@ -74,6 +74,12 @@ export class ModelQueue {
   readonly settings: QueueSettings;
   ownerSession: number | undefined;
   adopter: string | undefined;
+  adopterConnection = 0;
+  /** When an auto-delete queue stops waiting for the client of its last consumer. */
+  deleteAt = Infinity;
+  /** How many messages and bytes beyond its limits the queue keeps, because deliveries were interrupted. */
+  #spareCount = 0;
+  #spareBytes = 0;
   usedAt: number;
   /** When a delivery was last settled. */
   settledAt = 0;
@@ -191,8 +197,11 @@ export class ModelQueue {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false, isHandedOver: false });
     this.settledAt = now;
-    if (outcome === 'interrupted') message.interruptions++;
-    else if (outcome !== 'unseen') message.failures++;
+    if (outcome === 'interrupted') {
+      message.interruptions++;
+      this.#spareCount++;
+      this.#spareBytes += message.bodySize;
+    } else if (outcome !== 'unseen') message.failures++;
     if (outcome === 'postpone' && !this.settings.tickets) Object.assign(message, { seq: ++this.seq, priority: 0 });
     const backoff =
       outcome === 'release' || outcome === 'postpone' ? (backoffMs[message.failures - 1] ?? backoffMs.at(-1)!) : 0;
@@ -222,8 +231,12 @@ export class ModelQueue {
     while (this.#deliverOne(now));
     this.#expire(now);
     const dropsHead = (this.settings.overflow ?? 'drop-head') === 'drop-head';
-    while (dropsHead && this.#exceeds(0, 0)) this.#remove(this.ready[0]!, 'overflow');
+    while (dropsHead && this.#exceeds(-this.#spareCount, -this.#spareBytes)) this.#remove(this.ready[0]!, 'overflow');
     while (this.#deliverOne(now));
+    const { maxLength = Infinity, maxBytes = Infinity } = this.settings;
+    const bytes = this.ready.reduce((sum, { bodySize }) => sum + bodySize, 0);
+    this.#spareCount = Math.min(this.#spareCount, Math.max(0, this.ready.length - maxLength));
+    this.#spareBytes = Math.min(this.#spareBytes, Math.max(0, bytes - maxBytes));
   }
 
   #deliverOne(now: number): boolean {

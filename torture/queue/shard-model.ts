@@ -15,7 +15,7 @@ import {
 import type { RemoteClient } from '../../src/queue/main.js';
 import { reasonOf } from '../../src/queue/shard/letter-outbox.js';
 import type { ShardState } from '../../src/queue/shard/shard-state.js';
-import { type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
+import { type ModelConsumer, type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
 
 /** The model's answer to a command; undefined if it predicts none. */
 export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | undefined;
@@ -55,7 +55,7 @@ export class ShardModel {
     for (const [id, queue] of this.queues) {
       const isUsed = queue.consumers.length > 0 || (version >= 5 && queue.held.length > 0);
       const usedAt = version >= 5 ? Math.max(queue.usedAt, queue.settledAt) : queue.usedAt;
-      const isUnused = !isUsed && now >= usedAt + (queue.settings.expiresMs ?? Infinity);
+      const isUnused = !isUsed && (now >= usedAt + (queue.settings.expiresMs ?? Infinity) || now >= queue.deleteAt);
       if (isUnused) this.queues.delete(id);
       else queue.advance(now);
     }
@@ -67,7 +67,7 @@ export class ShardModel {
         if (message.holder!.startsWith(`${session}/`) && !message.isPinned)
           queue.settle(message, message.client === undefined ? 'release' : 'interrupted', this.#now);
       }
-      this.#cancel(id, (holder) => holder.startsWith(`${session}/`));
+      this.#cancel(id, ({ holder }) => holder.startsWith(`${session}/`), true);
       for (const consumer of queue.consumers) consumer.awaited &&= consumer.awaited.filter((each) => each !== session);
       if (queue.ownerSession === session) this.queues.delete(id);
     }
@@ -154,7 +154,7 @@ export class ShardModel {
       const message = this.#use(queue)?.take(`${session}/${consumer}`, now, place);
       if (message !== undefined) Object.assign(message, { client, isHandedOver: client !== undefined });
     }
-    if (command[0] === 'takeOver') this.#takeOver(this.queues.get(command[1]), command[2]);
+    if (command[0] === 'takeOver') this.#takeOver(command[1], command[2]);
     if (command[0] === 'consume') {
       const consumers = this.queues.get(command[1])?.consumers;
       const added = { ...command[3], holder: `${session}/${command[2]}`, spent: 0 };
@@ -164,6 +164,7 @@ export class ShardModel {
         const lower = takesOver ? consumers.findIndex(({ priority }) => priority < added.priority) : -1;
         consumers.splice(lower < 0 ? consumers.length : lower, 0, added);
         if (added.isSingle) sticky.clear();
+        this.queues.get(command[1])!.deleteAt = Infinity;
       }
     }
     if (
@@ -199,18 +200,18 @@ export class ShardModel {
       if (command[0] === 'cancel' && command[3])
         for (const message of queue.held) if (message.holder === consumer.holder) message.isHandedOver = true;
       if (command[0] === 'yield') consumer.hasYielded = true;
-      else this.#cancel(id, (holder) => holder === consumer.holder);
+      else this.#cancel(id, (each) => each === consumer, false);
     }
   }
 
-  #takeOver(queue: ModelQueue | undefined, successor: RemoteClient): void {
+  #takeOver(id: number, successor: RemoteClient): void {
+    const queue = this.queues.get(id);
     if (queue === undefined) return;
     const isEarlier = ({ client }: { readonly client?: RemoteClient | undefined }): boolean =>
       client?.id === successor.id && client.connection < successor.connection;
     for (const message of queue.held)
       if (isEarlier(message) && !message.isPinned) queue.settle(message, 'interrupted', this.#now);
-    if (queue.consumers.some(isEarlier)) queue.usedAt = this.#now;
-    queue.consumers = queue.consumers.filter((consumer) => !isEarlier(consumer));
+    this.#cancel(id, isEarlier, true);
   }
 
   #managing(command: ShardCommand, { offset, session }: Entry): void {
@@ -233,7 +234,9 @@ export class ShardModel {
     const queue = this.queues.get(command[1]);
     if (queue === undefined) return;
     if (command[0] === 'adopt') {
-      if (queue.ownerSession !== undefined) Object.assign(queue, { ownerSession: session!.id, adopter: command[2] });
+      const [, , adopter, adopterConnection] = command;
+      if (queue.ownerSession !== undefined && adopterConnection >= queue.adopterConnection)
+        Object.assign(queue, { ownerSession: session!.id, adopter, adopterConnection });
       return;
     }
     if (command[0] === 'purge') Object.assign(queue, { messages: queue.held, waiting: [] });
@@ -252,12 +255,15 @@ export class ShardModel {
     return queue;
   }
 
-  #cancel(id: number, isCancelled: (holder: string) => boolean): void {
+  #cancel(id: number, isCancelled: (consumer: ModelConsumer) => boolean, isLost: boolean): void {
     const queue = this.queues.get(id)!;
-    if (!queue.consumers.some(({ holder }) => isCancelled(holder))) return;
-    queue.consumers = queue.consumers.filter(({ holder }) => !isCancelled(holder));
+    const cancelled = queue.consumers.filter(isCancelled);
+    if (cancelled.length === 0) return;
+    queue.consumers = queue.consumers.filter((consumer) => !isCancelled(consumer));
     queue.usedAt = this.#now;
-    if (queue.settings.autoDelete && queue.consumers.length === 0) this.queues.delete(id);
+    if (!queue.settings.autoDelete || queue.consumers.length > 0) return;
+    if (isLost && cancelled.some(({ client }) => client !== undefined)) queue.deleteAt = this.#now + 10_000;
+    else this.queues.delete(id);
   }
 
   #publish({ queues, envelope, offset, size }: Published, force: boolean): boolean {

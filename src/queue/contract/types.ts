@@ -163,10 +163,12 @@ export interface QueueOwner {
   readonly id: string;
   /**
    * Takes an exclusive queue, with its messages, from an earlier connection of the same client. Its `owner` field stays as it is.
+   * @param connection as in `RemoteClient`
    * @returns false if the queue is gone, or not all nodes are upgraded
+   * @throws VarveError QUEUE_IN_USE if a later connection has adopted it
    * @internal
    */
-  adopt?(queue: Queue): Promise<boolean>;
+  adopt?(queue: Queue, connection: number): Promise<boolean>;
   /** Deletes the owner's queues. Never rejects. */
   close(): Promise<void>;
 }

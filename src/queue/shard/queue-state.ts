@@ -33,6 +33,8 @@ const MIN_DROPS = 4;
 const FORGET_IDS_MS = 1000;
 /** A queue that is held back by a session's quota retries at multiples of this interval, since other queues can free that quota too. */
 const QUOTA_RETRY_MS = 1000;
+/** How long an auto-delete queue waits for a remote client whose lost connection had its last consumer. */
+const RECONNECT_MS = 10_000;
 /** How many sticky groups a queue remembers. */
 const REMEMBERED = 1024;
 /** Estimated memory sizes. `entry` is one entry of a map with numeric keys, and `id` excludes the id's text. */
@@ -125,6 +127,15 @@ export interface QueueCounters {
   ownerSession: number | undefined;
   /** The owner that has adopted an exclusive queue from its declarer. */
   adopter?: string;
+  /** The number of the adopter's connection. An earlier connection cannot adopt the queue. */
+  adopterConnection?: number;
+  /** When an auto-delete queue that waits for its client is deleted. */
+  deleteAt?: number | undefined;
+  /**
+   * How far interrupted deliveries have taken a drop-head queue beyond its limits. It drops nothing for that, since they are back only
+   * because a node failed. The excess shrinks as consumers take messages.
+   */
+  excess?: { readonly count: number; readonly bodySize: number } | undefined;
   /** The number of the notice that announced the queue to the topology. */
   readonly notice: number;
   nextSeq: number;
@@ -223,7 +234,8 @@ export class QueueState implements HeapItem {
   /** When the queue is to be deleted for lack of use. */
   get unusedAt(): number {
     const isUsed = this.consumers.length > 0 || (this.holds.size > 0 && this.#host.version >= 5);
-    return isUsed ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
+    const { usedAt, deleteAt = Infinity } = this.counters;
+    return isUsed ? Infinity : Math.min(deleteAt, usedAt + (this.#settings.expiresMs ?? Infinity));
   }
 
   /** The earliest time at which one of the queue's timers may be due. */
@@ -295,6 +307,7 @@ export class QueueState implements HeapItem {
     const isRanked = !this.#settings.singleActiveConsumer || (consumer.isSingle && this.#host.version >= 2);
     const at = isRanked ? consumers.findIndex((c) => c.priority < consumer.priority) : -1;
     consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
+    if (this.counters.deleteAt !== undefined) this.counters.deleteAt = undefined;
     if (consumer.selection !== undefined) this.selections.add(consumer.selection);
     // Forget the sticky groups, since their consumers may now be on standby.
     if (consumer.isSingle) this.sticky.clear();
@@ -307,6 +320,11 @@ export class QueueState implements HeapItem {
     this.counters.usedAt = now;
     if (consumer.selection !== undefined) this.selections.delete(consumer.selection);
     for (const [group, holder] of this.sticky) if (isSame(holder, consumer)) this.sticky.delete(group);
+  }
+
+  /** Delays the deletion of an auto-delete queue that has no consumer left. A new consumer cancels it. */
+  awaitClient(now: number): void {
+    this.counters.deleteAt = now + RECONNECT_MS;
   }
 
   /** Requeues the consumer's deliveries after `lastSeen`. @returns the credits that they had cost */
@@ -414,7 +432,7 @@ export class QueueState implements HeapItem {
     if (consumer !== undefined) consumer.held--;
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
     if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
-    if (outcome === 'interrupted') message.interruptions++;
+    if (outcome === 'interrupted') this.#countInterruption(message);
     if (detail !== undefined) attachDetail(message, detail);
     if (outcome === 'ack') this.acknowledged++;
     else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
@@ -475,10 +493,28 @@ export class QueueState implements HeapItem {
     }
     // Deliver again: dropped messages may have blocked others, by awaiting a filter or filling the group lookahead.
     if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
+    this.#shrinkExcess();
   }
 
   get #mustDropHead(): boolean {
-    return (this.#settings.overflow ?? 'drop-head') === 'drop-head' && this.#exceeds(0, 0);
+    if ((this.#settings.overflow ?? 'drop-head') !== 'drop-head') return false;
+    const { excess } = this.counters;
+    return excess === undefined ? this.#exceeds(0, 0) : this.#exceeds(-excess.count, -excess.bodySize);
+  }
+
+  #countInterruption(message: MessageRef): void {
+    const { count = 0, bodySize = 0 } = this.counters.excess ?? {};
+    message.interruptions++;
+    this.counters.excess = { count: count + 1, bodySize: bodySize + message.bodySize };
+  }
+
+  #shrinkExcess(): void {
+    const { excess } = this.counters;
+    if (excess === undefined) return;
+    const { maxLength = Infinity, maxBytes = Infinity } = this.#settings;
+    const count = Math.max(0, Math.min(excess.count, this.ready - maxLength));
+    const bodySize = Math.max(0, Math.min(excess.bodySize, this.#readyBytes - maxBytes));
+    this.counters.excess = count + bodySize > 0 ? { count, bodySize } : undefined;
   }
 
   /** The limit on work per log entry, which applies from shard version 3 on. */

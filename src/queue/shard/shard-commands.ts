@@ -94,8 +94,8 @@ export interface ShardCommands {
     ifEmpty: boolean,
     owner?: string,
   ): { ready: number; notice: number } | ShardErrorCode;
-  /** Ties an exclusive queue to this session and owner, instead of the earlier ones. */
-  adopt(queue: number, owner: string): undefined | ShardErrorCode;
+  /** Ties an exclusive queue to this session and owner, unless a later connection of the client has adopted it. */
+  adopt(queue: number, owner: string, connection: number): undefined | ShardErrorCode;
   purge(queue: number): number | ShardErrorCode;
   touch(queue: number): QueueStats | ShardErrorCode;
 

@@ -163,7 +163,8 @@ export class ShardState implements QueueHost {
         const isAdopted = owner !== undefined && (state.counters.adopter ?? owner) !== owner;
         return isAdopted ? 'QUEUE_IN_USE' : this.#deleteIf(state, ifUnused, ifEmpty);
       }),
-    adopt: ([, queue, owner], session) => this.#change(queue, (state) => void this.#adopt(state, session, owner)),
+    adopt: ([, queue, owner, connection], session) =>
+      this.#change(queue, (state) => this.#adopt(state, session, owner, connection)),
     purge: ([, queue]) => this.#change(queue, (state) => state.purge()),
     touch: ([, queue]) => this.#change(queue, (state) => this.#touch(state).stats),
 
@@ -339,8 +340,8 @@ export class ShardState implements QueueHost {
       if (consumers.length === 0 && waiting.length === 0 && !isOwned) continue;
       if (this.#isSpent) return false;
       this.work += WAKE_WORK.queue + consumers.length;
-      for (const consumer of consumers) this.#removeConsumer(state, consumer);
-      // The wait ends in this very entry, so that the returned messages find a consumer before the queue's limits drop them.
+      const isRemote = consumers.some(({ client }) => client !== undefined);
+      for (const consumer of consumers) this.#removeConsumer(state, consumer, isRemote);
       for (const consumer of waiting) consumer.awaited = consumer.awaited!.filter((id) => id !== session);
       if (isOwned) this.#delete(state);
       changed.add(state);
@@ -471,10 +472,12 @@ export class ShardState implements QueueHost {
     if (source !== undefined && settings.deadLetter !== undefined) source.queue = state.queue;
   }
 
-  #adopt({ counters }: QueueState, session: Session, owner: string): void {
-    if (counters.ownerSession === undefined) return;
+  #adopt({ counters }: QueueState, session: Session, owner: string, connection: number): AnswerOf<'adopt'> {
+    if (counters.ownerSession === undefined || connection < (counters.adopterConnection ?? 0)) return 'QUEUE_IN_USE';
     counters.ownerSession = session.id;
     counters.adopter = owner;
+    counters.adopterConnection = connection;
+    return undefined;
   }
 
   #touch(state: QueueState): QueueState {
@@ -596,16 +599,12 @@ export class ShardState implements QueueHost {
     return null;
   }
 
-  /** An auto-delete queue outlives the consumers that are removed here, since their client is about to consume again. */
   #takeOver(state: QueueState, { id, connection }: RemoteClient): void {
     const isReplaced = ({ client }: Holder): boolean => client?.id === id && client.connection < connection;
     for (const hold of state.holds.values()) {
       if (isReplaced(hold) && !hold.isPinned) state.endHold(hold, 'interrupted', this.#now);
     }
-    for (const consumer of state.consumers.filter(isReplaced)) {
-      this.sessions.get(consumer.session)!.consumers.delete(consumer.id);
-      state.removeConsumer(consumer, this.#now);
-    }
+    for (const consumer of state.consumers.filter(isReplaced)) this.#removeConsumer(state, consumer, true);
   }
 
   #flow(consumer: Consumer | undefined, prefetch: number, limit: number): void {
@@ -652,15 +651,18 @@ export class ShardState implements QueueHost {
     const state = this.queues.get(consumer.queue)!;
     state.recall(consumer, lastSeen, this.#now);
     if (handsOver && consumer.held > 0) state.handOver(consumer);
-    this.#removeConsumer(state, consumer);
+    this.#removeConsumer(state, consumer, false);
     this.#changed(state);
     return this.queues.has(consumer.queue) ? 0 : this.last.notice;
   }
 
-  #removeConsumer(state: QueueState, consumer: Consumer): void {
+  /** @param mayReturn the consumer's client has lost its connection, and may be about to consume again */
+  #removeConsumer(state: QueueState, consumer: Consumer, mayReturn: boolean): void {
     this.sessions.get(consumer.session)!.consumers.delete(consumer.id);
     state.removeConsumer(consumer, this.#now);
-    if (state.queue.settings.autoDelete && state.consumers.length === 0) this.#delete(state);
+    if (!state.queue.settings.autoDelete || state.consumers.length > 0) return;
+    if (mayReturn) state.awaitClient(this.#now);
+    else this.#delete(state);
   }
 
   /**

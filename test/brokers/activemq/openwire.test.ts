@@ -7,6 +7,7 @@ import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
 import { openQueues } from '../../../src/queue/main.js';
+import { Owner } from '../../../src/queue/owner.js';
 import { until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
@@ -153,6 +154,29 @@ test("a failover client keeps the replies in its temporary queue, and its old so
   ]);
   await client.close();
   await expect(server.send(destination, 'late')).rejects.toThrow('DestinationDoesNotExist');
+});
+
+test("a failover client's abandoned socket takes nothing from its later one, however late its node is", async () => {
+  const info = { id: 'ID:impatient', faultTolerant: true };
+  const destination = { type: 'temp-queue', name: 'ID:impatient:1' };
+  const [first, server] = [await connect(info), await connect()];
+  await first.request({ type: 'DestinationInfo', destination });
+  await server.send(destination, 'reply');
+  const { adopt } = Owner.prototype;
+  let proceed: (() => void) | undefined;
+  const late = vi.spyOn(Owner.prototype, 'adopt').mockImplementationOnce(async function (...args) {
+    await new Promise<void>((resolve) => (proceed = resolve));
+    return adopt.apply(this, args);
+  });
+  onTestFinished(() => late.mockRestore());
+  const abandoned = connect({ ...info, failoverReconnect: true });
+  await until('the second socket is about to adopt the queue', () => proceed !== undefined);
+
+  const client = await connect({ ...info, failoverReconnect: true });
+  proceed();
+  await expect(abandoned).rejects.toThrow('closed');
+  expect((await (await client.consume(destination)).take(1)).map(textOf)).toEqual(['reply']);
+  await client.close();
 });
 
 test.each([

@@ -199,13 +199,17 @@ export class Client implements Requester {
   claimId(isReconnection = false): Promise<void> {
     return this.inOrder(async () => {
       const name = internalName('client', this.clientId);
+      const versionAtStart = this.#engine.topology.version!;
       // Adopt first: the earlier socket deletes what it still owns as soon as it loses the client id.
-      if (isReconnection) await this.#adoptTemporary();
+      const temporary = isReconnection ? await this.#findTemporary() : [];
+      await this.#adopt(temporary, versionAtStart);
       if (!(await this.#claim(name, {})))
         throw new JmsError('InvalidClientID', `Client: ${this.clientId} already connected`);
       // The topology still has this socket's claim, so its version is below any that shows the claim of a later socket.
       this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version! };
       this.#isSuccessor = isReconnection;
+      // Adopt again with that higher version. It refuses an abandoned socket whose node is slow, and whose request is still on its way.
+      await this.#adopt(temporary, this.#remote.connection);
     });
   }
 
@@ -660,16 +664,22 @@ export class Client implements Requester {
     return { connection: this.connectionId, user: user ?? certificate?.subject ?? '' };
   }
 
-  /** Keeps the temporary destinations of an earlier socket, with the replies that have arrived since it broke. */
-  async #adoptTemporary(): Promise<void> {
+  /** The temporary destinations of this connection's earlier sockets. */
+  async #findTemporary(): Promise<Queue[]> {
     const claimant = this.#claimant;
     const isOwn = ({ name, owner, settings: { metadata } }: Queue): boolean =>
       owner !== undefined &&
       (metadata as typeof claimant | undefined)?.connection === claimant.connection &&
       isDeepStrictEqual(metadata, claimant) &&
       name !== internalName('client', this.clientId);
-    const queues = await new Pacer(this.#transport.environment).filter(this.#engine.topology.queues(), isOwn);
-    await Promise.all(queues.map(async (queue) => (await this.#owner.adopt?.(queue)) && this.#claims.add(queue.id)));
+    return new Pacer(this.#transport.environment).filter(this.#engine.topology.queues(), isOwn);
+  }
+
+  /** Keeps temporary destinations, with the replies that have arrived since their socket broke. Fails if a later socket has them. */
+  async #adopt(queues: readonly Queue[], version: number): Promise<void> {
+    await Promise.all(
+      queues.map(async (queue) => (await this.#owner.adopt?.(queue, version)) && this.#claims.add(queue.id)),
+    );
   }
 
   /**
