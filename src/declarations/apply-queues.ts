@@ -1,6 +1,6 @@
 /** Declares queues, exchanges and bindings through the code that a listener runs for its clients. */
 import { isDeepStrictEqual } from 'node:util';
-import { AmqpError } from '../exchange/format/errors.js';
+import { AmqpError, InequivalentError } from '../exchange/format/errors.js';
 import { routerOf } from '../exchange/open.js';
 import { currentDeclaration, impliedArguments, impliedSettings } from '../exchange/routing/implied-arguments.js';
 import { qualify } from '../exchange/routing/names.js';
@@ -43,7 +43,7 @@ export async function declareForAmqp(node: Node, plan: Plan, applyEach: ApplyEac
       await declare(host, args);
     } catch (error) {
       if (!(error instanceof AmqpError)) throw error;
-      const advice = error.message.includes('inequivalent') ? '. Delete it, or declare it as it is' : '';
+      const advice = error instanceof InequivalentError ? '. Delete it, or declare it as it is' : '';
       throw new VarveError('INVALID_CONFIG', detailOf(error) + advice, { cause: error });
     } finally {
       host.owners.open.delete(host.owner.id);

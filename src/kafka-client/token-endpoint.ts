@@ -1,6 +1,7 @@
 /** Gets tokens for SASL OAUTHBEARER with the client credentials grant (RFC 6749 §4.4), as Kafka's clients do (KIP-768). */
 import { VarveError } from '../errors.js';
 import { quoted } from '../input/terminal-text.js';
+import { certificateFault } from '../rpc/tls-errors.js';
 import { TIMEOUT_MS } from './kafka-connection.js';
 
 const DEFAULT_LIFETIME_SECONDS = 60;
@@ -46,8 +47,10 @@ async function requestToken({
     redirect: 'error',
     signal: AbortSignal.timeout(TIMEOUT_MS),
   }).catch((error: Error) => {
-    const { message } = (error.cause as Error | undefined) ?? error;
-    throw failed(/certificate/.test(message) ? `${message}; name its CA's file in NODE_EXTRA_CA_CERTS` : message);
+    const { message, code = '' }: NodeJS.ErrnoException = (error.cause as Error | undefined) ?? error;
+    throw failed(
+      certificateFault(code) !== undefined ? `${message}; name its CA's file in NODE_EXTRA_CA_CERTS` : message,
+    );
   });
   const body = (await response.json().catch(() => null)) as Record<string, unknown> | null;
   const { access_token: token, expires_in: seconds, error } = body ?? {};

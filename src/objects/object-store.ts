@@ -68,7 +68,22 @@ export function notFound(location: string, key: string): VarveError {
   return new VarveError('OBJECT_NOT_FOUND', `the object store ${location} has no object ${key}`);
 }
 
+export class ObjectStoreError extends VarveError {
+  /** The HTTP status of the store's answer, or 'missing' if an object that should exist does not. */
+  readonly reason: number | 'missing' | undefined;
+
+  constructor(message: string, reason: ObjectStoreError['reason']) {
+    super('OBJECT_STORE_UNAVAILABLE', typeof reason === 'number' ? `${message} (HTTP ${reason})` : message);
+    this.reason = reason;
+  }
+}
+
 /** @param action such as "read a/b" */
-export function unavailable(location: string, action: string, why: string): VarveError {
-  return new VarveError('OBJECT_STORE_UNAVAILABLE', `cannot ${action} in the object store ${location}: ${why}`);
+export function unavailable(
+  location: string,
+  action: string,
+  why: string,
+  reason?: ObjectStoreError['reason'],
+): VarveError {
+  return new ObjectStoreError(`cannot ${action} in the object store ${location}: ${why}`, reason);
 }

@@ -210,7 +210,7 @@ export class S3Store implements ObjectStore {
       return await abortable(send(signal === undefined ? {} : { abortSignal: signal }), signal);
     } catch (error) {
       signal?.throwIfAborted();
-      throw unavailable(this.location, action, causeOf(error as Error));
+      throw unavailable(this.location, action, causeOf(error as Error), statusOf(error));
     }
   }
 }
@@ -309,7 +309,5 @@ function causeOf(error: NodeJS.ErrnoException): string {
   let text = message.includes(kind) ? message : `${kind}: ${message}`;
   for (const secret of [process.env['AWS_SECRET_ACCESS_KEY'], process.env['AWS_SESSION_TOKEN']])
     if (secret) text = text.replaceAll(secret, '***');
-  const status = statusOf(error);
-  const cause = text.replaceAll(/[\s\p{Cc}]+/gu, ' ').slice(0, CAUSE_CHARS_MAX);
-  return status === undefined ? cause : `${cause} (HTTP ${status})`;
+  return text.replaceAll(/[\s\p{Cc}]+/gu, ' ').slice(0, CAUSE_CHARS_MAX);
 }

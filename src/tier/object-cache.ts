@@ -210,7 +210,7 @@ export class ObjectCache {
       // The error is retriable, because a replica that lags may ask for what the leader has just deleted.
       const why =
         'it is missing. Check that all nodes have the same --object-store, and that no lifecycle rule deletes objects';
-      throw unavailable(location, `read ${key}`, why);
+      throw unavailable(location, `read ${key}`, why, 'missing');
     });
     if (bytes.length === length && crc32c(bytes, 0, length) === crc) return decode(bytes);
     throw new VarveError(

@@ -13,7 +13,8 @@ describe('a read that the object store refuses', () => {
     const { cluster, store } = tiered;
     const { node } = await tiered.leader();
     const cause = `${tiered.keys[0]} in the object store memory://objects: AccessDenied (HTTP 403)`;
-    store.outage = 'AccessDenied (HTTP 403)';
+    store.outage = 'AccessDenied';
+    store.outageStatus = 403;
     const options = { brokers: cluster.brokers, topic: TOPIC, from: { time: 0 }, requestTimeoutMs: 3000 } as const;
     const consumer = new Consumer(options, cluster.runtime);
     // The last attempt gets no answer in time.

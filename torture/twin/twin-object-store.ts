@@ -39,6 +39,8 @@ export class TwinObjectStore implements ObjectStore {
   bytesPerSecond: number = Number.POSITIVE_INFINITY;
   /** While set, every call fails with this cause. */
   outage: string | undefined;
+  /** The HTTP status that comes with the outage. */
+  outageStatus: number | undefined;
   /** Chooses the fault of each call. `key` is the prefix of a listing, and the first key of a deletion. */
   faultOf: (operation: ObjectOperation, key: string) => ObjectFault | undefined = () => undefined;
   readonly #environment: Environment;
@@ -123,7 +125,7 @@ export class TwinObjectStore implements ObjectStore {
       await travel();
       if (fault === 'hang') await new Promise<void>((resume) => this.#hanging.push(resume));
       const refusal = this.outage ?? (fault === 'refused' ? 'SlowDown' : undefined);
-      if (refusal !== undefined) throw unavailable(this.location, `${operation} ${key}`, refusal);
+      if (refusal !== undefined) throw unavailable(this.location, `${operation} ${key}`, refusal, this.outageStatus);
       const result = effect();
       await travel();
       if (fault === 'lost-reply') throw unavailable(this.location, `${operation} ${key}`, 'the connection was reset');

@@ -1,6 +1,7 @@
 /** The connection of `varve queue` to a node that runs the queue engine. */
 import { describeCluster } from '../../client/admin/topics.js';
 import { ClusterClient } from '../../client/cluster-client.js';
+import type { NodeLink } from '../../client/node-link.js';
 import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
@@ -42,12 +43,15 @@ export class QueueClient {
 
   /** Asks a node whether it lacks the queue engine. Its listeners do not tell, since a program may run the engine without one. */
   async #lacksEngine(node: number): Promise<boolean> {
+    let link: NodeLink | undefined;
     try {
       await this.#cluster.lookFor(node);
-      await this.#cluster.link(node).request(FrameType.ChannelCall, headerOf('node', []), PROBE_TIMEOUT_MS);
+      link = this.#cluster.link(node);
+      await link.request(FrameType.ChannelCall, headerOf('node', []), PROBE_TIMEOUT_MS);
       return false;
     } catch (error) {
-      return error instanceof VarveError && error.message.includes('is not served');
+      // A node answers a call to a channel that nothing serves with this code. The connection is then still open.
+      return error instanceof VarveError && error.code === 'CONNECTION_LOST' && link?.isOpen === true;
     }
   }
 

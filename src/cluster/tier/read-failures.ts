@@ -2,6 +2,7 @@
 import type { Environment } from '../../environment.js';
 import type { VarveError } from '../../errors.js';
 import type { Metric, Sample } from '../../metric.js';
+import { ObjectStoreError } from '../../objects/object-store.js';
 import type { TierHost } from './tier-term.js';
 
 /** How long a failure remains a problem if nobody reads its object again. */
@@ -51,7 +52,7 @@ export class ReadFailures {
   }
 }
 
-function causeOf({ code, message }: VarveError): string {
-  if (code === 'CORRUPT_LOG') return 'corrupted';
-  return /\(HTTP (\d{3})\)$/.exec(message)?.[1] ?? (message.includes(': it is missing.') ? 'missing' : 'unavailable');
+function causeOf(error: VarveError): string {
+  if (error.code === 'CORRUPT_LOG') return 'corrupted';
+  return error instanceof ObjectStoreError && error.reason !== undefined ? `${error.reason}` : 'unavailable';
 }

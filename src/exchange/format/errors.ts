@@ -35,6 +35,13 @@ export class AmqpError extends Error {
   }
 }
 
+/** A queue or an exchange exists, and differs from its declaration. */
+export class InequivalentError extends AmqpError {
+  constructor(detail: string) {
+    super('PRECONDITION_FAILED', detail);
+  }
+}
+
 /** Names a queue or an exchange in a reply text. */
 export function describe(kind: 'queue' | 'exchange', vhost: string, name: string): string {
   return `${kind} '${name}' in vhost '${vhost}'`;

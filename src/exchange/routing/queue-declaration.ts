@@ -1,7 +1,7 @@
 /** The flags and `x-` arguments of `queue.declare`: their validation, their equivalence, and the engine settings they mean. */
 import type { Queue, QueueSettings } from '../../queue/main.js';
 import { SHORT_STRING_BYTES_MAX } from '../format/bytes.js';
-import { AmqpError } from '../format/errors.js';
+import { AmqpError, InequivalentError } from '../format/errors.js';
 import { decodeFields, encodeTable, type Field, NO_FIELDS, type Table } from '../format/field-table.js';
 import { TTL_MS_MAX } from './envelope.js';
 
@@ -243,7 +243,7 @@ export function assertSameArgument(
 
 function inequivalent(name: string, received: string, current: string, where: string): AmqpError {
   const detail = `inequivalent arg '${name}' for ${where}: received ${received} but current is ${current}`;
-  return new AmqpError('PRECONDITION_FAILED', detail);
+  return new InequivalentError(detail);
 }
 
 function shown(field: Field | undefined): string {
