@@ -1,6 +1,15 @@
 /** All that Varve may do differently from ActiveMQ. ../README.md describes the entries. */
 
 const withSettings = ([start, ...steps], settings) => [{ ...start, ...settings }, ...steps];
+const numberOf = (text) => Number(/\d+/.exec(text)[0]);
+/** Whether ActiveMQ delivers this message at a later step. The last line has its dead letters. */
+const comesLater = (line, laterLines) => laterLines.slice(0, -1).some((each) => each.includes(`m${numberOf(line)} `));
+
+/** The order of a queue: by priority, and then as sent. */
+function compareMessages(a, b, steps) {
+  const priorityOf = (number) => steps.find((step) => step.number === number).priority;
+  return priorityOf(b) - priorityOf(a) || a - b;
+}
 
 export default [
   {
@@ -17,8 +26,15 @@ export default [
     difference: 'Delivery counts survive a crash, and the messages that a lost node had dispatched are marked',
     notice:
       '`JMSRedelivered` is set, where a restarted ActiveMQ has forgotten the delivery. The application always gets such a message, but if it then fails, it has one retry less',
-    avoid: (steps, hasKill) =>
-      hasKill && steps[0].maxRedeliveries > 0 ? withSettings(steps, { maxRedeliveries: 6 }) : steps,
+    /** Leaves retries to spare. A program without retries instead finishes what it has seen before the kill. */
+    avoid(steps, hasKill) {
+      if (!hasKill) return steps;
+      if (steps[0].maxRedeliveries > 0) return withSettings(steps, { maxRedeliveries: 6 });
+      const kill = steps.findIndex(({ op }) => op === 'kill');
+      return steps.flatMap((step, at) =>
+        step.op === 'receive' && at < kill ? [step, { op: 'settle', consumer: step.consumer, settles: true }] : step,
+      );
+    },
     mask: (line, { isAfterKill }) => (isAfterKill ? line.replace(/ delivery=\d+/g, '') : line),
   },
   {
@@ -34,7 +50,7 @@ export default [
   {
     difference: 'Messages always keep their place in a queue',
     notice:
-      'ActiveMQ lets returned messages overtake those that a selector has skipped, and orders persistent and non-persistent ones separately',
+      'ActiveMQ can put a returned message behind later ones, or ahead of those that a selector has skipped. It orders persistent and non-persistent ones separately',
     avoid(steps) {
       const { isTransient } = steps.find(({ op }) => op === 'send');
       const keepsSelector = ({ from }) => steps[0].kind === 'selectors' || from.startsWith('topic');
@@ -43,9 +59,16 @@ export default [
         return step.op === 'open' && !keepsSelector(step) ? { ...step, selector: undefined } : step;
       });
     },
-    mask(line, { step, earlier }) {
-      const isMixed = step.op === 'browse' || (step.op === 'drain' && earlier[0].kind === 'selectors');
-      return isMixed ? line.slice(1, -1).split(', ').sort().join() : line;
+    /** Sorts only ActiveMQ's list of a whole queue, so Varve must have that order by itself. */
+    mask(line, { step, earlier, isReference }) {
+      if (!isReference || !['browse', 'drain'].includes(step.op) || !/^\[.+\]$/.test(line)) return line;
+      const inOrder = (a, b) => compareMessages(numberOf(a), numberOf(b), earlier);
+      return `[${line.slice(1, -1).split(', ').sort(inOrder).join(', ')}]`;
+    },
+    /** Varve has delivered an earlier message, which ActiveMQ delivers later. */
+    explains(line, expected, { step, earlier, laterLines }) {
+      if (step.op !== 'receive' || !line.startsWith('m') || !expected.startsWith('m')) return false;
+      return comesLater(line, laterLines) && compareMessages(numberOf(line), numberOf(expected), earlier) < 0;
     },
   },
   {
@@ -58,10 +81,27 @@ export default [
       ),
   },
   {
+    difference: 'An expired message never takes up the prefetch',
+    notice: 'In ActiveMQ it can keep a consumer from getting the next one, until that acknowledges earlier messages',
+    explains(line, expected, { step, earlier, laterLines }) {
+      if (step.op !== 'receive' || expected !== 'none' || !line.startsWith('m') || earlier[0].prefetch > 3)
+        return false;
+      return earlier.some(({ ttlMs }) => ttlMs === 1) && comesLater(line, laterLines);
+    },
+  },
+  {
     difference: 'A message that was sent to a composite destination has no original destination',
     notice:
       '`getOriginalDestination()` is null, and a dead letter names its own queue, so sending it back reaches no other part',
     mask: (line, { earlier }) => (earlier[0]?.kind === 'composite' ? line.replace(/ from=\S*[^\s,\]]/g, '') : line),
+  },
+  {
+    difference: 'Every copy of a message can become a dead letter',
+    notice: 'Of those that a composite destination has put into several queues, ActiveMQ keeps only the first',
+    mask: (line, { step, earlier }) =>
+      step.op === 'dead letters' && earlier[0].kind === 'composite'
+        ? [...new Set(line.slice(1, -1).split(', '))].join()
+        : line,
   },
   {
     difference:
@@ -75,7 +115,13 @@ export default [
   },
   {
     difference: 'Priorities and scheduling are always on',
-    notice: 'Messages arrive as with `prioritizedMessages` and `schedulerSupport`',
+    notice:
+      "Messages arrive as with `prioritizedMessages` and `schedulerSupport`. Priorities also order a topic subscriber's backlog",
+    explains(line, expected, { step, earlier }) {
+      const isFirstDelivery = (text) => /^m\d+ topic:/.test(text) && !text.includes(' delivery=');
+      if (step.op !== 'receive' || ![line, expected].every(isFirstDelivery)) return false;
+      return numberOf(line) > numberOf(expected) && compareMessages(numberOf(line), numberOf(expected), earlier) < 0;
+    },
   },
   {
     difference: 'A message group moves only when its consumer closes',

@@ -128,8 +128,10 @@ function generate(random, hasKill) {
   }
   const queues = new Set(from.flat().flatMap((name) => (name.startsWith('topic') ? [] : name.split('?')[0])));
   steps.push(...[...open].map(close), ...[...queues].map((name) => ({ op: 'drain', from: name })));
+  // A receive makes room in a small buffer, for which the next message must not race with a later one of higher priority.
+  const mayRace = usesPriority && (start.prefetch === 1 || start.prefetch === 3);
   return [
-    ...steps.map((step) => ({ ...step, settles: step.op !== 'receive' || undefined })),
+    ...steps.map((step) => ({ ...step, settles: step.op !== 'receive' || mayRace || undefined })),
     { op: 'dead letters', isQuery: true },
   ];
 }

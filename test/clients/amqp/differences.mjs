@@ -1,10 +1,25 @@
 /** All that Varve may do differently from RabbitMQ. ../README.md describes the entries. */
 
+const DEAD_LETTERS = ['x-dead-letter-exchange', 'x-dead-letter-routing-key'];
+
 const isDeclaration = ({ op }) => op === 'queue.declare';
 const isQuorum = (step) => isDeclaration(step) && step.arguments['x-queue-type'] === 'quorum';
 const queuesWith = (steps, test) =>
   new Set(steps.filter((step) => isDeclaration(step) && test(step)).map(({ queue }) => queue));
+const isLimited = ({ arguments: args }) => (args['x-max-length'] ?? args['x-max-length-bytes']) !== undefined;
+const isRead = ({ op }) => op === 'basic.get' || op === 'basic.consume';
 const without = (step, argument) => ({ ...step, arguments: { ...step.arguments, [argument]: undefined } });
+
+/** The messages of a line, each with its consumer's tag, or with the channel that fetched it. */
+function deliveriesOf(line) {
+  return line.split('; ').flatMap((part) => {
+    const [reader, events = ''] = part.split(': ');
+    const messages = events.split(', ').filter((event) => /^m\d/.test(event));
+    return messages.map((text) => ({ reader, text, id: text.split(' ')[0] }));
+  });
+}
+
+const haveSame = (a, b, keyOf) => a.map(keyOf).sort().join() === b.map(keyOf).sort().join();
 
 export default [
   {
@@ -27,6 +42,32 @@ export default [
     mask: (line, { isAfterKill }) => (isAfterKill ? line.replace(/ redelivered| count=\d+/g, '') : line),
   },
   {
+    difference: "A full queue drops nothing for the messages that a node's failure returns",
+    notice: 'It exceeds its length limit until they are consumed',
+    avoid(steps) {
+      const [limited, kill] = [queuesWith(steps, isLimited), steps.findIndex(({ op }) => op === 'kill')];
+      return steps.filter((step, at) => !(at < kill && isRead(step) && limited.has(step.queue)));
+    },
+  },
+  {
+    difference: 'A consumer without room keeps its turn',
+    notice:
+      'It is served first when it has room again, where RabbitMQ serves it last. If one acknowledgement makes room for several, their priorities decide',
+    /** The same messages have gone to other consumers of the same queue and priority. */
+    explains(line, expected, { step, earlier }) {
+      const steps = [...earlier, step];
+      const single = queuesWith(steps, (each) => each.arguments['x-single-active-consumer']);
+      const rankOf = (tag) => {
+        const consumer = steps.find(({ op, consumerTag }) => op === 'basic.consume' && consumerTag === tag);
+        if (consumer === undefined || single.has(consumer.queue)) return tag;
+        return [consumer.queue, step.rank === 'all' ? 'any' : consumer.arguments?.['x-priority']];
+      };
+      const [seen, wanted] = [line, expected].map(deliveriesOf);
+      const isSame = haveSame(seen, wanted, ({ reader, text }) => `${rankOf(reader)} ${text}`);
+      return isSame && !haveSame(seen, wanted, ({ reader, text }) => `${reader} ${text}`);
+    },
+  },
+  {
     difference: 'Delayed messages need no plugin',
     notice: 'They are replicated. `mandatory` does not return them, and a full queue does not reject them',
   },
@@ -34,6 +75,19 @@ export default [
     difference: 'An expired message never waits behind the head of its queue',
     notice: 'It is dead-lettered on time, and no longer counts towards the length of the queue',
     avoid: (steps) => steps.map((step) => (step.expiration === '0' ? { ...step, expiration: undefined } : step)),
+  },
+  {
+    difference: 'Dead letters and new messages may interleave in another way',
+    notice: 'If full queues dead-letter into each other, other messages can remain. RabbitMQ promises no order either',
+    avoid(steps) {
+      const [_first, ...others] = queuesWith(
+        steps,
+        (step) => isLimited(step) && step.arguments[DEAD_LETTERS[0]] !== undefined,
+      );
+      return steps.map((step) =>
+        isDeclaration(step) && others.includes(step.queue) ? DEAD_LETTERS.reduce(without, step) : step,
+      );
+    },
   },
   {
     difference: '`at-least-once` dead-lettering works with any `x-overflow`',
@@ -85,13 +139,13 @@ export default [
   },
   {
     difference: 'A message goes to a consumer with room before a limit applies',
-    notice: 'Fewer are dropped when requeued messages exceed `x-max-length`, or when a quorum queue has a TTL of 0',
+    notice:
+      'Fewer are dropped when requeued messages exceed `x-max-length`, or when a quorum queue has a TTL of 0 or gets a burst for a `no-ack` consumer',
     avoid(steps) {
-      const limited = queuesWith(
-        steps,
-        ({ arguments: args }) => (args['x-max-length'] ?? args['x-max-length-bytes']) !== undefined,
-      );
+      const limited = queuesWith(steps, isLimited);
+      const hasLimitedQuorum = steps.some((step) => isQuorum(step) && isLimited(step));
       return steps.map((step) => {
+        if (step.op === 'basic.qos' && hasLimitedQuorum) return { ...step, prefetchCount: 0 };
         if (isQuorum(step) && step.arguments['x-message-ttl'] === 0) return without(step, 'x-message-ttl');
         return step.op === 'basic.consume' && limited.has(step.queue) ? { ...step, noAck: true } : step;
       });
@@ -123,6 +177,15 @@ export default [
         return readers.get(step.queue) === reader ? step : [];
       });
     },
+    /** Where the lines part, Varve has a message that was published earlier, and both had been delivered before. */
+    explains(line, expected, { earlier, earlierLines }) {
+      const [seen, wanted] = [line, expected].map(deliveriesOf);
+      const at = seen.findIndex(({ id }, i) => id !== wanted[i]?.id);
+      if (!earlier.some(isQuorum) || at < 0 || !haveSame(seen, wanted, ({ reader }) => reader)) return false;
+      const [own, other] = [seen[at], wanted[at]];
+      const wasReturned = ({ id }) => earlierLines.some((each) => deliveriesOf(each).some((one) => one.id === id));
+      return wasReturned(own) && wasReturned(other) && Number(own.id.slice(1)) < Number(other.id.slice(1));
+    },
   },
   {
     difference: 'A transaction settles its messages before it publishes',
@@ -151,6 +214,23 @@ export default [
   {
     difference: 'A channel at its global prefetch may hold back a message of another of its queues',
     notice: "Another client's consumer gets that message up to 100 ms later",
+  },
+  {
+    difference: 'A global prefetch never holds up a `no-ack` consumer',
+    notice: 'In RabbitMQ it can wait behind the other consumers of its channel',
+    avoid(steps) {
+      const hasNoAck = steps.some(({ noAck, consumerTag }) => noAck && consumerTag?.startsWith('c'));
+      return hasNoAck ? steps.map((step) => ({ ...step, global: undefined })) : steps;
+    },
+  },
+  {
+    difference: 'A transaction commits although one of its quorum queues has been deleted',
+    notice: "That queue's messages go with it, as with a classic queue. RabbitMQ closes the connection with 506",
+    avoid(steps) {
+      const quorum = queuesWith(steps, isQuorum);
+      const hasTransaction = steps.some(({ op }) => op === 'tx.select');
+      return steps.filter(({ op, queue }) => !(hasTransaction && op === 'queue.delete' && quorum.has(queue)));
+    },
   },
   {
     difference: 'A direct reply-to consumer has an exclusive queue',

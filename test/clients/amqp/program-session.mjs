@@ -12,8 +12,13 @@ import { body, header, method, RawClient } from './raw-client.mjs';
 const CONTENT = 'ten bytes.';
 const WITH_CONTENT = ['basic.deliver', 'basic.get-ok', 'basic.return'];
 
+function fieldOf(value) {
+  if (Array.isArray(value)) return Field.array(value.map(fieldOf));
+  if (typeof value === 'object') return new Field(Buffer.from(value.hex, 'hex'));
+  return Field[{ string: 'text', number: 'long', boolean: 'boolean' }[typeof value]](value);
+}
+
 function tableOf(fields = {}) {
-  const fieldOf = (value) => Field[{ string: 'text', number: 'long', boolean: 'boolean' }[typeof value]](value);
   return new Map(Object.entries(fields).map(([name, value]) => [name, fieldOf(value)]));
 }
 

@@ -20,10 +20,21 @@ const FEATURES = [
     'single',
   ],
   ...['exchanges', 'headers', 'alternate', 'chains', 'confirms', 'transactions', 'get', 'prefetch', 'globalPrefetch'],
-  ...['consumerPriority', 'recover', 'close', 'purge', 'delete'],
+  ...['consumerPriority', 'recover', 'close', 'purge', 'delete', 'oddValues', 'carbonCopies'],
 ];
 const KEYS = ['a', 'a', 'b', 'a.b', 'a.b.c'];
 const PATTERNS = [...KEYS, '#', '*', 'a.*', 'a.#', '#.b', 'a.#.c'];
+/** Unusual values that decide where a message goes. */
+const ODD = {
+  keys: ['', '.', 'a.', '.a', 'a..b', '*', '#', 'A', 'é', 'k'.repeat(255)],
+  patterns: ['*.*', '#.#', '*.#', '#.*.#', 'a*'],
+  /** Encoded fields: 1 as a byte, an integer, a double, a boolean and a byte array; no value; an empty string. */
+  fields: ['6201', '4900000001', '643ff0000000000000', '7401', '780000000131', '56', '5300000000'].map((hex) => ({
+    hex,
+  })),
+};
+
+const some = (count, make) => Array.from({ length: count }, () => make());
 
 /** `$` in a name stands for the program's name. Channels 0 and 1 share a connection, and channel 2 has its own. */
 function generate(random, hasKill) {
@@ -36,10 +47,12 @@ function generate(random, hasKill) {
   const exchanges = on.exchanges ? ['$x0', '$x1', '$x2'].slice(0, pick(1, 2, 3)) : [];
   const channels = pick([0], [0, 1], [0, 1, 2]);
   const [queue, exchange, channel] = [queues, exchanges, channels].map((items) => () => random.pick(items));
+  const key = () => random.pick(may('oddValues', 0.3) ? ODD.keys : KEYS);
+  const pattern = () => random.pick(may('oddValues', 0.4) ? [...ODD.keys, ...ODD.patterns] : PATTERNS);
+  const field = () => random.pick(may('oddValues') ? ODD.fields : ['1', '2', 1]);
   const headers = () =>
-    Object.fromEntries(['g', 'h'].filter(() => random.chance(0.5)).map((name) => [name, pick('1', '2', 1)]));
-  const target = () =>
-    may('exchanges', 0.6) ? { exchange: exchange(), routingKey: pick(...KEYS) } : { routingKey: queue() };
+    Object.fromEntries(['g', 'h', 'x-h'].filter(() => random.chance(0.4)).map((name) => [name, field()]));
+  const target = () => (may('exchanges', 0.6) ? { exchange: exchange(), routingKey: key() } : { routingKey: queue() });
 
   function declareQueue(name) {
     const isQuorum = on.quorum && (!on.classic || random.chance(0.5));
@@ -77,8 +90,8 @@ function generate(random, hasKill) {
     const ends = may('chains', 0.35)
       ? { op: 'exchange.bind', source: exchange(), destination: exchange() }
       : { op: 'queue.bind', exchange: exchange(), queue: queue() };
-    const match = may('headers', 0.8) && { ...headers(), 'x-match': pick('all', 'any') };
-    bindings.push({ ...ends, routingKey: pick(...PATTERNS), arguments: match });
+    const match = may('headers', 0.8) && { ...headers(), 'x-match': pick('all', 'any', 'all-with-x', 'any-with-x') };
+    bindings.push({ ...ends, routingKey: pattern(), arguments: match });
     return bindings.at(-1);
   }
   function unbind() {
@@ -87,13 +100,14 @@ function generate(random, hasKill) {
   }
 
   let published = 0;
-  const publish = () => ({
+  const otherKeys = ({ exchange }) => may('carbonCopies', 0.25) && some(pick(1, 2), exchange ? key : queue);
+  const publish = (to = target()) => ({
     op: 'publish',
-    ...target(),
+    ...to,
     ids: Array.from({ length: pick(1, 1, 2, 4) }, () => `m${++published}`),
     mandatory: random.chance(0.3) || undefined,
     deliveryMode: pick(2, 2, 1),
-    headers: on.headers ? headers() : undefined,
+    headers: { ...(on.headers && headers()), CC: otherKeys(to), BCC: otherKeys(to) },
     priority: may('priority') && pick(0, 1, 2, 5, 9),
     expiration: may('ttl', 0.2) && pick('0', '600000'),
   });
@@ -160,7 +174,6 @@ function generate(random, hasKill) {
       [on.exchanges, unbind],
     ]),
   });
-  const some = (count, step) => Array.from({ length: count }, () => step());
 
   const steps = [
     ...declarations,

@@ -5,6 +5,7 @@ import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.serialization.*;
 
@@ -14,6 +15,7 @@ public class Programs implements Driver.Program {
   /** The moment from which records count their minutes. It is recent enough for the default retention. */
   static final long EPOCH = System.currentTimeMillis() - 3 * 3_600_000;
   static final int PATIENCE_MS = 60_000;
+  static final int DELIVERY_LIMIT = 5;
   static String servers;
   static Admin admin;
   static KafkaProducer<String, String> plain;
@@ -21,6 +23,8 @@ public class Programs implements Driver.Program {
   final String name;
   final TopicPartition partition;
   KafkaProducer<String, String> transactional;
+  KafkaShareConsumer<String, String> sharing;
+  ConsumerRecords<String, String> held = ConsumerRecords.empty();
 
   Programs(String name) {
     this.name = name;
@@ -55,7 +59,9 @@ public class Programs implements Driver.Program {
     long offset = step.number("offset");
     switch (step.op()) {
       case "start" -> {
-        admin.createTopics(List.of(new NewTopic(name, Optional.of(1), Optional.empty()))).all().get();
+        var topic = new NewTopic(name, Optional.of(1), Optional.empty());
+        if (step.text("config") != null) topic.configs(Map.of(step.text("config").split(":")[0], step.text("config").split(":")[1]));
+        admin.createTopics(List.of(topic)).all().get();
         awaitLeader();
       }
       case "kill" -> awaitLeader();
@@ -86,7 +92,12 @@ public class Programs implements Driver.Program {
       case "consume" -> {
         return consume(step);
       }
+      case "acquire" -> acquire();
+      case "share" -> {
+        return share(step.is("acceptsAll"));
+      }
       case "end" -> {
+        if (sharing != null) sharing.close();
         if (transactional != null) transactional.close(Duration.ZERO);
       }
       default -> throw new IllegalArgumentException(step.op());
@@ -121,7 +132,8 @@ public class Programs implements Driver.Program {
       }
       transactional.beginTransaction();
     }
-    var record = new ProducerRecord<String, String>(name, 0, EPOCH + step.number("minutes") * 60_000L, null, step.text("value"));
+    String value = step.text("value") + " ".repeat(step.number("padding"));
+    var record = new ProducerRecord<>(name, 0, EPOCH + step.number("minutes") * 60_000L, step.text("key"), value);
     long offset = (step.is("isTransactional") ? transactional : plain).send(record).get().offset();
     if (step.text("offset") != null) {
       var offsets = Map.of(partition, new OffsetAndMetadata(step.number("offset")));
@@ -159,12 +171,59 @@ public class Programs implements Driver.Program {
     try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(name));
       for (long deadline = System.currentTimeMillis() + PATIENCE_MS; System.currentTimeMillis() < deadline; ) {
-        for (var record : consumer.poll(Duration.ofMillis(200))) seen.add(record.offset() + ":" + record.value());
+        for (var record : consumer.poll(Duration.ofMillis(200))) seen.add(record.offset() + ":" + record.value().trim());
         if (consumer.assignment().isEmpty() || consumer.position(partition) != end) continue;
         consumer.commitSync(Map.of(partition, new OffsetAndMetadata(end)));
         return seen;
       }
     }
     return seen + " and no end";
+  }
+
+  long sendMarker() throws Exception {
+    return plain.send(new ProducerRecord<>(name, 0, EPOCH + 100 * 60_000L, "a", "marker")).get().offset();
+  }
+
+  void joinShareGroup() throws Exception {
+    String group = name + "-share";
+    var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+    admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), List.of(earliest))).all().get();
+    var config = config(Map.of("group.id", group, "share.acknowledgement.mode", "explicit", "fetch.max.wait.ms", 100));
+    sharing = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+    sharing.subscribe(List.of(name));
+  }
+
+  void acquire() throws Exception {
+    sendMarker();
+    joinShareGroup();
+    for (long deadline = System.currentTimeMillis() + PATIENCE_MS; held.isEmpty() && System.currentTimeMillis() < deadline; ) {
+      held = sharing.poll(Duration.ofMillis(200));
+    }
+  }
+
+  /**
+   * Releases what `acquire` holds, and then finishes every record. By its offset, a record is accepted, rejected, released once or released
+   * until its limit. Returns the delivery counts that each offset came with; with `acceptsAll`, only the offsets.
+   */
+  Object share(boolean acceptsAll) throws Exception {
+    if (sharing == null) joinShareGroup();
+    var unfinished = new HashSet<>(Set.of(sendMarker()));
+    for (var record : held) {
+      unfinished.add(record.offset());
+      sharing.acknowledge(record, AcknowledgeType.RELEASE);
+    }
+    var counts = new TreeMap<Long, String>();
+    for (long deadline = System.currentTimeMillis() + PATIENCE_MS; !unfinished.isEmpty() && System.currentTimeMillis() < deadline; ) {
+      for (var record : sharing.poll(Duration.ofMillis(200))) {
+        int count = record.deliveryCount().get();
+        long plan = acceptsAll ? 0 : record.offset() % 4;
+        boolean releases = plan == 3 || (plan == 2 && count == 1);
+        counts.merge(record.offset(), "" + count, String::concat);
+        sharing.acknowledge(record, releases ? AcknowledgeType.RELEASE : plan == 1 ? AcknowledgeType.REJECT : AcknowledgeType.ACCEPT);
+        if (releases && count < DELIVERY_LIMIT) unfinished.add(record.offset());
+        else unfinished.remove(record.offset());
+      }
+    }
+    return acceptsAll ? counts.keySet() : counts;
   }
 }

@@ -72,6 +72,12 @@ const SECTIONS = {
       },
     },
     {
+      difference: '`ListOffsets` for the highest timestamp',
+      notice:
+        'With `read_committed`, finds it before the last stable offset. Kafka finds nothing if a later record has it',
+      avoid: (steps) => steps.map((step) => (step.what === 'max' ? { ...step, isolation: 'read_uncommitted' } : step)),
+    },
+    {
       difference: 'Malformed batches',
       notice:
         'Bytes after the batch and repeated offsets are refused with `INVALID_RECORD`. Where Kafka answers `UNKNOWN_SERVER_ERROR`, the error names the cause',

@@ -15,19 +15,40 @@ transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=3
 group.initial.rebalance.delay.ms=0
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=3
+group.share.min.heartbeat.interval.ms=500
+group.share.heartbeat.interval.ms=500
 log.flush.start.offset.checkpoint.interval.ms=500
 `;
 
-/** A program has one partition, one consumer group and one transactional id. Times are minutes from a fixed moment. */
+/** Topic configs that refuse some records, or change their times. */
+const CONFIGS = [
+  'cleanup.policy:compact,delete',
+  'max.message.bytes:300',
+  'message.timestamp.before.max.ms:7200000',
+  'message.timestamp.type:LogAppendTime',
+];
+
+/** A program has one partition, one consumer group, one share group and one transactional id. Times are minutes from a fixed moment. */
 function generate(random, hasKill) {
   const pick = (...items) => random.pick(items);
   const offset = () => pick(0, 1, 2, 4, 7);
   const isolation = () => pick('read_committed', 'read_uncommitted');
   const hasTransactions = random.chance(0.6);
+  const config = hasTransactions ? undefined : random.pick(CONFIGS);
+  const hasShareGroup = random.chance(hasKill ? 0.6 : 0.25);
   let sent = 0;
   let isInTransaction = false;
 
-  const send = () => ({ op: 'send', value: `m${++sent}`, minutes: pick(0, 5, 5, 30, 90) });
+  const send = () => ({
+    op: 'send',
+    key: pick('a', 'b', undefined),
+    value: `m${++sent}`,
+    padding: pick(0, 0, 0, 400),
+    minutes: pick(0, 5, 5, 30, 90),
+  });
   function sendInTransaction() {
     const begins = !isInTransaction;
     isInTransaction = true;
@@ -65,8 +86,12 @@ function generate(random, hasKill) {
     ]);
   const some = (count, step) => Array.from({ length: count }, () => step());
 
-  const steps = [{ op: 'start' }, ...some(3, send), ...some(18, next)];
-  if (hasKill) steps.push({ op: 'kill' }, ...some(10, next));
+  const steps = [{ op: 'start', config }, ...some(3, send), ...some(18, next)];
+  // A member of the share group holds records through the kill. Later steps would delete them, or outlast their locks.
+  if (hasKill && hasShareGroup) steps.push({ op: 'acquire' }, { op: 'kill' });
+  if (hasShareGroup) steps.push({ op: 'share', acceptsAll: hasKill });
+  else if (hasKill) steps.push({ op: 'kill' });
+  if (hasKill) steps.push(...some(10, next));
   return [
     ...steps,
     ...(isInTransaction ? [endTransaction()] : []),

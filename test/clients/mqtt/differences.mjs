@@ -60,7 +60,24 @@ export default [
     difference: 'A session without subscriptions is kept, also through a crash',
     notice:
       'Its client is told that the session is present, and sends its unacknowledged messages again. RabbitMQ forgets it at once, and Mosquitto at a restart',
-    mask: (line, { isAfterKill }) => (isAfterKill ? line.replace('no session', 'session present') : line),
+    mask: (line, { isAfterKill, expected }) =>
+      isAfterKill && expected.includes('no session') ? line.replace('session present', 'no session') : line,
+  },
+  {
+    difference: 'An MQTT 5 session outlives a crash while its client is connected',
+    notice: 'A restarted Mosquitto has lost it, with its messages',
+    avoid: (steps, hasKill) =>
+      steps.map((step) => {
+        if (!hasKill) return step;
+        const { nl, rap, rh, ...common } = step;
+        return step.op === 'connect' ? { ...step, version: 4, isKept: !step.isClean } : common;
+      }),
+  },
+  {
+    difference: 'A message that comes again after an UNSUBSCRIBE has no retain flag',
+    notice: 'Mosquitto remembers Retain As Published with the message',
+    mask: (line, { earlier }) =>
+      earlier.some(({ op }) => op === 'unsubscribe') ? line.replaceAll(' retained dup', ' dup') : line,
   },
   {
     difference: 'A repeated subscription replaces all its options',

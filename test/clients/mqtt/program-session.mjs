@@ -68,8 +68,10 @@ export class ProgramSession {
     const earlier = this.#clients[number];
     let client;
     for (const address of this.#addresses) client ??= await RawMqtt.open(address, fields).catch(() => undefined);
-    await earlier?.client.closed;
-    this.#add(`${number}`, client.connack.sessionPresent ? 'session present' : 'no session');
+    const { cmd, reasonCode, returnCode, sessionPresent } = client.connack;
+    const isRefused = cmd !== 'connack' || (reasonCode ?? returnCode) !== 0;
+    if (!isRefused) await earlier?.client.closed;
+    this.#add(`${number}`, isRefused ? 'refused' : sessionPresent ? 'session present' : 'no session');
     this.#clients[number] = { client, unacknowledged: [] };
     void this.#receive(number, acknowledges);
   }

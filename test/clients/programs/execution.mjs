@@ -16,6 +16,8 @@ export const PACES = {
   fast: { quietMs: 60, waitMs: 500, patienceMs: 12_000 },
   slow: { quietMs: 250, waitMs: 1500, patienceMs: 40_000 },
 };
+/** A step that takes longer than any client's own timeout has no answer. */
+const STEP_LIMIT_MS = 150_000;
 const KILL_EVERY = 5;
 /** The real brokers write their state in the background, and what they lose in a crash is not to be copied. */
 const FLUSH_MS = 2500;
@@ -54,8 +56,9 @@ export async function runPrograms(protocol, start, programs, pace, expectedOf = 
     const results = new Map();
     const run = async (program, kill) => {
       const session = open(`p${program.seed}`);
-      const options = { pace, kill, expected: expectedOf(program), differences: protocol.differences };
-      results.set(program, await execute(program, session, options).finally(() => session.close()));
+      const isControl = start === protocol.startReference;
+      const options = { pace, kill, isControl, expected: expectedOf(program), differences: protocol.differences };
+      results.set(program, await execute(program, session, options).finally(() => endsInTime(session.close())));
     };
     await inParallel(
       programs.filter(({ hasKill }) => !hasKill),
@@ -89,11 +92,14 @@ async function runAroundKill(broker, programs, run) {
   await Promise.all([killed, ...runs]);
 }
 
-async function execute({ steps }, session, { pace, kill, expected, differences }) {
+async function execute({ steps }, session, { pace, kill, isControl, expected, differences }) {
   const lines = [];
   for (const [at, step] of steps.entries()) {
     if (step.op === 'kill') await kill();
-    await session.perform(step, pace, expected?.[at]);
+    if (!(await endsInTime(session.perform(step, pace, expected?.[at])))) {
+      const difference = expected && { at, expected, seen: 'no answer' };
+      return { lines: steps.map((_, i) => lines[i] ?? 'no answer'), difference };
+    }
     // A client that recovers does not wait for the broker to settle, and the next line covers these steps.
     if (step.isHurried) {
       lines.push('');
@@ -101,15 +107,36 @@ async function execute({ steps }, session, { pace, kill, expected, differences }
     }
     if (at === steps.length - 1) await sleep(4 * pace.quietMs);
     const earlier = steps.slice(0, at);
-    const place = { step, earlier, isAfterKill: earlier.some(({ op }) => op === 'kill') };
-    const masked = (line) => differences.reduce((text, { mask }) => mask?.(text, place) ?? text, line);
-    const isExpected = (line) => masked(line) === masked(expected[at]);
-    const line = await (expected === undefined ? whenSteady(session, pace) : whenSeen(session, isExpected, pace));
+    const place = {
+      step,
+      earlier,
+      earlierLines: lines,
+      laterLines: expected?.slice(at + 1),
+      isAfterKill: earlier.some(({ op }) => op === 'kill'),
+    };
+    const masked = (line, isReference) =>
+      differences.reduce(
+        (text, { mask }) => mask?.(text, { ...place, isReference, expected: expected[at] }) ?? text,
+        line,
+      );
+    const isExpected = (line) => masked(line, isControl) === masked(expected[at], true);
+    const isExplained = (line) =>
+      differences.some(({ explains }) => explains?.(masked(line, isControl), masked(expected[at], true), place));
+    const isAllowed = (line) => isExpected(line) || isExplained(line);
+    const line = await (expected === undefined ? whenSteady(session, pace) : whenSeen(session, isAllowed, pace));
     session.forget();
     lines.push(line);
-    if (expected !== undefined && !isExpected(line)) return { lines, difference: { at, expected, seen: line } };
+    if (expected === undefined || isExpected(line)) continue;
+    if (isExplained(line)) return { lines, isCutShort: true };
+    return { lines, difference: { at, expected, seen: line } };
   }
   return { lines };
+}
+
+async function endsInTime(work) {
+  const ended = new AbortController();
+  const limit = sleep(STEP_LIMIT_MS, false, { signal: ended.signal });
+  return Promise.race([Promise.resolve(work).then(() => true), limit]).finally(() => ended.abort());
 }
 
 async function whenSteady(session, { quietMs }) {

@@ -56,6 +56,8 @@ async function compare(name, protocol) {
   if (programs.length === 0) command.error(`${file} has no answers: give --seeds`);
   const mayAsk = chosen !== undefined || flags.record;
 
+  const cutShort = new Set();
+
   async function ask(some, pace) {
     for (const [program, { lines }] of await runPrograms(protocol, protocol.startReference, some, pace))
       recorded[program.seed] = { digest: digestOf(program), lines };
@@ -65,6 +67,7 @@ async function compare(name, protocol) {
   async function check(some, pace) {
     const start = flags.control ? protocol.startReference : (context) => startVarve(protocol, context, flags.varve);
     const results = await runPrograms(protocol, start, some, pace, ({ seed }) => recorded[seed].lines);
+    for (const [{ seed }, { isCutShort }] of results) if (isCutShort) cutShort.add(seed);
     return results.filter(([, { difference }]) => difference !== undefined);
   }
 
@@ -84,6 +87,7 @@ async function compare(name, protocol) {
   const steps = programs.reduce((sum, program) => sum + program.steps.length, 0);
   const counts = `${differing.length} of ${programs.length} programs differ (${kills} with a kill, ${steps} steps)`;
   console.log(`${differing.length === 0 ? 'ok     ' : 'FAILED '} ${name}: ${counts}`);
+  if (cutShort.size > 0) console.log(`  compared only up to a listed difference: seeds ${[...cutShort]}`);
   for (const [i, [program, { difference }]] of differing.entries()) report(program, difference, i < SHOWN_IN_FULL);
   for (const [program, { difference }] of suspects.filter(([each]) => !differing.some(([other]) => other === each))) {
     const { at, expected, seen } = difference;

@@ -1,16 +1,18 @@
 import java.util.*;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.*;
 import org.apache.rocketmq.client.consumer.listener.*;
 import org.apache.rocketmq.client.exception.OffsetNotFoundException;
 import org.apache.rocketmq.client.impl.MQClientAPIImpl;
 import org.apache.rocketmq.client.impl.factory.MQClientInstance;
-import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.message.*;
 import org.apache.rocketmq.remoting.protocol.header.*;
+import org.apache.rocketmq.remoting.protocol.subscription.SubscriptionGroupConfig;
 
 /** Performs the steps of programs.mjs. A program's name is that of its topic and of its group. */
 @SuppressWarnings("deprecation")
@@ -18,8 +20,12 @@ public class Programs implements Driver.Program {
   static final int TIMEOUT_MS = 20_000;
   /** Covers a queue lock that a member could not give back, which lasts a minute. */
   static final int PATIENCE_MS = 120_000;
+  /** Long enough for a kill to find the message waiting. */
+  static final int DELAY_SECONDS = 5;
+  /** An orderly handler is slow, so that kills and rebalances find a backlog. */
+  static final int HANDLER_MS = 100;
   static String nameServers;
-  static DefaultMQProducer producer;
+  static TransactionMQProducer producer;
   static DefaultMQPullConsumer puller;
   static MQClientInstance instance;
   static MQClientAPIImpl api;
@@ -30,8 +36,13 @@ public class Programs implements Driver.Program {
   /** The numbers of the messages that were consumed from each queue, in the order of their first consumption. */
   final Map<Integer, Set<Integer>> consumed = new TreeMap<>();
   final Set<Integer> failed = ConcurrentHashMap.newKeySet();
+  /** The queues whose orderly handler is running. */
+  final Set<Integer> busy = ConcurrentHashMap.newKeySet();
+  volatile boolean hasOverlapped;
   boolean isOrderly;
+  int queues;
   int sent;
+  int rolledBack;
 
   Programs(String name) {
     this.name = name;
@@ -41,7 +52,16 @@ public class Programs implements Driver.Program {
     System.setProperty("rocketmq.log.level", "OFF");
     System.setProperty("rocketmq.client.rebalance.waitInterval", "2000");
     nameServers = String.join(";", args);
-    producer = configured(new DefaultMQProducer("producers"), "shared");
+    producer = configured(new TransactionMQProducer("producers"), "shared");
+    producer.setTransactionListener(new TransactionListener() {
+      public LocalTransactionState executeLocalTransaction(Message message, Object unused) {
+        return message.getProperty("how").startsWith("check") ? LocalTransactionState.UNKNOW : decisionOf(message);
+      }
+
+      public LocalTransactionState checkLocalTransaction(MessageExt message) {
+        return decisionOf(message);
+      }
+    });
     producer.setSendMsgTimeout(TIMEOUT_MS);
     producer.start();
     puller = configured(new DefaultMQPullConsumer("pullers"), "shared");
@@ -62,6 +82,10 @@ public class Programs implements Driver.Program {
     client.setPersistConsumerOffsetInterval(1000);
     client.setMqClientApiTimeout(TIMEOUT_MS);
     return client;
+  }
+
+  static LocalTransactionState decisionOf(Message message) {
+    return message.getProperty("how").endsWith("commit") ? LocalTransactionState.COMMIT_MESSAGE : LocalTransactionState.ROLLBACK_MESSAGE;
   }
 
   static <T> T retried(Callable<T> call) throws Exception {
@@ -92,12 +116,22 @@ public class Programs implements Driver.Program {
     switch (step.op()) {
       case "start" -> {
         isOrderly = step.text("style").equals("orderly");
-        api.createTopic(brokerAddress(), "TBW102", new TopicConfig(name, step.number("queues"), step.number("queues"), 6), TIMEOUT_MS);
+        queues = step.number("queues");
+        api.createTopic(brokerAddress(), "TBW102", new TopicConfig(name, queues, queues, 6), TIMEOUT_MS);
+        var group = new SubscriptionGroupConfig();
+        group.setGroupName(name);
+        api.createSubscriptionGroup(brokerAddress(), group, TIMEOUT_MS);
         awaitBroker(queue);
       }
       case "kill" -> awaitBroker(queue);
       case "send" -> {
         return send(queue, step);
+      }
+      case "defer" -> {
+        return defer(queue, step.text("how"));
+      }
+      case "stored" -> {
+        return awaitStored();
       }
       case "pull" -> {
         return pull(queue, step.text("tags"), step.number("offset"), step.number("max"));
@@ -149,6 +183,34 @@ public class Programs implements Driver.Program {
     return result.getSendStatus() + " " + result.getQueueOffset();
   }
 
+  SendStatus defer(MessageQueue queue, String how) throws Exception {
+    var message = new Message(name, new byte[10]);
+    message.putUserProperty("n", "" + ++sent);
+    message.putUserProperty("how", how);
+    switch (how) {
+      // Level 2 is 5 seconds.
+      case "level" -> message.setDelayTimeLevel(2);
+      case "seconds" -> message.setDelayTimeSec(DELAY_SECONDS);
+      case "time" -> message.setDeliverTimeMs(System.currentTimeMillis() + DELAY_SECONDS * 1000);
+      case "past time" -> message.setDeliverTimeMs(1000);
+      default -> {
+        if (how.endsWith("rollback")) rolledBack++;
+        return producer.sendMessageInTransaction(message, null).getSendStatus();
+      }
+    }
+    return producer.send(message, queue).getSendStatus();
+  }
+
+  /** The numbers of all messages in the topic, with repeats, once every one is there that was not rolled back. */
+  List<Integer> awaitStored() throws Exception {
+    for (long deadline = System.currentTimeMillis() + PATIENCE_MS; ; Thread.sleep(1000)) {
+      var numbers = new ArrayList<Integer>();
+      for (int id = 0; id < queues; id++) numbers.addAll(select(new MessageQueue(name, brokerName, id), MessageSelector.byTag("*")));
+      Collections.sort(numbers);
+      if (Set.copyOf(numbers).size() >= sent - rolledBack || System.currentTimeMillis() > deadline) return numbers;
+    }
+  }
+
   /** Pulls until there are `max` messages or the queue ends, since a broker may answer with less than it has. */
   String pull(MessageQueue queue, String tags, long offset, int max) throws Exception {
     var numbers = new ArrayList<Integer>();
@@ -157,7 +219,7 @@ public class Programs implements Driver.Program {
       numbers.addAll(numbersOf(result));
       offset = result.getNextBeginOffset();
       if (result.getPullStatus() == PullStatus.OFFSET_ILLEGAL) return "illegal, next " + offset;
-      if (numbers.size() == max || offset >= result.getMaxOffset()) return numbers.toString();
+      if (numbers.size() == max || result.getPullStatus() == PullStatus.NO_NEW_MSG) return numbers.toString();
     }
   }
 
@@ -167,7 +229,7 @@ public class Programs implements Driver.Program {
       var result = puller.pull(queue, selector, offset, 32, TIMEOUT_MS);
       numbers.addAll(numbersOf(result));
       offset = result.getNextBeginOffset();
-      if (offset >= result.getMaxOffset()) return numbers;
+      if (result.getPullStatus() == PullStatus.NO_NEW_MSG) return numbers;
     }
   }
 
@@ -203,13 +265,21 @@ public class Programs implements Driver.Program {
     consumer.setClientRebalance(isOrderly);
     consumer.subscribe(name, "*");
     MessageListenerOrderly orderly = (messages, context) ->
-        handle(messages.get(0)) ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT;
+        handleAlone(messages.get(0)) ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT;
     MessageListenerConcurrently concurrently = (messages, context) ->
         handle(messages.get(0)) ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER;
     if (isOrderly) consumer.registerMessageListener(orderly);
     else consumer.registerMessageListener(concurrently);
     consumer.start();
     members.put(member, consumer);
+  }
+
+  boolean handleAlone(MessageExt message) {
+    if (!busy.add(message.getQueueId())) hasOverlapped = true;
+    LockSupport.parkNanos(HANDLER_MS * 1_000_000L);
+    boolean isHandled = handle(message);
+    busy.remove(message.getQueueId());
+    return isHandled;
   }
 
   boolean handle(MessageExt message) {
@@ -225,7 +295,7 @@ public class Programs implements Driver.Program {
     long deadline = System.currentTimeMillis() + PATIENCE_MS;
     synchronized (consumed) {
       while (consumed.values().stream().mapToInt(Set::size).sum() < sent && System.currentTimeMillis() < deadline) consumed.wait(1000);
-      return consumed.toString();
+      return consumed + (hasOverlapped ? " overlapping" : "");
     }
   }
 }

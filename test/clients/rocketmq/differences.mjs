@@ -4,7 +4,10 @@ export default [
   {
     difference: 'A group needs no creation before it commits an offset',
     notice: 'The commit is stored, where RocketMQ refuses it for a group that has never consumed',
-    avoid: (steps) => steps.filter(({ op }) => op !== 'commit'),
+  },
+  {
+    difference: 'A follower may serve a pull',
+    notice: 'Its `maxOffset` can lag for a moment. To read a queue to its end, pull until `NO_NEW_MSG`',
   },
   {
     difference: 'Messages are kept until you set a retention',
@@ -14,6 +17,24 @@ export default [
     difference: 'Transaction checks are counted only while a producer of the group is connected',
     notice:
       'Until then a half message waits. After the last check it moves to `@rocketmq:half:GROUP/refused`, where RocketMQ uses a system topic. It stays there until you purge that queue, or have it checked again with `varve queue redrive`',
+  },
+  {
+    difference: 'A delayed or transactional message is stored once',
+    notice: 'RocketMQ can store it twice after a restart, or if two checks of a transaction overlap',
+    mask: (line, { step, isReference }) =>
+      isReference && step.op === 'stored' ? `[${[...new Set(line.slice(1, -1).split(', '))].join(', ')}]` : line,
+  },
+  {
+    difference: 'Queue locks survive a crash',
+    notice: 'Orderly consumers go on. After a restart of RocketMQ, two can work on one queue, or none for minutes',
+    /** Whatever RocketMQ did, Varve's consumers have got every message, in order and one at a time. */
+    explains(line, _, { step, earlier, isAfterKill }) {
+      if (step.op !== 'consumed' || !isAfterKill || line.endsWith('overlapping')) return false;
+      const queues = (line.match(/\[.*?\]/g) ?? []).map((list) => JSON.parse(list));
+      const sent = earlier.reduce((sum, { count = 0 }) => sum + count, 0);
+      const isOrdered = (numbers) => numbers.every((number, i) => i === 0 || numbers[i - 1] < number);
+      return queues.flat().length === sent && queues.every(isOrdered);
+    },
   },
   {
     difference: 'A timer can be up to 3,650 days away',

@@ -11,19 +11,24 @@ const REFERENCE_PROPERTIES = `enablePropertyFilter=true
 brokerFastFailureEnable=false
 flushDiskType=SYNC_FLUSH
 flushConsumerOffsetInterval=500
+transactionTimeOut=2000
+transactionCheckInterval=2000
 mappedFileSizeCommitLog=67108864
 mappedFileSizeConsumeQueue=20000
 `;
 
+/** Ways to send a message that is stored later, or never. A `check` leaves the decision to the broker's check-back. */
+const DEFERRALS = ['level', 'seconds', 'time', 'past time', 'commit', 'rollback', 'check commit', 'check rollback'];
+
 /**
- * A program either reads a topic by hand, or has a group of push consumers, whose members come and go while messages are sent. An orderly
- * group must keep each queue's order through that, and through a kill.
+ * A program reads a topic by hand, or defers its messages, or has a group of push consumers, whose members come and go while messages are
+ * sent. An orderly group must keep each queue's order through that, and through a kill.
  */
 function generate(random, hasKill) {
   const pick = (...items) => random.pick(items);
   const style = hasKill
-    ? pick('orderly', 'orderly', 'orderly', 'by hand')
-    : pick('by hand', 'by hand', 'orderly', 'assigned');
+    ? pick('orderly', 'orderly', 'orderly', 'by hand', 'deferred')
+    : pick('by hand', 'by hand', 'orderly', 'assigned', 'deferred');
   const queues = pick(1, 2, 4);
   const queue = () => random.below(queues);
   const offset = () => pick(0, 0, 0, 1, 3, 7, 500);
@@ -78,7 +83,12 @@ function generate(random, hasKill) {
   const some = (count, step) => Array.from({ length: count }, () => step());
   const ensureMember = () => (style !== 'by hand' && members.size === 0 ? [joinOrLeave()] : []);
 
-  const steps = [{ op: 'start', style, queues }, ...some(3, send), ...some(14, next)];
+  const start = { op: 'start', style, queues };
+  if (style === 'deferred') {
+    const defer = () => ({ op: 'defer', queue: queue(), how: random.pick(DEFERRALS) });
+    return [start, ...some(10, defer), ...(hasKill ? [{ op: 'kill' }, ...some(4, defer)] : []), { op: 'stored' }];
+  }
+  const steps = [start, ...some(3, send), ...some(14, next)];
   if (hasKill) steps.push(...ensureMember(), ...some(3, send), { op: 'kill' }, ...some(10, next));
   return style === 'by hand' ? steps : [...steps, ...ensureMember(), { op: 'consumed' }];
 }
