@@ -81,12 +81,14 @@ export default [
       ),
   },
   {
-    difference: 'An expired message never takes up the prefetch',
-    notice: 'In ActiveMQ it can keep a consumer from getting the next one, until that acknowledges earlier messages',
+    difference: 'A consumer with room always gets the next message',
+    notice: 'ActiveMQ can hold it back from a small prefetch after an expiry, a rollback or a restart',
     explains(line, expected, { step, earlier, laterLines }) {
       if (step.op !== 'receive' || expected !== 'none' || !line.startsWith('m') || earlier[0].prefetch > 3)
         return false;
-      return earlier.some(({ ttlMs }) => ttlMs === 1) && comesLater(line, laterLines);
+      return (
+        earlier.some(({ op, ttlMs }) => ttlMs === 1 || op === 'undo' || op === 'kill') && comesLater(line, laterLines)
+      );
     },
   },
   {
@@ -97,11 +99,14 @@ export default [
   },
   {
     difference: 'Every copy of a message can become a dead letter',
-    notice: 'Of those that a composite destination has put into several queues, ActiveMQ keeps only the first',
-    mask: (line, { step, earlier }) =>
-      step.op === 'dead letters' && earlier[0].kind === 'composite'
-        ? [...new Set(line.slice(1, -1).split(', '))].join()
-        : line,
+    notice:
+      'Of those that a composite destination or a virtual topic has put into several queues, ActiveMQ keeps only the first',
+    explains(line, expected, { step, earlier }) {
+      if (step.op !== 'dead letters' || !['composite', 'virtual'].includes(earlier[0].kind)) return false;
+      const [seen, wanted] = [line, expected].map((text) => text.slice(1, -1).split(', '));
+      const isCopy = (letter) => wanted.some((each) => each.split(' ')[0] === letter.split(' ')[0]);
+      return wanted.every((letter) => seen.includes(letter)) && seen.every(isCopy);
+    },
   },
   {
     difference:
@@ -121,6 +126,18 @@ export default [
       const isFirstDelivery = (text) => /^m\d+ topic:/.test(text) && !text.includes(' delivery=');
       if (step.op !== 'receive' || ![line, expected].every(isFirstDelivery)) return false;
       return numberOf(line) > numberOf(expected) && compareMessages(numberOf(line), numberOf(expected), earlier) < 0;
+    },
+  },
+  {
+    difference: "A transaction's messages reach a consumer with room in the order of sending",
+    notice: 'ActiveMQ sorts them by priority first',
+    explains(line, expected, { step, earlier }) {
+      const isFromBatch = (text) =>
+        /^m\d/.test(text) &&
+        !text.includes(' delivery=') &&
+        earlier.find(({ number }) => number === numberOf(text)).isInBatch;
+      if (step.op !== 'receive' || ![line, expected].every(isFromBatch)) return false;
+      return numberOf(line) < numberOf(expected) && compareMessages(numberOf(line), numberOf(expected), earlier) > 0;
     },
   },
   {

@@ -224,6 +224,27 @@ export default [
     },
   },
   {
+    difference: 'A requeued message comes first also under a global prefetch',
+    notice: 'RabbitMQ can fill the room with a later message',
+    explains(line, expected, { step, earlier }) {
+      const [[own], [other]] = [line, expected].map(deliveriesOf);
+      const isGlobal = step.how === 'requeue' && earlier.some(({ global }) => global);
+      return (
+        isGlobal && own?.text.includes('redelivered') && other !== undefined && !other.text.includes('redelivered')
+      );
+    },
+  },
+  {
+    difference: "A classic queue's single active consumer is followed by the oldest one",
+    notice: 'RabbitMQ takes the one with the highest `x-priority`',
+    avoid(steps) {
+      const single = queuesWith(steps, (step) => !isQuorum(step) && step.arguments['x-single-active-consumer']);
+      return steps.map((step) =>
+        step.arguments?.['x-priority'] && single.has(step.queue) ? without(step, 'x-priority') : step,
+      );
+    },
+  },
+  {
     difference: 'A transaction commits although one of its quorum queues has been deleted',
     notice: "That queue's messages go with it, as with a classic queue. RabbitMQ closes the connection with 506",
     avoid(steps) {
