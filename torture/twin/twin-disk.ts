@@ -20,7 +20,7 @@ import type {
   VolatileFile,
   WriteOptions,
 } from '../../src/disk/disk.js';
-import { diskError } from '../../src/disk/disk-errors.js';
+import { diskError, isOutOfFiles } from '../../src/disk/disk-errors.js';
 import { isNatural, PortableJournal } from '../../src/disk/portable-journal.js';
 import { SharedCalls } from '../../src/disk/shared-calls.js';
 import { VarveError } from '../../src/errors.js';
@@ -32,6 +32,7 @@ import { TwinSegment } from './twin-segment.js';
 import { twinWrite } from './twin-write.js';
 
 const MAX_RESERVE_BYTES = 2 ** 40;
+const DESCRIPTOR_RETRY_MS = 50;
 
 export interface TwinDiskOptions {
   readonly scheduler: TwinScheduler;
@@ -532,12 +533,24 @@ export class TwinDisk implements Disk {
     }
   }
 
+  /** Waits for a descriptor, as the real disk does: the change that is to be synced cannot be undone. */
+  async #openForSync(path: string): Promise<TwinFile | TwinDirectory> {
+    for (;;) {
+      try {
+        return await this.#call('open', path, 0, () => {
+          const found = this.#fileSystem.find(path, 'open');
+          if (found === undefined) throw new TwinSystemError('ENOENT', 'open');
+          return found;
+        });
+      } catch (error) {
+        if (!isOutOfFiles(error) || this.#closing !== undefined) throw error;
+      }
+      await new Promise<void>((resolve) => this.#process.scheduler.after(DESCRIPTOR_RETRY_MS, resolve));
+    }
+  }
+
   async #syncEntries(path: string): Promise<void> {
-    const node = await this.#call('open', path, 0, () => {
-      const found = this.#fileSystem.find(path, 'open');
-      if (found === undefined) throw new TwinSystemError('ENOENT', 'open');
-      return found;
-    });
+    const node = await this.#openForSync(path);
     if (node instanceof TwinFile) await this.#process.syncFile(path, node);
     else await this.#process.syncDirectory(path, node);
   }
