@@ -177,7 +177,8 @@ const CASES = Object.entries(SUBJECTS).flatMap(([name, subject]) =>
       .flatMap((resource) => [1, 3].map((size) => ({ name, subject, remedy, resource, size, hasElection: size > 1 }))),
   ),
 );
-const isChosen = (_, i) => process.env.EXHAUSTION === 'all' || i % 9 === 2;
+const isSlow = ({ name, size, resource }) => name === 'queue' && size > 1 && !resource.includes('disk');
+const isChosen = (each, i) => process.env.EXHAUSTION === 'all' || (i % 9 === 2 && !isSlow(each));
 
 test.each(CASES.filter(isChosen).map((each) => [each.name, each.size, each.resource, each.remedy, each]))(
   'a %s on %i nodes that has exhausted %s takes writes again after %s',
