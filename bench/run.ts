@@ -75,7 +75,7 @@ import { summarizeCell, summarizeFloor } from './result/summary.js';
 import { type MeasuredCell, measureCell, measureFloor, measureRemote } from './round/round.js';
 import { firstLoadSeconds, runRounds, type Step } from './round/rounds.js';
 import { SingleProducer, singleProducerSteps } from './round/single-producer.js';
-import { measureSlowFollower, slowFollowerSteps } from './round/slow-follower.js';
+import { measureSlowFollower, slowFollowerSeconds, slowFollowerSteps } from './round/slow-follower.js';
 import { noteFaults } from './round/steady-loads.js';
 import { attemptStrike } from './survival/attempts.js';
 import { brokenBy, measureRisks, riskSettings } from './survival/batching-risks.js';
@@ -85,7 +85,7 @@ import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** Estimated duration of one fault test, mostly the restart and the election. */
-const STRIKE_SECONDS = 9;
+const STRIKE_SECONDS = 7;
 /** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
 /** Estimated duration of the producer kills and the flipped bytes. */
@@ -209,9 +209,8 @@ class Run {
       const left = rounds - round - 1;
       if (round === 0) {
         const single = new SingleProducer(this.#plan, this.#findings, progress, (plan, cell) => this.#load(plan, cell));
-        await single.run(
-          () => this.#elapsed + (this.#plan.oneChange ? reserved : 0) < (this.#plan.budgetSeconds ?? Infinity),
-        );
+        const after = this.#plan.oneChange ? reserved + slowFollowerSeconds(this.#plan) : 0;
+        await single.run((seconds) => this.#elapsed + seconds + after < (this.#plan.budgetSeconds ?? Infinity));
       }
       // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.
       const spare =

@@ -143,7 +143,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     simulatePowerCut: true,
     curves: false,
     // Beyond this, a run leaves out what it can do without, so as to end within five minutes. It still injects all its faults.
-    budgetSeconds: 270,
+    budgetSeconds: 285,
     about: 'latency, throughput and loss by setting, and advice for one workload, in about 4 minutes',
   },
   quick: {

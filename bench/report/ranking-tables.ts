@@ -2,7 +2,6 @@
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
-import { RANKING_ROUNDS } from '../plan/rankings.js';
 import { RANKED_BEYOND, type Ranking } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
 import type { TextTable } from './loss-tables.js';
@@ -50,7 +49,7 @@ export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
       head: [...left, ...RANKING_HEAD],
       rows,
       leftColumns: left.length,
-      note: `One producer with acks=all that does not wait. Ranges of ${RANKING_ROUNDS} rounds; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %.`,
+      note: `One producer with acks=all that does not wait. Ranges of ${shown[0]!.rows[0]!.rates.length} rounds; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %.`,
     },
   ];
 }

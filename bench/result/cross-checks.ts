@@ -42,6 +42,8 @@ export function impossibleFigures({
       );
   });
   const latencies = lightLoads.flatMap(({ settings, p50Ms }) => {
+    // With acks=0 a producer waits only for its socket.
+    if (settings.acks === 0) return [];
     const { roundTripMs = 0, fsyncMs = 0 } = limitsOf(settings);
     const roundTrips = settings.acks === 'all' && settings.replicas !== 1 ? 2 : 1;
     const leastMs = roundTrips * roundTripMs + (settings.flush === 'sync' ? fsyncMs : 0);

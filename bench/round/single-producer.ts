@@ -77,11 +77,14 @@ export class SingleProducer {
     this.#writers = this.#lights.filter(({ load }) => load === 'one');
   }
 
-  async run(hasTime: () => boolean): Promise<void> {
+  /** @param hasTime whether the run can afford that many more seconds here */
+  async run(hasTime: (seconds: number) => boolean): Promise<void> {
     for (const light of this.#writers) if (!isRanked(this.#plan, light)) await this.#light(light);
     const rankings = rankingsOf(this.#plan);
+    const steady = steadySteps(this.#plan, this.#lights.length - this.#writers.length);
+    const steadySeconds = steady.count * steady.expectedSeconds;
     for (const group of groupBy(rankings, loadName)) {
-      const rounds = await this.#rankingRounds(group);
+      const rounds = await this.#rankingRounds(group, (seconds) => hasTime(seconds + steadySeconds));
       for (const ranking of group)
         this.#findings.rankings[rankings.indexOf(ranking)] = rank(
           ranking,
@@ -100,14 +103,17 @@ export class SingleProducer {
       findSetting(repeated, settings) !== undefined && isWide(decision!, PAIRS_MIN);
     for (let done = 1; done < (oneChange ? 2 : LATENCY_ROUNDS_MAX); done += 1) {
       // A short run's summary does not show these rounds, so they give way to its faults.
-      if (oneChange && !hasTime()) break;
-      if (done >= PAIRS_MIN && !(hasTime() && comparisonsOf(this.#plan, cells, lightLoads).some(needsMore))) break;
+      if (oneChange && !hasTime(repeated.length * this.#plan.seconds)) break;
+      if (done >= PAIRS_MIN && !(hasTime(0) && comparisonsOf(this.#plan, cells, lightLoads).some(needsMore))) break;
       for (const light of repeated.reverse()) await this.#light(light);
     }
   }
 
   /** A setting that is in several of the rankings is measured once, so that all tables agree on it. @returns the rounds by setting's name */
-  async #rankingRounds(rankings: readonly RankingPlan[]): Promise<Map<string, RankingRound[]>> {
+  async #rankingRounds(
+    rankings: readonly RankingPlan[],
+    hasTime: (seconds: number) => boolean,
+  ): Promise<Map<string, RankingRound[]>> {
     const { subject, window } = rankings[0]!;
     const load = loadName(rankings[0]!);
     const order = groupBy(
@@ -115,7 +121,10 @@ export class SingleProducer {
       cellName,
     ).map(([cell]) => cell!);
     const rounds = new Map(order.map((cell): [string, RankingRound[]] => [cellName(cell), []]));
+    const beganMs = performance.now();
     for (let round = 1; round <= RANKING_ROUNDS; round += 1) {
+      // A slow machine leaves out the second half of the rounds, which would take as long as the first.
+      if (round === RANKING_ROUNDS / 2 + 1 && !hasTime((performance.now() - beganMs) / 1000)) break;
       const name = `${load}, round ${round} of ${RANKING_ROUNDS}`;
       this.#progress.begin(name);
       for (const cell of order.reverse()) {

@@ -14,9 +14,16 @@ import { type Measure, measureSteady, steadySteps } from './steady-loads.js';
 const KIND = 'timing acks=all with one slow follower';
 /** An emulated round trip is added by the side that accepted a connection. Among peers that is the lower id, so node 1 is the slow one. */
 const LEADER = 2;
+/** Estimated time to start the cluster and warm it up. */
+const START_SECONDS = 9;
 
 export function slowFollowerSteps(plan: BenchPlan): StepKinds {
   return { [KIND]: steadySteps(plan, slowFollowerOf(plan)?.settings.length ?? 0) };
+}
+
+export function slowFollowerSeconds(plan: BenchPlan): number {
+  const { count, expectedSeconds } = slowFollowerSteps(plan)[KIND]!;
+  return count === 0 ? 0 : START_SECONDS + count * expectedSeconds;
 }
 
 /** Sets `findings.slowFollower`, if the plan has that condition and the same loads have been measured without it. */

@@ -9,8 +9,6 @@ import type { LightLoadResult } from '../result/result.js';
 import { latencyMs } from '../result/summary.js';
 import type { MeasuredCell } from './round.js';
 
-/** A short run's rounds are this many times as long as its other measurements, since a p99 needs many records. */
-const SHORT_ROUND_FACTOR = 1.5;
 /** The warm-up before the first round, as a multiple of that of a measurement. Cold code would have the tail to itself. */
 const FIRST_LOAD_FACTOR = 20;
 const SETUP_SECONDS = 0.2;
@@ -26,12 +24,8 @@ export interface SteadyLoads {
 }
 
 export function steadySteps(plan: BenchPlan, settings: number): StepKind {
-  const expectedSeconds = settings * (roundSeconds(plan) + plan.warmUpSeconds + SETUP_SECONDS);
+  const expectedSeconds = settings * (plan.seconds + plan.warmUpSeconds + SETUP_SECONDS);
   return { count: settings === 0 ? 0 : steadyRounds(plan), expectedSeconds };
-}
-
-function roundSeconds({ oneChange, seconds }: BenchPlan): number {
-  return oneChange ? SHORT_ROUND_FACTOR * seconds : seconds;
 }
 
 /** @returns a result for each of the settings, in order */
@@ -42,7 +36,7 @@ export async function measureSteady(
   progress: Progress,
 ): Promise<LightLoadResult[]> {
   const window = plan.producers * plan.window;
-  const paced = { ...plan, ratePerSecond, window, seconds: roundSeconds(plan), consumer: true };
+  const paced = { ...plan, ratePerSecond, window, consumer: true };
   const all = settings.map((cell) => ({ cell, rounds: [] as MeasuredCell[] }));
   const rounds = steadyRounds(plan);
   if (plan.oneChange && plan.warmUpSeconds > 0) {

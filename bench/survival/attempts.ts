@@ -13,7 +13,7 @@ const RATE_ATTEMPTS_MAX = 2;
 
 /**
  * @param inject injects the fault once
- * @param hasTime whether the run can afford an attempt that only improves the rate
+ * @param hasTime whether the run can afford another attempt. A fault without loss gets a second one anyway
  * @returns the results of all attempts, and what they leave open
  */
 export async function attemptStrike(
@@ -33,7 +33,8 @@ export async function attemptStrike(
     results.push(...(await inject(attempt === ATTEMPTS_MAX && rate === 'high' ? low : strike)));
     const isBroken = results.some(({ broken }) => broken !== undefined);
     const wantsRate = attempt < RATE_ATTEMPTS_MAX && !isBroken && cells.some(fellShort) && hasTime();
-    if (!wantsRate && !cells.some(wasLucky)) break;
+    const wantsLoss = cells.some(wasLucky) && (attempt === 1 || hasTime());
+    if (!wantsRate && !wantsLoss) break;
   }
   const { about } = FAULTS[fault];
   const short = cells.filter(fellShort).map(cellName);
@@ -42,7 +43,7 @@ export async function attemptStrike(
       .filter(wasLucky)
       .map(
         (cell) =>
-          `${about}, ${cellName(cell)}: ${ATTEMPTS_MAX} faults found no record at risk, so they do not show what this setting can lose.`,
+          `${about}, ${cellName(cell)}: ${of(cell).length} faults found no record at risk, so they do not show what this setting can lose.`,
       ),
     ...(short.length === 0
       ? []

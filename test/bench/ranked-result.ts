@@ -37,7 +37,7 @@ function modelled({ window, environments }, cell, slowMs) {
 }
 
 /** @param factor scales the rate of each measurement @param change replaces other figures of each */
-export async function rankedResult(factor = (_cell, _plan) => 1, change = (_cell, _plan) => ({})) {
+export async function rankedResult(factor = (_cell, _plan) => 1, change = (_cell, _plan) => ({}), hasTime = true) {
   const canned = cannedResult('start');
   const findings = Object.assign(new Findings(), { cells: canned.cells });
   const start = { ...canned.plan, rounds: 1 };
@@ -46,7 +46,7 @@ export async function rankedResult(factor = (_cell, _plan) => 1, change = (_cell
     const measured = modelled(plan, cell, slowMs);
     return { ...measured, recordsPerSecond: factor(cell, plan) * measured.recordsPerSecond, ...change(cell, plan) };
   };
-  await new SingleProducer(start, findings, progress, measureWith(0)).run(() => true);
+  await new SingleProducer(start, findings, progress, measureWith(0)).run(() => hasTime);
   const { delayMs, settings } = slowFollowerOf(start);
   const steady = { plan: start, settings, ratePerSecond: 1000, kind: 'slow' };
   const slowFollower = { delayMs, loads: await measureSteady(steady, measureWith(delayMs), findings, progress) };

@@ -10,6 +10,7 @@ import { overviewTables } from '../../bench/report/overview.js';
 import { strikeOutcome } from '../../bench/report/progress-text.js';
 import { steadyTables } from '../../bench/report/steady-figures.js';
 import { resultText } from '../../bench/report/table.js';
+import { impossibleFigures } from '../../bench/result/cross-checks.js';
 import { rank } from '../../bench/result/rankings.js';
 import { randomFrom } from '../../harness/statistics.js';
 import { rankedResult } from './ranked-result.js';
@@ -44,6 +45,18 @@ test('each setting is ranked under the load that it limits, beside its tail and 
     '256 KiB|lz4|50 Mbit/s|12.0k|4×|link',
     '256 KiB|zstd|50 Mbit/s|21.0k|7×|link',
   ]);
+});
+
+test('a run that is out of time ranks by two rounds, and says so', async () => {
+  const result = await rankedResult(undefined, undefined, false);
+  expect(result.rankings.flatMap(({ rows }) => rows.filter(({ rates }) => rates.length !== 2))).toEqual([]);
+  expect(overviewTables(result)[1].note).toContain('Ranges of 2 rounds');
+});
+
+test('the time of acks=0, which waits for no round trip, does not make a run invalid', async () => {
+  expect(impossibleFigures({ ...(await rankedResult()), cells: [] }).filter((line) => line.includes('acks=0'))).toEqual(
+    [],
+  );
 });
 
 test('a limit is named only if most rounds had it', () => {

@@ -92,6 +92,16 @@ test.each([
   },
 );
 
+test.each([
+  [true, 4],
+  [false, 2],
+])('a fault that finds no record at risk (time left: %s) is injected %i times', async (hasTime, attempts) => {
+  const strike = { ...ALL.find(({ fault }) => fault === 'cut-off')!, perSecond: 10_000 };
+  const harmless = async () => strike.cells.map((cell) => strikeResult({ ...strike, fault: 'kill-leader' }, cell));
+  const { warnings } = await attemptStrike(strike, harmless, () => hasTime);
+  expect(warnings).toEqual([expect.stringContaining(`acks=1 sync 256k none 1k: ${attempts} faults found no record`)]);
+});
+
 test('a progress line names each setting once, however often its fault was tried', () => {
   const strike = ALL.find(({ fault }) => fault === 'cut-off')!;
   const attempt = strike.cells.map((cell) => strikeResult({ ...strike, rate: 'low' }, cell));
