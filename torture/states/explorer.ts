@@ -63,16 +63,19 @@ export class Explorer {
     const tried = new Set<Choice>();
     const enough = trials.count + count;
     const classesIn = (state: Choice): string[] => classesOf(recording, state).map((name) => `${isKill} ${name}`);
-    // Each restart of a cluster takes an election, so there the sites and classes come out of the count first.
-    const reserved = this.#run.subject.plan.nodes > 1 && !isBeyondPromises ? count / 2 : 0;
+    // A broker takes long to restart, so its classes come out of the count: half of it for a cluster, and a quarter for one node.
+    const share = recording.isStore || isBeyondPromises ? 0 : recording.disks.length > 1 ? 1 / 2 : 1 / 4;
+    const reserved = count * share;
+    const lacksClass = (state: Choice): boolean => classesIn(state).some((name) => !sites.hasClass(name));
     const isDue = (state: Choice, limit: number): boolean => trials.count < limit && state.kind !== 'class';
     const needs: ((state: Choice) => boolean)[] = [
       (state) => isDue(state, enough - reserved),
       (state) => effectsOf(state).some((effect) => !sites.has(...effect)),
-      (state) => classesIn(state).some((name) => !sites.hasClass(name)),
+      lacksClass,
       (state) => isDue(state, enough),
     ];
     for (const isNeeded of isBeyondPromises ? needs.slice(0, 1) : needs) {
+      const limit = isNeeded === lacksClass && reserved > 0 ? enough : enough + extra;
       for await (const state of withBreaks(states)) {
         if (tried.has(state) || !isNeeded(state)) continue;
         const isOnExt4 = isPossibleOnExt4(state);
@@ -80,7 +83,7 @@ export class Explorer {
         const [effects, classes] = isBeyondPromises || !isWanted ? [[], []] : [effectsOf(state), classesIn(state)];
         for (const effect of effects) sites.allow(...effect);
         for (const name of classes) sites.allowClass(name);
-        if (trials.count >= enough + extra) continue;
+        if (trials.count >= limit) continue;
         untried.delete(state.group);
         tried.add(state);
         if (!isWanted || (!isOnExt4 && !state.isSuspect && this.#warned.has(state.kind))) continue;
