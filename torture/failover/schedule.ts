@@ -83,6 +83,7 @@ export const AIMS = {
       'tail, followers kill for long, leader is replaced',
       'longer but older campaigns first',
       'diverged wakes while its clients wait',
+      'ahead restarts while its clients wait',
       '3 leaders in a row leave tails',
       '2 tails meet',
       'a rival replaces the leader',
@@ -240,6 +241,8 @@ class Forecast {
       found.push([`${standing} returns from a ${replica.exit}`, 3]);
       if (replica.exit === 'pause' && replica.roundsAway <= 1 && replica.waits === 0 && headStart === 'none')
         found.push([`${standing} wakes while its clients wait`, 3]);
+      if (replica.exit === 'kill' && replica.waits === 0 && headStart === 'none' && absent.length > 0)
+        found.push([`${standing} restarts while its clients wait`, 3]);
       if (!this.#hasLeader || absent.length === 0) continue;
       found.push([`the leader needs a node that is ${standing}`, 4]);
       if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
