@@ -103,7 +103,7 @@ export function curveChart(name: string, lines: readonly CurveLine[]): string {
     height: 260,
     marginTop: 28,
     marginBottom: 38,
-    marginLeft: 44,
+    marginLeft: 50,
     x: { label: 'offered records/s', labelArrow: 'none', zero: true, ticks: 4, tickFormat: count },
     y: { label: 'p99, ms', labelArrow: 'none', grid: true, ticks: 4, type: 'log', nice: true, tickFormat: '~g' },
     marks: lines.flatMap((line) => {
