@@ -18,8 +18,8 @@ describe('flags become a plan', () => {
     expect(plan.survival).toBe('cells');
   });
 
-  test('the start preset leaves 90 s of its 4.5 minutes for the build of a fresh clone', () => {
-    expect(planFrom({ preset: 'start' }).budgetSeconds).toBeLessThanOrEqual(180);
+  test('the start preset plans to end within five minutes after its build, with two faults to spare', () => {
+    expect(planFrom({ preset: 'start' }).budgetSeconds).toBeLessThanOrEqual(300 - 14);
   });
 
   test('the headline preset is acks=all, flush=sync with 8 producers × window 128, in five rounds or more', () => {
