@@ -14,7 +14,8 @@
  *
  * Rule 2 leaves out what retention, compaction or a request deletes, what `uncleanRecovery=longest-log` gives up, and records under a
  * relaxed flush that a crash has already taken from a replica. A log that compaction has overtaken cannot be continued, so
- * it may be discarded for one intact copy.
+ * it may be discarded for one intact copy. A copy that was destroyed within the last second still counts, since the evidence for a
+ * deletion may have been on its way.
  */
 import type { ProduceRequest } from '../../src/cluster/replica/produce-request.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
