@@ -25,7 +25,7 @@ import type { BenchResult } from './result/result.js';
 import { checkDistinct, outputPath } from '../harness/output-paths.js';
 import { printable } from '../src/input/terminal-text.js';
 import { parseChoice, parsePath } from '../src/input/values.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { microCommand } from './micro.js';
 import { connectRemote, type RemoteFlags, remoteKindOf, withRemote } from './remote/flags.js';
 import { runBench } from './run.js';

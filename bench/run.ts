@@ -9,7 +9,7 @@ import { Prng } from '../harness/prng.js';
 import { bytes, count, milliseconds, ratio, whole } from '../harness/report/format.js';
 import { Progress, type StepKinds } from '../harness/report/progress.js';
 import { median, PAIRS_MIN } from '../harness/statistics.js';
-import { invariant, VarveError } from '../src/errors.js';
+import { invariant, VarveError } from '../src/errors/errors.js';
 import { advise, batchingText } from './advice/advise.js';
 import { GRID_AXES } from './advice/grid.js';
 import { localTarget } from './advice/replay.js';

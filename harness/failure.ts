@@ -1,5 +1,5 @@
 /** Helpers for awaiting a promise until a failure or a timeout interrupts the wait. */
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 
 /**
  * A failure that can interrupt any number of waits. Unlike `Promise.race`, it does not retain their results while it is pending.

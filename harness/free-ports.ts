@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 
 const FIRST = 10_000;
 /** The start of Linux's default ephemeral port range. */

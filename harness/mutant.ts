@@ -5,7 +5,7 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { compiled, packageRoot } from './package-root.js';
 
 interface Edit {

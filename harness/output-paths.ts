@@ -2,7 +2,7 @@
 import { accessSync, constants, existsSync, mkdirSync, mkdtempSync, rmdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve, sep } from 'node:path';
 import { getSystemErrorMap } from 'node:util';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { quoted } from '../src/input/terminal-text.js';
 import { named, parsePath } from '../src/input/values.js';
 

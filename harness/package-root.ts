@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 
 /** Absolute path of the folder that holds Varve's package.json. */
 export function packageRoot(): string {

@@ -3,7 +3,7 @@ import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import type { Cleanup } from './cleanup.js';
 import { processStat, threadsOf } from './process-cost.js';
 import { familyOf, marked, signalFamily, signalProcess } from './process-family.js';

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
-/** The name of this platform's addon in prebuilds/, where src/package-files.ts looks for it. */
+/** The name of this platform's addon in prebuilds/, where src/system/package-files.ts looks for it. */
 export function prebuildOfHost() {
   const isGlibc = process.report.getReport().header.glibcVersionRuntime !== undefined;
   return `${process.platform}-${process.arch}/${isGlibc ? 'varve.node' : 'varve.musl.node'}`;

@@ -23,7 +23,7 @@ export type { AddNodeOptions } from './client/admin/cluster-nodes.js';
 export type { CreateQueueOptions, QueuePublication } from './client/admin/queues.js';
 export type { RecoveryResult } from './client/admin/unclean-recovery.js';
 export { Consumer } from './client/consumer/consumer.js';
-export { buggify } from './buggify.js';
+export { buggify } from './diagnostics/buggify.js';
 export type { FetchedBatches } from './client/consumer/fetched-batches.js';
 export type { FoundOffset } from './client/list-offset.js';
 export type { ClusterMetadata, PartitionMetadata, TopicMetadata } from './client/metadata-cache.js';
@@ -78,7 +78,7 @@ export type {
 } from './cluster/activity.js';
 export type { Finding, FindingCode, Remedy, Severity } from './cluster/finding.js';
 export type { Readiness, ReadinessCheck } from './cluster/reported-health.js';
-export type { Metric, MetricSource, Sample } from './metric.js';
+export type { Metric, MetricSource, Sample } from './diagnostics/metric.js';
 export type {
   BrokerSecurity,
   ClientAccess,
@@ -118,7 +118,7 @@ export type {
 } from './client/admin/topics.js';
 export { Node } from './cluster/node/node.js';
 export type { ObjectBody, ObjectStore, StoredObject } from './objects/object-store.js';
-export type { NodeEvent } from './node-event.js';
+export type { NodeEvent } from './diagnostics/node-event.js';
 export type {
   Address,
   NodeOptions,
@@ -131,7 +131,7 @@ export type { PartitionState } from './cluster/control/metadata.js';
 export type { Cluster, RetryOptions } from './cluster/partition/cluster.js';
 export type { ClusterView, NodeView, QuorumView, Reassignment, TopicView } from './cluster/partition/cluster-view.js';
 export { type DecodedPage, decodePage } from './cluster/partition/decode-page.js';
-export { type AbortOptions, unlessAborted } from './abort.js';
+export { type AbortOptions, unlessAborted } from './concurrency/abort.js';
 export type { RecordsOptions } from './cluster/partition/partition-records.js';
 export { decodeRead } from './cluster/partition/decode-read.js';
 export type { FetchResult, FetchSession } from './cluster/partition/fetch-session.js';
@@ -163,12 +163,12 @@ export type {
   MemoryUsage,
 } from './cluster/status.js';
 export type { MemoryAccount } from './cluster/node/memory-account.js';
-export { BROKER_SAFETY_LEVEL } from './features.js';
+export { BROKER_SAFETY_LEVEL } from './conventions/features.js';
 export { isReservedTopicName } from './controller/internal-topics.js';
 export type { FlushMode, JournalStats, SegmentStats, Shortage } from './disk/disk.js';
 export { type FailingKind, Trace, type TraceEvent, type TraceFault, type TraceKind } from './disk/trace.js';
-export { type Environment, sleep, type TestClock, type Timer, turn } from './environment.js';
-export { ERROR_CODES, type ErrorCode, invariant, VarveError } from './errors.js';
+export { type Environment, sleep, type TestClock, type Timer, turn } from './system/environment.js';
+export { ERROR_CODES, type ErrorCode, invariant, VarveError } from './errors/errors.js';
 export {
   type AbortedRange,
   type AppendedRange,
@@ -224,8 +224,8 @@ export type {
   SessionInfo,
   StateMachine,
 } from './machine/state-machine.js';
-export { isTransient, type RetryPolicy, retry } from './retry.js';
-export { Pacer, type WorkCounters } from './scheduler.js';
+export { isTransient, type RetryPolicy, retry } from './concurrency/retry.js';
+export { Pacer, type WorkCounters } from './concurrency/scheduler.js';
 export { FrameMemory } from './rpc/frame-memory.js';
 export { type InPlaceSocket, readInPlace } from './rpc/in-place-socket.js';
 export { listenOn, type StreamServer } from './rpc/transport.js';

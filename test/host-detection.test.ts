@@ -1,9 +1,9 @@
 // What a node finds out about its host, from the files that Linux shows.
 import { expect, test } from 'vitest';
 import { describeMount, judgeMemory } from '../src/cli/setup/host-checks.js';
-import { memoryLimitsOf } from '../src/control-groups.js';
+import { memoryLimitsOf } from '../src/system/control-groups.js';
 import { deviceOf, findMount } from '../src/disk/disk-location.js';
-import { memoryShareFor } from '../src/memory-limit.js';
+import { memoryShareFor } from '../src/system/memory-limit.js';
 
 const MIB = 2 ** 20;
 const limitsIn = (group: string, files: Record<string, unknown>) =>

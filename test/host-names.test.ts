@@ -1,7 +1,7 @@
 import dns from 'node:dns';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { systemEnvironment } from '../src/environment.js';
-import { HostNames } from '../src/host-names.js';
+import { systemEnvironment } from '../src/system/environment.js';
+import { HostNames } from '../src/system/host-names.js';
 import { dial } from '../src/rpc/dial.js';
 import { tcpTransport } from '../src/rpc/transport.js';
 

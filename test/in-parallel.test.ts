@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { inParallel } from '../src/in-parallel.js';
+import { inParallel } from '../src/concurrency/in-parallel.js';
 
 /** Returns tasks that finish when the test tells them to. */
 function scripted() {

@@ -1,7 +1,7 @@
 import { Packr } from 'msgpackr';
 import { expect, test } from 'vitest';
 import { pack } from '../src/machine/values.js';
-import { isPlainMsgpack } from '../src/plain-msgpack.js';
+import { isPlainMsgpack } from '../src/input/plain-msgpack.js';
 import { unpackHeader } from '../src/rpc/frame.js';
 
 const ERROR = Buffer.from([0xd4, 0x65, 0, 0x90]);

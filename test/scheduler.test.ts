@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { type Environment, systemEnvironment } from '../src/environment.js';
-import { Pacer, schedulerOf } from '../src/scheduler.js';
+import { type Environment, systemEnvironment } from '../src/system/environment.js';
+import { Pacer, schedulerOf } from '../src/concurrency/scheduler.js';
 
 /** Sets up a scheduler whose clock only jobs advance, and whose event loop only the test runs. */
 function setUp() {

@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { SerialQueue } from '../src/serial-queue.js';
+import { SerialQueue } from '../src/concurrency/serial-queue.js';
 
 test('shared operations overlap with each other, but never with an exclusive one', async () => {
   const turns = new SerialQueue();

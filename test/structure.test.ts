@@ -22,7 +22,7 @@ test('no two frame types have the same number', () => {
 test('only one file finds the addon, and only one loads it', () => {
   const naming = (pattern: RegExp) =>
     [...sourceFiles('src')].filter((file) => pattern.test(readFileSync(join(root, file), 'utf8')));
-  expect(naming(/varve\.node/)).toEqual(['src/package-files.ts']);
+  expect(naming(/varve\.node/)).toEqual(['src/system/package-files.ts']);
   expect(naming(/(?<!function )addonFiles\(/)).toEqual(['src/disk/addon.ts']);
 });
 

@@ -21,7 +21,7 @@ import { failureOf } from './outcome/blame.js';
 import { type FailureKind, headline, PASSED } from './outcome/outcome.js';
 import { resolveSimulation } from './simulate.js';
 import { ProgressLine } from '../src/cli/reports/progress-line.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 
 export interface AllOptions {
   readonly seed: number;

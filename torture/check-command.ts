@@ -4,7 +4,7 @@
  */
 import { Command } from 'commander';
 import { checkHistoryFile, checkHistoryStream } from './checker/history-file.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { integerArgument } from '../src/input/argument.js';
 import { printableLines } from '../src/input/terminal-text.js';
 import { renderVerdict } from './check-report.js';

@@ -4,7 +4,7 @@ import { Command } from 'commander';
 import Table from 'cli-table3';
 import { Cleanup } from '../harness/cleanup.js';
 import { PLAIN } from '../harness/report/table.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { type FileSystem, whyNoPowerCut } from '../harness/power/powered-disk.js';
 import { LEVELS, type Level } from './processes/arena.js';
 import { whyNoClock } from './processes/injection/faked-clock.js';

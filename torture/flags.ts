@@ -1,6 +1,6 @@
 /** Parsers for the flags of `varve torture`. */
 import { InvalidArgumentError } from 'commander';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { argument, integerArgument } from '../src/input/argument.js';
 import { parseChoice, parseDuration, parseList } from '../src/input/values.js';
 

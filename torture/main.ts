@@ -13,7 +13,7 @@ export {
 export { type CheckOptions, checkHistory, HistoryChecker, type Verdict } from './checker/history-checker.js';
 export { checkHistoryFile, checkHistoryStream } from './checker/history-file.js';
 export type * from './checker/operation.js';
-export { VarveError } from '../src/errors.js';
+export { VarveError } from '../src/errors/errors.js';
 export {
   cutPower,
   FILE_SYSTEMS,

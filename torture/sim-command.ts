@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { nodesPerHostOption } from '../harness/cluster/hosts.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { WORKLOADS } from './brokers/workloads.js';
 import { about, EXIT_HELP, exitCodeOf, INTERRUPTED, NOT_COVERED, versionLine } from './outcome/exit.js';
 import { headline, PASSED } from './outcome/outcome.js';

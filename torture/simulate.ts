@@ -1,8 +1,8 @@
 /** Runs one simulation from a seed, for `varve torture sim` and as a library. */
-import { VarveError } from '../src/errors.js';
-import { checkOptionNames } from '../src/arguments.js';
-import { shown } from '../src/shown.js';
-import { decideFailpoints } from '../src/buggify.js';
+import { VarveError } from '../src/errors/errors.js';
+import { checkOptionNames } from '../src/errors/arguments.js';
+import { shown } from '../src/errors/shown.js';
+import { decideFailpoints } from '../src/diagnostics/buggify.js';
 import type { StateMachine } from '../src/machine/state-machine.js';
 import { BrokerSimulation } from './brokers/broker-simulation.js';
 import { HOST_WORKLOADS, WORKLOADS } from './brokers/workloads.js';

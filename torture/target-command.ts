@@ -1,7 +1,7 @@
 /** `varve torture --target`: parses its flags, and repeats runs until one fails. */
 import { type Command, Option } from 'commander';
 import { ProgressLine } from '../src/cli/reports/progress-line.js';
-import { VarveError } from '../src/errors.js';
+import { VarveError } from '../src/errors/errors.js';
 import { printable, printableLines } from '../src/input/terminal-text.js';
 import { listOf, MAX_SEED, newSeed, number, oneOf, positiveTimeOf, someOf } from './flags.js';
 import { about, exitCodeOf } from './outcome/exit.js';

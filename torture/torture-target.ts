@@ -1,6 +1,6 @@
 /** `varve torture --target` as a function for tests. */
 import { fileURLToPath } from 'node:url';
-import { BOOLEAN, checkFields, integer, invalid, type Rule, STRING } from '../src/arguments.js';
+import { BOOLEAN, checkFields, integer, invalid, type Rule, STRING } from '../src/errors/arguments.js';
 import { MAX_SEED, newSeed } from './flags.js';
 import { TARGET_FAULTS } from './target/faults.js';
 import type { TargetOptions, TargetReport } from './target/options.js';

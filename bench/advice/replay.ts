@@ -4,7 +4,7 @@ import { sum } from '../../harness/statistics.js';
 import type { ClientOptions } from '../../src/client/options.js';
 import { Producer } from '../../src/client/producer/producer.js';
 import type { FlushMode } from '../../src/disk/disk.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { BenchCluster, TopicReader } from '../cluster/cluster.js';
 import type { Batching } from '../clients/client-settings.js';
 import type { Client } from './batching.js';

@@ -3,7 +3,7 @@
  * for the headroom.
  */
 import { median, quantile, sum } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { batchSizeAt, recordCountAt } from '../../src/record/record-batch.js';
 import type { Batching } from '../clients/client-settings.js';
 import type { Measurement } from './choice.js';

@@ -1,7 +1,7 @@
 /** Adapts Varve's Producer to the load generator. */
 import type { Acks, ProducerOptions, SendCallback } from '../../src/client/options.js';
 import { Producer } from '../../src/client/producer/producer.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { CellSettings } from '../plan/plan.js';
 import type { Routing, TargetProducer } from '../load/target.js';
 

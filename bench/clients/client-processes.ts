@@ -3,7 +3,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import hdr from 'hdr-histogram-js';
 import type { LoadFigures } from '../../src/cluster/node/process-load.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { Ledger } from '../load/ledger.js';
 import { latencyHistogram, type Measured } from '../load/load.js';
 import { compiled } from '../../harness/package-root.js';

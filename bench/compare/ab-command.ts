@@ -8,7 +8,7 @@ import { Command } from 'commander';
 import { compiled } from '../../harness/package-root.js';
 import { count, ratio } from '../../harness/report/format.js';
 import { comparePairs, type PairComparison } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { parsePath } from '../../src/input/values.js';
 import { BenchCluster } from '../cluster/cluster.js';
 import { inWorkspace, jsonText, writeResult } from '../machine/workspace.js';

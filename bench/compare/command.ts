@@ -1,6 +1,6 @@
 /** `varve bench compare`: compares two results, with a regression gate for scripts. */
 import { Command } from 'commander';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { printableLines, quoted } from '../../src/input/terminal-text.js';
 import { cellName } from '../plan/plan.js';
 import { ratio } from '../../harness/report/format.js';

@@ -1,6 +1,6 @@
 /** Checks that two runs had the same workload, and lists their other differences. */
 import { limitsText } from '../../harness/emulation/limits.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type BenchPlan, cellName } from '../plan/plan.js';
 import type { BenchResult, Environment } from '../result/result.js';
 

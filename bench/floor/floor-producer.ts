@@ -13,7 +13,7 @@ import {
 import type { SendCallback } from '../../src/client/options.js';
 import type { PartitionQueue } from '../../src/client/producer/partition-queue.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { TargetProducer } from '../load/target.js';
 
 const FRAME_BYTES = 64 * 1024;

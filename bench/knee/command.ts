@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import { HOSTS, nodesPerHostOption } from '../../harness/cluster/hosts.js';
 import { count, milliseconds } from '../../harness/report/format.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { named, parseDuration } from '../../src/input/values.js';
 import { BenchCluster } from '../cluster/cluster.js';
 import { captureEnvironment } from '../machine/environment.js';

@@ -11,7 +11,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import hdr from 'hdr-histogram-js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { gapsOf, type OfferedRate } from './arrivals.js';
 import { Ledger } from './ledger.js';
 import type { RecordSource } from '../payload/record-source.js';

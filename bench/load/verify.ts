@@ -7,7 +7,7 @@
  */
 import { forEachRecord } from '../../src/record/decode.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, isControlAt, lastOffsetAt } from '../../src/record/record-batch.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { RecordVisitor } from '../../src/record/record-visitor.js';
 import type { Ledger } from './ledger.js';
 import type { RecordIdentity, RecordSource } from '../payload/record-source.js';

@@ -5,7 +5,7 @@
 import { Prng } from '../../harness/prng.js';
 import { bytes, whole } from '../../harness/report/format.js';
 import { partitionOfKey } from '../../src/client/producer/partitioner.js';
-import { invariant } from '../../src/errors.js';
+import { invariant } from '../../src/errors/errors.js';
 import type { Header } from '../../src/record/types.js';
 import { type Arrivals, gapsOf } from './arrivals.js';
 

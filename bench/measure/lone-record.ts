@@ -10,7 +10,7 @@ import { plainTable } from '../../harness/report/table.js';
 import { script } from '../../harness/script.js';
 import type { ServerProcess } from '../../harness/server-process.js';
 import { median, spread, sum } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
 import { parsePath } from '../../src/input/values.js';
 import { BenchCluster } from '../cluster/cluster.js';

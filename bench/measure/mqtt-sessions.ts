@@ -13,7 +13,7 @@ import { compiled } from '../../harness/package-root.js';
 import { memoryBytes } from '../../harness/process-cost.js';
 import { script } from '../../harness/script.js';
 import { decode, encode } from '../../src/brokers/mqtt/packets.js';
-import { inParallel } from '../../src/in-parallel.js';
+import { inParallel } from '../../src/concurrency/in-parallel.js';
 import { integerArgument } from '../../src/input/argument.js';
 import { startServer } from '../peers/server.js';
 

@@ -10,7 +10,7 @@ import { loopDevices, type PoweredDisks, whyNoLoopDevices } from '../../harness/
 import { markdownTable } from '../../harness/report/table.js';
 import { script } from '../../harness/script.js';
 import type { ServerProcess } from '../../harness/server-process.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { inWorkspace, say, type Workspace } from '../machine/workspace.js';
 import { install, mavenPackage, runTool } from '../peers/install.js';

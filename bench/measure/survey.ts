@@ -8,7 +8,7 @@ import { whole } from '../../harness/report/format.js';
 import { markdownTable } from '../../harness/report/table.js';
 import { script } from '../../harness/script.js';
 import { median, sum } from '../../harness/statistics.js';
-import { inParallel } from '../../src/in-parallel.js';
+import { inParallel } from '../../src/concurrency/in-parallel.js';
 import { integerArgument } from '../../src/input/argument.js';
 import { COMPRESSIONS, type Compression } from '../../src/record/types.js';
 import { inWorkspace, say } from '../machine/workspace.js';

@@ -18,7 +18,7 @@ import { Prng } from '../../harness/prng.js';
 import { memoryBytes } from '../../harness/process-cost.js';
 import { script } from '../../harness/script.js';
 import { spread } from '../../harness/statistics.js';
-import { inParallel } from '../../src/in-parallel.js';
+import { inParallel } from '../../src/concurrency/in-parallel.js';
 import { integerArgument } from '../../src/input/argument.js';
 import { Table, type TableOptions } from '../../src/table/main.js';
 import { startServer } from '../peers/server.js';

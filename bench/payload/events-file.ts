@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { packageRoot } from '../../harness/package-root.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { quoted } from '../../src/input/terminal-text.js';
 import { decodeText, readFileBytes } from '../../src/input/text-file.js';
 

@@ -2,7 +2,7 @@
 import { quoted } from '../../src/input/terminal-text.js';
 import { named, parseBoolean, parseChoice, parseInteger, parseNumber } from '../../src/input/values.js';
 import { isEmpty, isMap, isScalar, parseYaml, valueText } from '../../src/input/yaml-file.js';
-import { didYouMean } from '../../src/suggestion.js';
+import { didYouMean } from '../../src/errors/suggestion.js';
 import { MAX_PRODUCERS, MAX_RECORD_BYTES, MIN_RECORD_BYTES } from './record-source.js';
 
 export interface OpenMessagingWorkload {

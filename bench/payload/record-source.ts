@@ -7,7 +7,7 @@
  * Consecutive records of a producer are consecutive parts of the payload, so a batch compresses as the payload does.
  */
 import { Prng } from '../../harness/prng.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { readEvents } from './events-file.js';
 
 const PRODUCER_AT = 4;

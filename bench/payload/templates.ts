@@ -3,7 +3,7 @@
  * client process builds the same records.
  */
 import { Prng } from '../../harness/prng.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { codecFor } from '../../src/record/codecs.js';
 import { readEvents } from './events-file.js';
 import { makeTemplates, RecordSource, type RecordTemplates, wholeEventTemplates } from './record-source.js';

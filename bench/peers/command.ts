@@ -1,6 +1,6 @@
 /** `varve bench peers`: compares Varve with other systems at equal acknowledgement guarantees. */
 import { Command, Option } from 'commander';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { named, parseList, parsePath } from '../../src/input/values.js';
 import { nodesPerHostOption } from '../../harness/cluster/hosts.js';
 import { checkDistinct, outputPath, writeOutput } from '../../harness/output-paths.js';

@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { VERSION } from '../../src/cluster/version.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { openStore } from '../../src/main.js';
 import { EMBEDDED_STORES, type EmbeddedStore, findStores } from './embedded-stores.js';
 import { type Commit, GroupingProducer } from './grouping-producer.js';

@@ -1,7 +1,7 @@
 /** One measurement of any system: its rate and latency, and what its servers and its client used. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { cpuMeter, idleMeter, mainThreadCpuMs, memoryBytes } from '../../harness/process-cost.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import {
   loadEvents,
   makeTemplates,

@@ -1,7 +1,7 @@
 /** Runs the same load on one system after another, including Varve, after checking what their acknowledgements guarantee. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { VarveError } from '../../src/errors.js';
+import type { VarveError } from '../../src/errors/errors.js';
 import { count, milliseconds } from '../../harness/report/format.js';
 import { inTime } from '../../harness/failure.js';
 import { captureEnvironment } from '../machine/environment.js';

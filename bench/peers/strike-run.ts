@@ -5,7 +5,7 @@ import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
 import { whyNoPowerCut } from '../../harness/power/powered-disk.js';
 import { duration } from '../../harness/report/format.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { captureEnvironment } from '../machine/environment.js';
 import { say } from '../machine/workspace.js';
 import { type Fault, faultKind } from '../plan/fault.js';

@@ -16,7 +16,7 @@ import { isolate } from '../../harness/cluster/connection-filter.js';
 import type { PoweredDisks } from '../../harness/power/power-supply.js';
 import type { PoweredDisk } from '../../harness/power/powered-disk.js';
 import { type ServerProcess, untilReady } from '../../harness/server-process.js';
-import type { VarveError } from '../../src/errors.js';
+import type { VarveError } from '../../src/errors/errors.js';
 import type { RecordSource } from '../payload/record-source.js';
 import { type Fault, faultKind } from '../plan/fault.js';
 import { type Blow, inject } from '../survival/injector.js';

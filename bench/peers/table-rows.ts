@@ -5,7 +5,7 @@
  * the Java producer's `batch.size` is 12.8 MB ÷ partitions (at least 16 KiB). The Java consumer has `max.poll.records=10000`,
  * and both consumers wait at most 1 ms. Varve's producer has its default settings, and runs with 64 MiB semi-spaces.
  */
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Fields } from './driver-process.js';
 
 export type SystemName = 'kafka' | 'varve' | 'listener' | 'kafkaTls' | 'listenerTls';

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { cpuMeter } from '../../harness/process-cost.js';
 import { count, milliseconds } from '../../harness/report/format.js';
 import { Progress } from '../../harness/report/progress.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { captureEnvironment } from '../machine/environment.js';
 import { commandLine, say, type Workspace } from '../machine/workspace.js';
 import type { Environment } from '../result/result.js';

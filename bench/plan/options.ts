@@ -5,7 +5,7 @@
 import { ENVIRONMENT_NAMES } from '../../harness/emulation/limits.js';
 import { optionalAddon } from '../../src/disk/addon.js';
 import type { FlushMode } from '../../src/disk/disk.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { quoted } from '../../src/input/terminal-text.js';
 import {
   named,

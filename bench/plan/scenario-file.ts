@@ -8,7 +8,7 @@
  *   kill: false
  */
 import { isMap, isScalar, isSeq } from 'yaml';
-import { didYouMean } from '../../src/suggestion.js';
+import { didYouMean } from '../../src/errors/suggestion.js';
 import { quoted } from '../../src/input/terminal-text.js';
 import { named, parseBoolean } from '../../src/input/values.js';
 import { isEmpty, nameOf, parseYaml, readYamlText, valueText } from '../../src/input/yaml-file.js';

@@ -4,7 +4,7 @@
  * A stored batch is not always one that was sent. Compaction thins batches, and leaves each remaining record with a whole header and
  * little to be compressed with. Transaction markers take offsets and bytes, but no producer setting changes them.
  */
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type BatchHeader, batchSizeAt, MAGIC, MAGIC_AT, readBatchHeader } from '../../src/record/record-batch.js';
 
 /** Fewer records say nothing about a producer. */

@@ -2,7 +2,7 @@
 import { createSecureContext } from 'node:tls';
 import { type Command, Option } from 'commander';
 import { type TlsFlags, tlsOf, withTls } from '../../src/cli/tls-flags.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { formatAddress, parseBrokers } from '../../src/input/address.js';
 import { named, parseChoice, parsePath, parseSize } from '../../src/input/values.js';
 import type { RemoteKind } from '../plan/environments.js';

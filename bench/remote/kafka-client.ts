@@ -9,7 +9,7 @@ import {
 } from '../../src/brokers/kafka/protocol/apis/admin.js';
 import { Fetch, ListOffsets } from '../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { HostAndPort } from '../../src/input/address.js';
 import { printable } from '../../src/input/terminal-text.js';
 import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '../../src/kafka-client/kafka-cluster.js';

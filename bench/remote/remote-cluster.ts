@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { Failure, inTime } from '../../harness/failure.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { printable } from '../../src/input/terminal-text.js';
 import type { TopicReader, TopicShape } from '../cluster/cluster.js';
 import type { TargetProducer } from '../load/target.js';

@@ -1,8 +1,8 @@
 /** Accesses an existing Varve cluster with Varve's own clients. */
 import { Admin } from '../../src/client/admin/admin.js';
 import type { ClientOptions } from '../../src/client/options.js';
-import type { VarveError } from '../../src/errors.js';
-import { isInternalTopic } from '../../src/topic-name.js';
+import type { VarveError } from '../../src/errors/errors.js';
+import { isInternalTopic } from '../../src/conventions/topic-name.js';
 import { CellProducer, producerOptions } from '../clients/cell-producer.js';
 import { follow, RETAINED_SEGMENT_BYTES, readBatches } from '../cluster/cluster.js';
 import { RETENTION_MS, type RemoteClient } from './remote-cluster.js';

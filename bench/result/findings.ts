@@ -1,7 +1,7 @@
 /** A run's results and progress so far. They are saved after each round, curve and fault, for `--resume`. */
 import { isDeepStrictEqual } from 'node:util';
 import { median } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { named } from '../../src/input/values.js';
 import { readJson } from './read-result.js';
 import type { BenchPlan, CellSettings } from '../plan/plan.js';

@@ -1,5 +1,5 @@
 /** Reads and validates a result of `varve bench`, from JSON or from the HTML report. */
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { readTextFile } from '../../src/input/text-file.js';
 import { parsePath } from '../../src/input/values.js';
 import { type BenchResult, RESULT_SCHEMA, RESULT_SCHEMA_VERSION } from './result.js';

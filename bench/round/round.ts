@@ -1,6 +1,6 @@
 /** Measures one step of a round, a cell or a baseline, and deletes its data afterwards. */
 import type hdr from 'hdr-histogram-js';
-import { invariant } from '../../src/errors.js';
+import { invariant } from '../../src/errors/errors.js';
 import { CostMeter, costsBetween, costsPerRecord, isLinkFull } from './cell-costs.js';
 import { CellLogs, type Settled } from './cell-logs.js';
 import { bufferBytesFor } from '../clients/cell-producer.js';

@@ -1,7 +1,7 @@
 /** Shared code of the commands that measure a single setting. */
 import type { Command } from 'commander';
 import { checkDistinct, outputPath } from '../../harness/output-paths.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { BenchCluster } from '../cluster/cluster.js';
 import { RecordSource, runIdentity } from '../payload/record-source.js';
 import { templatesOf } from '../payload/templates.js';

@@ -3,7 +3,7 @@
  * Batches are decompressed, compressed and counted. Their records are never parsed or kept.
  */
 import { sum } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { codecFor } from '../../src/record/codecs.js';
 import { DEFAULT_DECOMPRESSION_LIMITS } from '../../src/record/limits.js';
 import { BATCH_HEADER_BYTES, compressionOf } from '../../src/record/record-batch.js';

@@ -3,7 +3,7 @@
  * bounded and leaders may move. Every topic gets a row, whatever goes wrong with it.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { inParallel } from '../../src/in-parallel.js';
+import { inParallel } from '../../src/concurrency/in-parallel.js';
 import { DAY_MS } from '../remote/batch-sampler.js';
 import type { ClusterLayout, TopicLayout } from '../remote/cluster-layout.js';
 import { EARLIEST, LATEST } from '../../src/kafka-client/kafka-cluster.js';

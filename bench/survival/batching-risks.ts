@@ -3,7 +3,7 @@
  * on one partition, where batches are largest, and all run side by side so that they get the same fault.
  */
 import { join } from 'node:path';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type Advice, batchingText } from '../advice/advise.js';
 import type { Batching } from '../clients/client-settings.js';
 import { BenchCluster, NODES } from '../cluster/cluster.js';

@@ -2,7 +2,7 @@
 import { closeSync, openSync, readdirSync, readSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, recordCountAt } from '../../src/record/record-batch.js';
 import { replay, varveProducer } from '../advice/replay.js';
 import type { Batching } from '../clients/client-settings.js';

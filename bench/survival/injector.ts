@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Isolation } from '../../harness/cluster/cluster-network.js';
 import type { PoweredDisks } from '../../harness/power/power-supply.js';
 import type { ServerProcess } from '../../harness/server-process.js';
-import { invariant } from '../../src/errors.js';
+import { invariant } from '../../src/errors/errors.js';
 import { type Fault, faultKind } from '../plan/fault.js';
 
 export interface FaultTarget {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { BenchCluster } from '../cluster/cluster.js';
 import { settledEnd } from '../cluster/settle.js';
 import { firstPart } from '../load/workload.js';

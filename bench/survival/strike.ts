@@ -7,7 +7,7 @@
  * Several loads, one per setting, may share a fault. Their records are told apart by run id.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type BenchCluster, topicOf } from '../cluster/cluster.js';
 import { drained } from '../load/load.js';
 import { allInTime, RunningLoad, verifyLoads } from './running-load.js';

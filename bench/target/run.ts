@@ -6,7 +6,7 @@ import { OutOfReach, Striker } from '../../harness/target/striker.js';
 import { TARGET_PATIENCE_MS, TargetCluster } from '../../harness/target/target-cluster.js';
 import { TargetLoad } from '../../harness/target/target-load.js';
 import { describeTarget } from '../../harness/target/target-module.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { inWorkspace, say } from '../machine/workspace.js';
 
 export const TARGET_FAULTS = ['kill-all', 'power-all'] as const;

@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { Command, Option } from 'commander';
 import { outputPath } from '../../harness/output-paths.js';
 import { checkTopic } from '../../src/client/resolved-options.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
 import { parseChoice, parseDuration, parseNumber, parseSize } from '../../src/input/values.js';
 import { CLIENTS, type Client } from '../advice/batching.js';

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { sum } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import type { Record } from '../../src/record/types.js';
 import { BatchSampler, DAY_MS, RECORDS_MIN, type StoredBatch } from '../remote/batch-sampler.js';

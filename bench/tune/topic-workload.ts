@@ -5,7 +5,7 @@
 import { Prng } from '../../harness/prng.js';
 import { whole } from '../../harness/report/format.js';
 import { sum } from '../../harness/statistics.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Arrival, Workload } from '../load/workload.js';
 import { type LastDay, type SampledBatch, type SampledClient, TopicSampler } from './sample.js';
 import { RECORDS_MIN } from '../remote/batch-sampler.js';

@@ -12,7 +12,7 @@
  * Needs root, `ip`, `nft` and `nsenter`: `whyNoPackets` says what is missing.
  */
 import { spawnSync } from 'node:child_process';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { CLIENTS, type ClusterNetwork, type Conditions, type Direction, type NodePlace } from './cluster-network.js';
 
 const NET = (198 << 24) | (18 << 16);

@@ -1,7 +1,7 @@
 /** The two ways to cut the power of nodes: on loop devices as root, simulated from the store's recorded writes otherwise. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Cleanup } from '../cleanup.js';
 import type { Disk } from '../cluster/launcher.js';
 import { compiled } from '../package-root.js';

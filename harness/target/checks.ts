@@ -1,8 +1,8 @@
 /** Checks what a target module exports and returns, since most are written without types. */
 import { constants } from 'node:os';
-import { isInteger, isObject } from '../../src/arguments.js';
-import { shown } from '../../src/shown.js';
-import { didYouMean } from '../../src/suggestion.js';
+import { isInteger, isObject } from '../../src/errors/arguments.js';
+import { shown } from '../../src/errors/shown.js';
+import { didYouMean } from '../../src/errors/suggestion.js';
 import type { StoreRole } from './store-host.js';
 import type { KeyValueTarget, WorkloadTarget } from './store-target.js';
 import type { QueueTarget, Target, TargetClient, TargetDelivery, TargetQueueClient } from './target.js';

@@ -12,7 +12,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { shown } from '../../src/shown.js';
+import { shown } from '../../src/errors/shown.js';
 import type { KeyValueChange, KeyValueStore } from './store-target.js';
 
 interface Reply {

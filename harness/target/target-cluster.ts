@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmodSync, closeSync, openSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Cleanup } from '../cleanup.js';
 import { PacketNetwork } from '../cluster/packet-network.js';
 import { inTime } from '../failure.js';

@@ -3,7 +3,7 @@
  * and a consumer. Nothing is sent twice: a send that fails or times out has an unknown outcome, and its client is replaced.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { LogReader, type Read } from './log-reader.js';
 import { Losses } from './losses.js';
 import { type Connection, NodeClients } from './node-clients.js';

@@ -2,7 +2,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { readFileBytes } from '../../src/input/text-file.js';
 import { Cleanup } from '../cleanup.js';
 import { Failure, inTime } from '../failure.js';

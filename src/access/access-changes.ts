@@ -11,9 +11,9 @@ import {
   type PlainAccessChange,
   type StoredChange,
 } from './access-model.js';
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
-import { didYouMean } from '../suggestion.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
+import { didYouMean } from '../errors/suggestion.js';
 import { OPERATIONS } from './access-rules.js';
 import { networkOf } from './networks.js';
 import { compilePattern, loadPatterns } from './patterns.js';
@@ -26,7 +26,7 @@ import {
   SCRAM_MECHANISMS,
   type ScramMechanism,
 } from './users.js';
-import { check, checkInteger, oneOf as choiceOf } from '../arguments.js';
+import { check, checkInteger, oneOf as choiceOf } from '../errors/arguments.js';
 
 /** One change of a cluster's users, ACL rules, permissions, virtual hosts or policies: docs/reference/access.md. */
 export type AccessChange =

@@ -2,11 +2,11 @@
  * Counts and logs the requests that the ACLs deny. Clients choose the resource names, so those appear only in the log, escaped and
  * truncated. Logging is rate-limited per client, so that one cannot hide another's denials.
  */
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import { printable } from '../input/terminal-text.js';
 import type { Denial } from './session-access.js';
-import type { Metric, Sample } from '../metric.js';
-import type { NodeEvent } from '../node-event.js';
+import type { Metric, Sample } from '../diagnostics/metric.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 
 const WINDOW_MS = 10_000;
 const LINES_PER_CLIENT = 10;

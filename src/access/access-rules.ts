@@ -13,7 +13,7 @@
  */
 import type { Pair, Node as YamlNode } from 'yaml';
 import type { AclRule } from './access-model.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import { quoted } from '../input/terminal-text.js';
 import { isMap, isScalar, isSeq, nameOf, parseYaml, type WrongYaml as Wrong } from '../input/yaml-file.js';
 

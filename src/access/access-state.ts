@@ -1,6 +1,6 @@
 /** The part of the controller's state that holds users, ACLs and policies. A list of changes is applied whole or not at all. */
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 import type {
   AclRule,
   Permission,

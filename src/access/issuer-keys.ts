@@ -6,15 +6,15 @@
 import type { IncomingMessage } from 'node:http';
 // biome-ignore-end lint/style/noRestrictedImports: the issuer is not simulated
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
-import { type Environment, sleep, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
-import { lookup } from '../host-names.js';
+import { type Environment, sleep, type Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
+import { lookup } from '../system/host-names.js';
 import { readSettingsFile } from '../input/settings-file.js';
 import { printable } from '../input/terminal-text.js';
-import type { NodeEvent } from '../node-event.js';
-import { builtin } from '../package-files.js';
-import { SerialQueue } from '../serial-queue.js';
-import { shown } from '../shown.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
+import { builtin } from '../system/package-files.js';
+import { SerialQueue } from '../concurrency/serial-queue.js';
+import { shown } from '../errors/shown.js';
 import { obstacleToFetching, type TokenOptions } from './token-options.js';
 
 /** How long a key that the issuer has withdrawn is still accepted. */

@@ -1,5 +1,5 @@
 /** The IP addresses and CIDR blocks of ACL rules. */
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 
 const MAPPED_IPV4 = '0'.repeat(80) + '1'.repeat(16);
 

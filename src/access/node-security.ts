@@ -7,8 +7,8 @@
  */
 import type { AclClient } from './access-model.js';
 import { AccessState } from './access-state.js';
-import type { Environment, Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import type { Environment, Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { nodeName, type PeerCertificate } from '../rpc/peer-certificate.js';
 import { readTlsCredentials, sameCredentials, type TlsCredentials, type TlsOptions } from '../rpc/tls-credentials.js';
 import { TlsTransport } from '../rpc/tls-transport.js';
@@ -23,9 +23,9 @@ import { RenewedFiles } from './renewed-files.js';
 import { AccessDenials } from './access-denials.js';
 import { type AccessDigests, accessDigestsOf, type AclSettings } from './access-digests.js';
 import { virtualTopicResource } from './queue-names.js';
-import type { Metric, Sample } from '../metric.js';
+import type { Metric, Sample } from '../diagnostics/metric.js';
 import { type Denier, type Granter, SessionAccess, type SessionRules } from './session-access.js';
-import type { NodeEvent } from '../node-event.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 
 /** The fields of `ResolvedNodeOptions` that decide who may connect, and what they may do. */
 interface SecurityOptions extends AclSettings {

@@ -3,7 +3,7 @@
  * other is `@VHOST/NAME`. The mapping is reversible, so no name reaches into another virtual host. The brokers
  * keep their own queues under `@PREFIX:NAME`, which no client can name.
  */
-import type { Rule } from '../arguments.js';
+import type { Rule } from '../errors/arguments.js';
 
 /** The longest queue name in bytes, which is AMQP's limit. */
 const LABEL_BYTES = 255;

@@ -2,8 +2,8 @@
  * Reloads settings from files while the node runs. Valid contents replace the old value, and invalid ones change nothing. Each
  * outcome is reported once, as an event.
  */
-import { VarveError } from '../errors.js';
-import type { NodeEvent } from '../node-event.js';
+import { VarveError } from '../errors/errors.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 
 export interface RenewedFilesOptions<T> {
   /** The prefix of the event names `<name>-renewed` and `<name>-refused`. */

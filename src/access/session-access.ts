@@ -1,13 +1,13 @@
 /** Authorizes the client of one connection. Decisions are cached per operation and topic until the ACLs change. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable } from '../input/terminal-text.js';
-import type { NodeEvent } from '../node-event.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 import type { AclClient } from './access-model.js';
 import { type AccessRequest, OPERATIONS, type Operation, type Resource } from './access-rules.js';
 import type { FullClientAccess } from './broker-security.js';
 import { type Deniable, MESSAGE_LOGS } from './grants.js';
 import type { PeerCertificate } from '../rpc/peer-certificate.js';
-import { isInternalTopic, isTopicName } from '../topic-name.js';
+import { isInternalTopic, isTopicName } from '../conventions/topic-name.js';
 import { NATIVE_LISTENER } from '../rpc/protocol.js';
 
 /** Bounds the cache, since clients can invent topic names. */

@@ -1,7 +1,7 @@
 /** Reads the audience, the user and the groups from the claims of a token. No error quotes a token. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable } from '../input/terminal-text.js';
-import { shown } from '../shown.js';
+import { shown } from '../errors/shown.js';
 import { RESERVED_NAME, type TokenOptions } from './token-options.js';
 import { isUserName } from './users.js';
 

@@ -1,7 +1,7 @@
 /** The settings of logins by token: docs/reference/tokens.md. */
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
-import { didYouMean } from '../suggestion.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
+import { didYouMean } from '../errors/suggestion.js';
 
 /** The OAuth 2.0 or OpenID Connect server whose signed tokens (JWT) log clients in at the listeners. */
 export interface TokenOptions {

@@ -1,8 +1,8 @@
 /** Verifies access tokens (RFC 7519) with the keys of their issuers. No error quotes a token. */
 import type { CryptoKey, JWTPayload } from 'jose';
-import { VarveError } from '../errors.js';
-import { SerialQueue } from '../serial-queue.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { SerialQueue } from '../concurrency/serial-queue.js';
+import { shown } from '../errors/shown.js';
 import { IssuerKeys, type IssuerParts } from './issuer-keys.js';
 import { claimOf, claimPathsOf, identityOf, refusedToken, type TokenIdentity } from './token-claims.js';
 import { issuersOf, TOKEN_ALGORITHMS, type TokenOptions } from './token-options.js';

@@ -7,7 +7,7 @@ import { ControllerState } from '../controller/controller-state.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { stampAt } from '../record/control-batch.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';
-import { TABLE_MACHINE } from '../topic-name.js';
+import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import { onFiles } from './files.js';
 import { type BackupLog, fileOf, isEssential } from './manifest.js';
 import { OfflineNode, openOffline, replay } from './offline-node.js';

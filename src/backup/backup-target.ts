@@ -2,7 +2,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { lockDirectory } from '../disk/directory-lock.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { makeRoot } from '../store/store.js';
 import { FileSink } from './file-sink.js';
 import { onFiles } from './files.js';

@@ -1,5 +1,5 @@
 /** The public calls of backups. Each loads its code when it is first used, since that includes most of a node's. */
-import { isObject } from '../arguments.js';
+import { isObject } from '../errors/arguments.js';
 import type { BackupOptions } from './create-backup.js';
 import type { BackupManifest } from './manifest.js';
 import type { RestoreOptions } from './restore-backup.js';

@@ -7,7 +7,7 @@
  *   tombstone of an inherited record, so a compacted log inherits nothing.
  */
 import { createHash } from 'node:crypto';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { batchSizeAt, lastOffsetAt } from '../record/record-batch.js';
 import type { LogSink } from './backup-target.js';
 import type { Chunk } from './stored-backups.js';

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../record/record-batch.js';

@@ -2,7 +2,7 @@
 import { open, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncDirectory as syncEntries } from '../disk/file-calls.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 
 /** Runs file operations, and turns a system error into a VarveError that names the path. */
 export async function onFiles<T>(path: string, action: () => Promise<T>, code: ErrorCode = 'DISK_FAILED'): Promise<T> {

@@ -1,7 +1,7 @@
 /** One partition's copy in a backup that is being created. It is extended each time the backup takes a new consistent cut. */
 import type { ClusterClient } from '../client/cluster-client.js';
 import type { LogPieceHeader } from '../cluster/session/backup-requests.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { encodeEmptyBatch, hasRemovedMarkersAt, isEmptyAt } from '../record/empty-batch.js';
 import { OpenTransactions } from '../record/open-transactions.js';

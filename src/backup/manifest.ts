@@ -10,8 +10,8 @@ import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isReservedTopicName } from '../controller/internal-topics.js';
-import { VarveError } from '../errors.js';
-import { isInternalTopic } from '../topic-name.js';
+import { VarveError } from '../errors/errors.js';
+import { isInternalTopic } from '../conventions/topic-name.js';
 import { onFiles, replaceFile } from './files.js';
 
 export const MANIFEST_FILE = 'manifest.json';

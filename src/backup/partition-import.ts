@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../client/cluster-client.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { withNewCrc } from '../record/batch-header.js';
 import { isRaftBatchAt } from '../record/control-batch.js';
 import { encodeEmptyBatch } from '../record/empty-batch.js';

@@ -9,8 +9,8 @@
  * So some record names a needed chunk at every moment, since each record is written before its predecessor is deleted. No record is
  * ever rewritten.
  */
-import { check, integer } from '../arguments.js';
-import { VarveError } from '../errors.js';
+import { check, integer } from '../errors/arguments.js';
+import { VarveError } from '../errors/errors.js';
 import type { ObjectStore } from '../objects/object-store.js';
 import { decodeSealed } from './manifest.js';
 import {

@@ -3,7 +3,7 @@
  * prune-backups.ts says why that is safe.
  */
 import { randomBytes } from 'node:crypto';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { bodyOf, type ObjectStore, unavailable } from '../objects/object-store.js';
 import type { BackupTarget } from './backup-target.js';
 import { ChunkSink } from './chunk-sink.js';

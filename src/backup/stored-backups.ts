@@ -7,10 +7,10 @@
  *
  * Ids sort by time. Nothing refers to the objects of tiered topics.
  */
-import { systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { bodyOf, type ObjectStore, type StoredObject } from '../objects/object-store.js';
-import { retry } from '../retry.js';
+import { retry } from '../concurrency/retry.js';
 import { type BackupManifest, decodeManifest, describeGaps, encodeSealed } from './manifest.js';
 
 export const CHUNKS = 'backups/chunks/';

@@ -5,7 +5,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { checkOptionNames } from '../arguments.js';
+import { checkOptionNames } from '../errors/arguments.js';
 import { CONTROLLER_LOG, INTERNAL_LOGS, POSITIONS_LOG } from '../cluster/node-options.js';
 import { skipsLostOffsets } from '../cluster/offsets-after-loss.js';
 import { configurationsOf } from '../cluster/replica/raft-options.js';
@@ -15,7 +15,7 @@ import { ControllerState } from '../controller/controller-state.js';
 import type { StoredMember, TopicSettings } from '../controller/records.js';
 import { PositionState } from '../controller/position-state.js';
 import { reduceToOneNode } from '../controller/single-node.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Log } from '../log/log.js';
 import { includes, isMember, isSoleVoter, membersOf, NOBODY } from '../raft/membership.js';
 import type { Configuration, Member } from '../raft/types.js';

@@ -6,7 +6,7 @@
  * uploaded, so each batch is settled here by its block's list of aborted transactions.
  */
 import { crc32c } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { LOG_RANGES } from '../log/resolved-options.js';
 import type { ObjectStore } from '../objects/object-store.js';

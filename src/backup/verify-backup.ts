@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { checkOptionNames } from '../arguments.js';
-import { VarveError } from '../errors.js';
+import { checkOptionNames } from '../errors/arguments.js';
+import { VarveError } from '../errors/errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { bodyOf, type ObjectBody, type ObjectStore } from '../objects/object-store.js';
 import { isStoreUrl, openObjectStore } from '../objects/store-url.js';

@@ -1,7 +1,7 @@
 /** Shared code of `varve user`, `acl`, `vhost` and `policy`. */
 import type { AccessChange } from '../access/access-changes.js';
 import type { AccessDescription } from '../access/access-listing.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable } from '../input/terminal-text.js';
 import { ask, type BrokerFlags, print } from './broker-command.js';
 import { newTable } from './reports/topic-report.js';

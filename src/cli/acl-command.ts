@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import { type AclRight, type AclRule, KAFKA_RIGHTS } from '../access/access-model.js';
 import { ruleKey } from '../access/access-state.js';
-import type { VarveError } from '../errors.js';
+import type { VarveError } from '../errors/errors.js';
 import { argument } from '../input/argument.js';
 import { quoted } from '../input/terminal-text.js';
 import { parseList } from '../input/values.js';

@@ -1,7 +1,7 @@
 /** `varve activity`: shows connected clients and their traffic. Exit code: 0 success, 1 failure, 2 usage error. */
 import { Command } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable, quoted } from '../input/terminal-text.js';
 import { ask, type BrokerFlags, print, withBroker } from './broker-command.js';
 import { ExitError } from './exit.js';

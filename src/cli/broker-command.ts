@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import { Admin } from '../client/admin/admin.js';
 import type { ResetGroupOptions } from '../client/admin/groups.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress, parseBrokers } from '../input/address.js';
 import { argument, integerArgument } from '../input/argument.js';
 import { lineOf } from './exit.js';

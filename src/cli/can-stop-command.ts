@@ -1,8 +1,8 @@
 /** `varve node can-stop`: says whether every partition keeps working without a node, or without a host. */
 import { Command } from 'commander';
 import { decideStop, requireNode, type StopOptions } from '../cluster/stop-verdict.js';
-import { systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { type BrokerFlags, explained, print, withAdmin, withBroker } from './broker-command.js';
 import { ExitError } from './exit.js';
 import { type HostFlags, nodesText, selectNodes, withNodes } from './node-selection.js';

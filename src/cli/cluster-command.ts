@@ -1,6 +1,6 @@
 /** `varve cluster`: its nodes, its balance, the replication of all its topics, and recovery from one survivor. */
 import { Command } from 'commander';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { DEFAULT_REPLICAS } from '../controller/records.js';
 import { integerArgument } from '../input/argument.js';
 import { balanceCommand } from './balance-command.js';

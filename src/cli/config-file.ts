@@ -3,8 +3,8 @@
  * ignored setting tends to be discovered during an incident.
  */
 import type { Pair, YAMLMap, Node as YamlNode } from 'yaml';
-import type { ListenerOptions } from '../brokers/shared/options.js';
-import { VarveError } from '../errors.js';
+import type { ListenerOptions } from '../listener/options.js';
+import { VarveError } from '../errors/errors.js';
 import { parseAddress } from '../input/address.js';
 import { quoted } from '../input/terminal-text.js';
 import {
@@ -18,7 +18,7 @@ import {
   valueText,
   type WrongYaml,
 } from '../input/yaml-file.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import { listenerOptions } from './brokers/listener-options.js';
 import { LISTENER_SETTINGS } from './brokers/table.js';
 import { SETTINGS, type Setting } from './settings.js';

@@ -6,8 +6,8 @@ import { Consumer } from '../client/consumer/consumer.js';
 import { LATEST, listOffset } from '../client/list-offset.js';
 import type { ConsumerRecord, SeekTarget } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { VarveError } from '../errors.js';
-import { inParallel } from '../in-parallel.js';
+import { VarveError } from '../errors/errors.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { argument, integerArgument } from '../input/argument.js';
 import { parseChoice } from '../input/values.js';
 import {

@@ -1,7 +1,7 @@
 /** Keeps a data directory usable for the user whom its service runs as, although operators run commands on it with sudo. */
 import { accessSync, constants, existsSync, lchownSync, lstatSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { shellWord } from '../input/terminal-text.js';
 import { JOURNAL_DIRECTORY } from '../store/recovery/data-directory.js';
 import { isLogFile, isStoreEntry } from '../store/recovery/own-files.js';

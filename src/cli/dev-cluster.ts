@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, closeSync, constants, fstatSync, mkdirSync, openSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve as absolute } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress, type HostAndPort } from '../input/address.js';
 import {
   DEV_NODE_VARIABLE,

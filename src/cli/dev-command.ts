@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import { definedLoginOf, loginOf } from '../declarations/apply.js';
 import { clientUrl, clientUrls } from '../declarations/client-urls.js';
 import { chooseBackend } from '../disk/disk-backend.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress } from '../input/address.js';
 import { argument } from '../input/argument.js';
 import { printable, quoted } from '../input/terminal-text.js';

@@ -3,11 +3,11 @@
  * when the channel closes, even if `varve dev` was killed, and freezes on a message.
  */
 import { readSync, writeSync } from 'node:fs';
-import { whenInView, whenLeadersKnown } from '../brokers/shared/view-waits.js';
+import { whenInView, whenLeadersKnown } from '../topic-access/view-waits.js';
 import type { Node } from '../cluster/node/node.js';
 import { applyDeclarations, listenerOptionsFor } from '../declarations/apply.js';
 import type { Plan } from '../declarations/declarations.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { NodeSettings } from './settings.js';
 
 /** A fault or repair that `varve dev` applies to a node. A killed node stays down until it is restarted. */

@@ -1,7 +1,7 @@
 /** Port allocation for `varve dev`. Each listener gets consecutive ports, one per node. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server } from 'node:net';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type DevSettings, NATIVE } from './dev-settings.js';
 import { ExitError } from './exit.js';
 import { plural } from './reports/plural.js';

@@ -3,7 +3,7 @@
  * message`.
  */
 import { CommanderError } from 'commander';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable, printableLines } from '../input/terminal-text.js';
 
 /** An error with an explicit exit code, for cases in which the error code does not determine it. */

@@ -1,7 +1,7 @@
 /** `varve format`: creates an empty data directory for one node of one cluster. Run it once, before the first start. */
 import { Command } from 'commander';
 import { checkClusterId } from '../cluster/node-options.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { openStore, readOwner } from '../store/store.js';
 import { nodeId, print } from './broker-command.js';
 import { keepingOwner } from './data-ownership.js';

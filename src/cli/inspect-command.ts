@@ -7,7 +7,7 @@
  */
 import { once } from 'node:events';
 import { Command } from 'commander';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { integerArgument } from '../input/argument.js';
 import { printableLines } from '../input/terminal-text.js';
 import { inspectDirectory } from '../inspect/inspect-directory.js';

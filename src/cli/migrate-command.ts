@@ -3,7 +3,7 @@ import { Command, Option } from 'commander';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { MIGRATION } from '../cluster/partition-settings.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type HostAndPort, parseBrokers } from '../input/address.js';
 import { argument } from '../input/argument.js';
 import { printable } from '../input/terminal-text.js';
@@ -23,7 +23,7 @@ import { type Clusters, isSwitched, requireLevel, targetTopics } from '../migrat
 import type { OnCompared, Verdict } from '../migration/topic-comparison.js';
 import { verifyTopic } from '../migration/verify.js';
 import { chosenWithHidden } from '../migration/visibility.js';
-import { TOPIC_PATTERN } from '../topic-name.js';
+import { TOPIC_PATTERN } from '../conventions/topic-name.js';
 import { textOf } from './acl-command.js';
 import { explained, type MoveFlags, print, tellIfNobodyAnswers, withBroker, withThrottle } from './broker-command.js';
 import {

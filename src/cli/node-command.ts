@@ -6,12 +6,12 @@
 import { setFlagsFromString } from 'node:v8';
 import { Command } from 'commander';
 import { pino } from 'pino';
-import { advertisedAddress, listenersOf, resolveListenerOptions } from '../brokers/shared/options.js';
+import { advertisedAddress, listenersOf, resolveListenerOptions } from '../listener/options.js';
 import { Node } from '../cluster/node/node.js';
-import type { NodeEvent } from '../node-event.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 import { type NodeOptions, resolveListeners, resolveNodeOptions } from '../cluster/node-options.js';
 import { chooseBackend } from '../disk/disk-backend.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { MetricsServer } from '../metrics/metrics-server.js';
 import { argument } from '../input/argument.js';
 import { shellWord } from '../input/terminal-text.js';

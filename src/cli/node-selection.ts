@@ -1,7 +1,7 @@
 /** The nodes that a command acts on: a list of ids, or all nodes of a host. */
 import type { Command } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { nodeIds } from './broker-command.js';
 import { ExitError } from './exit.js';

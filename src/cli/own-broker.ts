@@ -1,9 +1,9 @@
 /** The command line of a broker built on the library: `varve node` plus that broker's flags. */
 import { basename } from 'node:path';
 import { Command } from 'commander';
-import { VarveError } from '../errors.js';
-import { checkOptionNames } from '../arguments.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { checkOptionNames } from '../errors/arguments.js';
+import { shown } from '../errors/shown.js';
 import {
   BROKERS,
   type BrokerProgram,

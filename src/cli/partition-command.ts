@@ -14,11 +14,11 @@ import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { describeLoss } from '../cluster/replica/unclean-recovery.js';
 import { isReservedTopicName } from '../controller/internal-topics.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { argument, integerArgument } from '../input/argument.js';
 import { printable } from '../input/terminal-text.js';
 import { invalidValue, parseChoice } from '../input/values.js';
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import {
   type BrokerFlags,
   explained,

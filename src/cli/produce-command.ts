@@ -12,7 +12,7 @@ import type { Acks, ProducerRecord } from '../client/options.js';
 import { Producer } from '../client/producer/producer.js';
 import { recordBytesMax } from '../client/producer/record-size.js';
 import { checkTopic } from '../client/resolved-options.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { argument } from '../input/argument.js';
 import { type Line, LineError, readLines } from '../input/lines.js';
 import { quoted } from '../input/terminal-text.js';

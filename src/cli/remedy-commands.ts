@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import { acceptClock, type ClockAcceptance, foundCluster } from '../client/admin/remedies.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from './broker-command.js';
 import { tlsOf } from './tls-flags.js';
 

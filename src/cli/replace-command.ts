@@ -1,6 +1,6 @@
 /** `varve node replace`: restores all replicas of a node that lost its disk, on that node or on a replacement. */
 import { Command } from 'commander';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type MoveFlags, nodeId, withAdmin, withBroker, withThrottle } from './broker-command.js';
 import { reportMoves } from './moves-report.js';
 

@@ -6,7 +6,7 @@ import { type RestoredTopic, restoreTopics } from '../backup/restore-topics.js';
 import type { TopicSource } from '../backup/topic-source.js';
 import { type UploadedTopic, uploadedTopics } from '../backup/uploaded-topics.js';
 import { openBackup } from '../backup/verify-backup.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { printable } from '../input/terminal-text.js';
 import { openObjectStore } from '../objects/store-url.js';
 import { type RestoredTable, restoreTable } from '../table/transfer/restore-table.js';

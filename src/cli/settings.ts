@@ -3,11 +3,11 @@
  * flags share the parsers, so both accept and refuse the same values with the same messages.
  */
 import { TOKEN_OPTIONS, type TokenOptions } from '../access/token-options.js';
-import type { ListenerOptions } from '../brokers/shared/options.js';
+import type { ListenerOptions } from '../listener/options.js';
 import { NATIVE_LISTENER } from '../rpc/protocol.js';
 import type { Address, NodeOptions, PeerOptions } from '../cluster/node-options.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { parseAddress } from '../input/address.js';
 import {
   type Bounds,

@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import type { NodeStatus } from '../cluster/status.js';
 import { wholeStatus } from '../cluster/whole-status.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress, type HostAndPort, parseAddress } from '../input/address.js';
 import { argument } from '../input/argument.js';
 import { parseDuration } from '../input/values.js';

@@ -5,11 +5,11 @@ import { GroupMachine as RocketmqGroups } from '../brokers/rocketmq/storage/grou
 import { CONTROLLER_LOG, POSITIONS_LOG } from '../cluster/node-options.js';
 import { ControllerState } from '../controller/controller-state.js';
 import { NATIVE_PROTOCOL, PositionState } from '../controller/position-state.js';
-import { VarveError } from '../errors.js';
-import { supports } from '../features.js';
+import { VarveError } from '../errors/errors.js';
+import { supports } from '../conventions/features.js';
 import type { Log } from '../log/log.js';
 import { ShareMachine } from '../share/share-machine.js';
-import { TABLE_MACHINE } from '../topic-name.js';
+import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { KnownReaders, ReaderOffset } from './reports/reader-report.js';
 
 type ReadOffsets = (log: Log) => AsyncIterable<ReaderOffset>;

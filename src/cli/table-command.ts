@@ -5,7 +5,7 @@ import { join, resolve, sep } from 'node:path';
 import { Command, Option } from 'commander';
 import { onFiles } from '../backup/files.js';
 import { OFFLINE_SIZES } from '../backup/offline-node.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { argument } from '../input/argument.js';
 import { LineError } from '../input/lines.js';
 import { quoted } from '../input/terminal-text.js';

@@ -5,7 +5,7 @@ import { MAX_PARTITIONS, type TopicOptions } from '../cluster/node-options.js';
 import { isInternal } from '../controller/internal-topics.js';
 import { effectiveSettings } from '../declarations/topic-settings.js';
 import { TWO_REPLICAS } from '../cluster/replica/takeover.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { argument, integerArgument } from '../input/argument.js';
 import { ask, type BrokerFlags, print, withBroker } from './broker-command.js';
 import { defaultsChanges, type TopicAlteration, topicChanges, topicSpec } from './topic-spec.js';

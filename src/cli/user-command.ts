@@ -4,7 +4,7 @@ import { Writable } from 'node:stream';
 import { Command, Option } from 'commander';
 import type { UserDescription } from '../access/access-listing.js';
 import { isUserName } from '../access/users.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { argument } from '../input/argument.js';
 import { quoted, shellWord } from '../input/terminal-text.js';
 import { parseList } from '../input/values.js';

@@ -7,9 +7,9 @@
  * concurrent callers share one request.
  */
 import { setMaxListeners } from 'node:events';
-import { type Environment, sleep, systemEnvironment, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
-import { inParallel } from '../in-parallel.js';
+import { type Environment, sleep, systemEnvironment, type Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { isWildcard } from '../input/address.js';
 import type { Reply } from '../rpc/connection.js';
 import type { Handshake } from '../rpc/handshake.js';

@@ -2,10 +2,10 @@
  * One consumer's access to its group's committed offsets (src/controller/position-state.ts). It takes partitions over, which
  * fences their previous owner, and commits.
  */
-import { turn } from '../environment.js';
-import { POSITIONS_TOPIC } from '../topic-name.js';
+import { turn } from '../system/environment.js';
+import { POSITIONS_TOPIC } from '../conventions/topic-name.js';
 import type { PositionAnswer, PositionChange } from '../controller/position-state.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { allPages } from '../rpc/pages.js';
 import { FrameType, type ListPositionsHeader, type ListPositionsReplyHeader } from '../rpc/protocol.js';
 import type { ClusterClient } from './cluster-client.js';

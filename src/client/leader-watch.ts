@@ -2,7 +2,7 @@
  * Ends back-offs early. While requests wait for their next attempt, one loop asks for metadata, and wakes those whose partition has a
  * newer leader than the one that they tried. So a failover is noticed within one interval, however many partitions wait.
  */
-import type { Environment, Timer } from '../environment.js';
+import type { Environment, Timer } from '../system/environment.js';
 
 const INTERVAL_MS = 15;
 

@@ -1,5 +1,5 @@
 /** Where a partition begins and ends, which offset a time falls on, and where a leader epoch ended. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type EndOfEpochHeader, FrameType, type ListOffsetsHeader } from '../rpc/protocol.js';
 import type { ClusterClient } from './cluster-client.js';
 

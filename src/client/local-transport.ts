@@ -5,7 +5,7 @@
 import type { Duplex } from 'node:stream';
 import type { Node } from '../cluster/node/node.js';
 import type { ByteStream, Transport } from '../rpc/transport.js';
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 
 export function transportTo(node: Node): Pick<Transport, 'connect'> {
   return {

@@ -1,7 +1,7 @@
 /**
  * A client's cache of nodes, topics and leaders. A stale response never lowers a topic's leader epochs or its partition count.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Reply } from '../rpc/connection.js';
 import { allTopicPages } from '../rpc/pages.js';
 import type { MetadataHeader, MetadataReplyHeader } from '../rpc/protocol.js';

@@ -5,8 +5,8 @@
  * A failed dial fails all waiting callers, with CONNECTION_LOST (nothing was sent) or with a permanent error
  * (WRONG_CLUSTER, AUTHENTICATION_FAILED, UNSUPPORTED_VERSION). Retrying is left to callers, which know their deadlines.
  */
-import { type Environment, systemEnvironment, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type Environment, systemEnvironment, type Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress } from '../input/address.js';
 import type { Connection, Reply } from '../rpc/connection.js';
 import { checkPeer, dial } from '../rpc/dial.js';

@@ -1,6 +1,6 @@
 /** The requests of `varve quota`. They extend those about access, and a node of an earlier release ignores the extension. */
 import { checkQuotaChanges, type Quota, type QuotaChange } from '../controller/quotas.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { FrameType } from '../rpc/protocol.js';
 import type { ClusterClient } from './cluster-client.js';
 

@@ -3,16 +3,16 @@
  * option, its value and what is expected. Nothing is checked again later.
  */
 import type { Node } from '../cluster/node/node.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { parseBrokers } from '../input/address.js';
 import { parseAcks } from '../input/values.js';
-import { BOOLEAN, check, checkInteger, checkOptionNames, integer, oneOf, type Rule } from '../arguments.js';
+import { BOOLEAN, check, checkInteger, checkOptionNames, integer, oneOf, type Rule } from '../errors/arguments.js';
 import { checkCodecPackage } from '../record/codec-packages.js';
 import { COMPRESSIONS } from '../record/types.js';
 import { MAX_BATCH_BYTES } from '../rpc/protocol.js';
 import { readTlsCredentials, type TlsOptions } from '../rpc/tls-credentials.js';
-import { shown } from '../shown.js';
-import { MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../topic-name.js';
+import { shown } from '../errors/shown.js';
+import { MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../conventions/topic-name.js';
 import type { ClientOptions, ConsumerOptions, ProducerOptions, SeekTarget, TopicPartition } from './options.js';
 
 /** Where a node listens. */

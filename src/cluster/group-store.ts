@@ -1,8 +1,8 @@
 /** `Node.addGroupStore`: how a broker that keeps its own consumer groups shows them to `varve group` and to the lag metric. */
-import { checkCallback } from '../arguments.js';
+import { checkCallback } from '../errors/arguments.js';
 import { NATIVE_PROTOCOL } from '../controller/position-state.js';
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 
 /** A committed offset. */
 export interface GroupOffset {

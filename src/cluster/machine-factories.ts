@@ -1,8 +1,8 @@
 /** `NodeOptions.machines`: how a node creates the state machines of topics that have a `machine` setting. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { type MachineOptions, resolveMachineOptions } from '../machine/running-machine.js';
 import type { AnyStateMachine } from '../machine/state-machine.js';
-import { checkCallback, checkInteger, checkOptionNames } from '../arguments.js';
+import { checkCallback, checkInteger, checkOptionNames } from '../errors/arguments.js';
 import { checkMachineKind } from './partition-settings.js';
 
 /** The partition that a state machine is created for. */

@@ -4,16 +4,16 @@
  */
 
 import type { Authorizer } from '../access/access-rules.js';
-import { check, checkCallback, integer } from '../arguments.js';
+import { check, checkCallback, integer } from '../errors/arguments.js';
 import { checkTokenOptions, type TokenOptions } from '../access/token-options.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import type { FlushMode } from '../disk/disk.js';
-import { VarveError } from '../errors.js';
-import { FEATURE_LEVEL, supports } from '../features.js';
+import { VarveError } from '../errors/errors.js';
+import { FEATURE_LEVEL, supports } from '../conventions/features.js';
 import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
-import type { NodeEvent } from '../node-event.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 import type { ObjectStore } from '../objects/object-store.js';
 import { openObjectStore } from '../objects/store-url.js';
 import { DATA_FRAME_BYTES, MAX_BATCH_BYTES, NATIVE_LISTENER } from '../rpc/protocol.js';
@@ -26,7 +26,7 @@ import {
   isTopicName,
   MAX_TOPIC_LENGTH,
   POSITIONS_TOPIC,
-} from '../topic-name.js';
+} from '../conventions/topic-name.js';
 import { type MachineFactory, type MachineKind, resolveMachineKinds } from './machine-factories.js';
 import { checkPartitionSettings, isTiered, type PartitionSettings, splitSettings } from './partition-settings.js';
 

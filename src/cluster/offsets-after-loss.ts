@@ -1,8 +1,8 @@
 /** Decides which logs skip offsets after an accepted loss (record/loss-gap.ts). */
 import type { ControllerState } from '../controller/controller-state.js';
 import { isInternal } from '../controller/internal-topics.js';
-import { supports } from '../features.js';
-import { TABLE_MACHINE } from '../topic-name.js';
+import { supports } from '../conventions/features.js';
+import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import { RESTORING } from './partition-settings.js';
 
 export function skipsLostOffsets(state: ControllerState, topicId: string): boolean {

@@ -1,7 +1,7 @@
 /** The topic settings that concern a replicated partition and not its log. Changing them reopens nothing. */
 
-import { checkInteger, invalid } from '../arguments.js';
-import { VarveError } from '../errors.js';
+import { checkInteger, invalid } from '../errors/arguments.js';
+import { VarveError } from '../errors/errors.js';
 import type { LogOptions } from '../log/options.js';
 import { LOG_RANGES, resolveLogOptions } from '../log/resolved-options.js';
 import { checkMachineSettings } from '../machine/machine-log.js';

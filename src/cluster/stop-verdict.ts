@@ -5,8 +5,8 @@
  * configuration names, and has acknowledged all that its leader had when the check began. A leader that remains must have committed
  * that. Since an idle partition shows nothing, each node first tests its disk and connections (health/probe.ts). The verdict reserves nothing.
  */
-import { type Environment, sleep } from '../environment.js';
-import { invariant, VarveError } from '../errors.js';
+import { type Environment, sleep } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { majority } from '../raft/quorum.js';
 import type { Member } from '../raft/types.js';
 import { listed as namesOf } from './finding.js';

@@ -3,8 +3,8 @@
  * along, so they only cause a warning. A misspelled security option is an error, since the node would run unprotected
  * without its owner knowing.
  */
-import { VarveError } from '../errors.js';
-import { didYouMean, isSlipOf } from '../suggestion.js';
+import { VarveError } from '../errors/errors.js';
+import { didYouMean, isSlipOf } from '../errors/suggestion.js';
 import type { NodeOptions, ResolvedNodeOptions } from './node-options.js';
 
 interface SecurityOption {

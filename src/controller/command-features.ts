@@ -1,6 +1,6 @@
 /** The feature that each controller command needs, and the commands and snapshot fields by which a feature level begins. */
-import { FEATURES, type Feature } from '../features.js';
-import { isLongTopic, TABLE_MACHINE } from '../topic-name.js';
+import { FEATURES, type Feature } from '../conventions/features.js';
+import { isLongTopic, TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { ControllerCommand } from './commands.js';
 
 /** The levels that begin by themselves, once every node supports them. Lower ones begin when a command first needs them. */

@@ -1,6 +1,6 @@
 /** The commands of the controller's log. cluster/control/controller-commands.ts checks those that arrive over a connection. */
 import type { StoredChange } from '../access/access-model.js';
-import type { VarveError } from '../errors.js';
+import type { VarveError } from '../errors/errors.js';
 import type { LevelCommand } from './command-features.js';
 import type { ConfirmCommand, FenceCommand } from './fences.js';
 import type { MoveCommand } from './moves.js';

@@ -13,9 +13,9 @@
  */
 
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
-import { invariant, VarveError } from '../errors.js';
-import { FEATURE_LEVEL, type Feature, supports } from '../features.js';
-import { impliedSettings } from '../kafka-properties.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { FEATURE_LEVEL, type Feature, supports } from '../conventions/features.js';
+import { impliedSettings } from '../conventions/kafka-properties.js';
 import type { StateMachine } from '../machine/state-machine.js';
 import { type BegunLevels, begunLevelOf, type LevelCommand, levelOf, storedLevels } from './command-features.js';
 import { alterationsOf, type ControllerAnswer, type ControllerCommand } from './commands.js';

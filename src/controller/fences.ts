@@ -4,7 +4,7 @@
  * A partition's fence is a leader epoch. Logs that end before it may never lead again. Each change names the epoch that its sender has
  * seen, so of two nodes that act at once, one is refused.
  */
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { includes, sameMember } from '../raft/membership.js';
 import type { LogEnd, Member } from '../raft/types.js';
 import { type Place, partitionKey } from './moves.js';

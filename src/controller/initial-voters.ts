@@ -2,8 +2,8 @@
  * Chooses the initial voters of new partitions, or checks those that the caller has chosen. Pure. Every node does this when it applies
  * the command, so what a feature level has once placed must stay the same.
  */
-import { invariant, VarveError } from '../errors.js';
-import { supports } from '../features.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { supports } from '../conventions/features.js';
 import type { Assignments, KnownNodes } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 import { type Candidate, placeReplicas } from './placement.js';

@@ -5,8 +5,8 @@
  *
  * Commands are checked before they enter the controller's log, and never in `apply`, so old logs replay as they always did.
  */
-import { VarveError } from '../errors.js';
-import { supports } from '../features.js';
+import { VarveError } from '../errors/errors.js';
+import { supports } from '../conventions/features.js';
 import type { ControllerCommand } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 import type { TopicProperties, TopicRecord } from './records.js';

@@ -6,7 +6,7 @@
  * Commands and snapshots keep the form of feature level 7, so that old and new nodes carry out each other's moves. Level 8 adds
  * `details` to a request, and the command `delay-move`.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 
 export const HEALING_REASONS = ['empty-disk', 'node-gone', 'disk-filling', 'crowded', 'new-node'] as const;
 export const REQUEST_REASONS = ['recovery', 'growth', 'spare-voters', 'operator', 'reassignment'] as const;

@@ -1,5 +1,5 @@
 /** Counts the partitions that each pair of nodes shares. Such *partners* exchange heartbeats, so placement keeps them few. Pure. */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 export class Partners {
   readonly #shared = new Map<number, Map<number, number>>();

@@ -6,7 +6,7 @@
 import { isLess } from './costs.js';
 import { type RackedNode, rackOf } from './racks.js';
 import { ELECTS, electsOf } from './replica-set.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 export interface Candidate extends RackedNode {
   /** See failure-domains.ts. New partitions are placed without these and the links below feature level 10. */

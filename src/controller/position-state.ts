@@ -7,7 +7,7 @@
  * Requests may be retried or arrive late, so an owner's highest sequence number wins.
  */
 import type { StateMachine } from '../machine/state-machine.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 /** The protocol of the consumer groups whose offsets are kept here. */
 export const NATIVE_PROTOCOL = 'varve';

@@ -1,6 +1,6 @@
-/** The part of the controller's state that holds client quotas. Brokers enforce them: src/brokers/shared/client-quota.ts. */
-import { checkInteger, checkOptionNames, invalid } from '../arguments.js';
-import { VarveError } from '../errors.js';
+/** The part of the controller's state that holds client quotas. Brokers enforce them: src/listener/client-quota.ts. */
+import { checkInteger, checkOptionNames, invalid } from '../errors/arguments.js';
+import { VarveError } from '../errors/errors.js';
 
 /** The limit on stored quotas, since every node keeps all of them in memory. */
 const MAX_QUOTAS = 10_000;

@@ -1,7 +1,7 @@
 /** How a topic's record changes with its configuration or by command, and which changes are refused. Pure. */
-import { VarveError } from '../errors.js';
-import { supports } from '../features.js';
-import { withImpliedChanges } from '../kafka-properties.js';
+import { VarveError } from '../errors/errors.js';
+import { supports } from '../conventions/features.js';
+import { withImpliedChanges } from '../conventions/kafka-properties.js';
 import type { ControllerCommand } from './commands.js';
 import { MAX_PROPERTIES, type TopicChanges, type TopicRecord, type TopicSettings } from './records.js';
 

@@ -6,7 +6,7 @@ import { DELAYED_TYPE, EXCHANGE_ARGUMENTS } from '../exchange/routing/exchanges.
 import { isMatcherType, MATCHERS } from '../exchange/routing/matchers.js';
 import { QUEUE_ARGUMENTS, settingsOf } from '../exchange/routing/queue-declaration.js';
 import { quoted } from '../input/terminal-text.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import type { ArgumentValue, DeclaredArguments, PlannedExchange, PlannedQueue } from './declarations.js';
 import type { Given } from './given.js';
 

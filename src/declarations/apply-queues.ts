@@ -9,7 +9,7 @@ import { bind, declareExchange, declareQueue, excessOf } from '../exchange/decla
 import { Owners } from '../exchange/owners.js';
 import { type Caller, VirtualHost } from '../exchange/virtual-host.js';
 import type { Node } from '../cluster/node/node.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { checkDeclaration } from '../queue/contract/arguments.js';
 import { openQueues, type QueueEngine, type QueueSettings } from '../queue/main.js';

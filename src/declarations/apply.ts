@@ -1,10 +1,10 @@
 /** Applies a plan to a running cluster. A broker's code is loaded only if the plan needs it. */
 import { DEFAULT_VHOST } from '../exchange/routing/names.js';
-import { whenLeadersKnown } from '../brokers/shared/view-waits.js';
+import { whenLeadersKnown } from '../topic-access/view-waits.js';
 import type { Node } from '../cluster/node/node.js';
 import type { TopicOptions } from '../cluster/node-options.js';
 import type { CreateTopicOptions } from '../cluster/topic-commands.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Login } from './client-urls.js';
 import type { Plan, PlannedQueue } from './declarations.js';
 

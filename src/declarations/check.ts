@@ -6,10 +6,10 @@ import type { AccessChange } from '../access/access-changes.js';
 import type { TopicOptions } from '../cluster/node-options.js';
 import { isUserName } from '../access/users.js';
 import { isReservedTopicName } from '../controller/internal-topics.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { parsePath } from '../input/values.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import {
   amqpName,
   argumentsOf,

@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { decodeTable, encodeTable, type Table } from '../exchange/format/field-table.js';
 import { plainTable, vhostOfQueue } from '../exchange/routing/descriptions.js';
 import { impliedArguments, impliedSettings } from '../exchange/routing/implied-arguments.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
 import { argumentsOf, tableOf, unknownArguments } from './amqp-rules.js';
 import type { DeclaredArguments, PlannedSubscription } from './declarations.js';

@@ -1,10 +1,10 @@
 /** An unvalidated value from a program or a file, with its source location for error messages. */
 import type { Pair, Node as YamlNode } from 'yaml';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { named, parseBoolean, parseList } from '../input/values.js';
 import { isMap, isScalar, isSeq, nameOf, parseYaml, readYamlText, type WrongYaml } from '../input/yaml-file.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 
 /** The part of a YAML file that a value was read from. */
 interface Source {

@@ -2,7 +2,7 @@
 import { keyIn } from '../access/access-state.js';
 import { type AccessChange, checkStoredChanges } from '../access/access-changes.js';
 import type { PasswordHash, Policy } from '../access/access-model.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { parseInteger } from '../input/values.js';
 import { amqpName, argumentsOf } from './amqp-rules.js';

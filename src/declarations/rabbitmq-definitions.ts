@@ -3,10 +3,10 @@
  * but has no counterpart here is left out and listed in `Plan.skipped`, with whatever depends on it.
  */
 import { DEFAULT_VHOST, qualify } from '../exchange/routing/names.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { readTextFile } from '../input/text-file.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import {
   amqpName,
   argumentsOf,

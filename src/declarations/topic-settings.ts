@@ -9,7 +9,7 @@ import {
   UNCLEAN_RECOVERY_MODES,
 } from '../cluster/partition-settings.js';
 import type { TopicSettings } from '../cluster/topic-commands.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import {
   invalidValue,
@@ -22,7 +22,7 @@ import {
   parseSize,
 } from '../input/values.js';
 import { cleanupFrom, DEFAULT_LOG_OPTIONS, LOG_RANGES } from '../log/resolved-options.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 
 const TOPIC_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   partitions: (text) => parseInteger(text, [1, MAX_PARTITIONS]),

@@ -4,8 +4,8 @@
  * and `walkRecords` work without it.
  */
 import { join } from 'node:path';
-import { type ErrorCode, VarveError } from '../errors.js';
-import { addonFiles, requireNative, VARVE_PACKAGE } from '../package-files.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
+import { addonFiles, requireNative, VARVE_PACKAGE } from '../system/package-files.js';
 import { nativeError } from './disk-errors.js';
 import type { Crc32c, ScanBatches, ScanEnd, ScanResult, WalkRecords } from './batch-scan.js';
 import type { JournalStats, SegmentStats } from './disk.js';

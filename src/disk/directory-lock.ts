@@ -11,8 +11,8 @@
  */
 import fs from 'node:fs';
 import { join } from 'node:path';
-import { VarveError } from '../errors.js';
-import { builtin } from '../package-files.js';
+import { VarveError } from '../errors/errors.js';
+import { builtin } from '../system/package-files.js';
 import { diskError } from './disk-errors.js';
 
 const { O_RDONLY, O_RDWR, O_CREAT, O_NOFOLLOW, O_NONBLOCK, S_IWUSR } = fs.constants;

@@ -4,11 +4,11 @@
  *
  * `path` is relative to the data directory; `file` and `target` are absolute.
  */
-import type { VarveError } from '../errors.js';
+import type { VarveError } from '../errors/errors.js';
 import { addon, addonLoads } from './addon.js';
 import type { Journal, JournalOptions, OpenSegmentOptions, SegmentFile, SegmentOptions, SegmentStats } from './disk.js';
 import type { FileCalls } from './file-calls.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 
 /** 'native': the addon. 'portable': TypeScript on node:fs. 'auto': the addon if it loads. */
 export type DiskChoice = 'native' | 'portable' | 'auto';

@@ -13,7 +13,7 @@
  *
  * Data in the page cache is neither charged nor delayed. The budget has no timer unless a read waits.
  */
-import type { Environment, Timer } from '../environment.js';
+import type { Environment, Timer } from '../system/environment.js';
 import type { JournalStats, SegmentFile } from './disk.js';
 
 const KIB = 1024;

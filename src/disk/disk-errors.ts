@@ -1,6 +1,6 @@
 /** Converts system errors to VarveErrors. */
 import { getSystemErrorName } from 'node:util';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { Shortage } from './disk.js';
 
 interface SystemError extends Error {

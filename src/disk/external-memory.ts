@@ -3,7 +3,7 @@
  * that count has grown by 64 MiB since the last one, and stops the process for a full one when it has grown by half of the heap limit.
  */
 import { addon } from './addon.js';
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 
 const COLLECTION_BYTES = 64 * 2 ** 20;
 const MAX_ADVANCE_BYTES = 2 ** 30;

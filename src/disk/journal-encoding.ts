@@ -2,7 +2,7 @@
  * Encodes journal groups in JavaScript, byte for byte like native/src/journal/journal_group.cc (layout:
  * journal_format.h). It is independent of the decoder in src/disk/journal-format.ts, so that each checks the other.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { crc32c } from './addon.js';
 import { STORED_RECORD_TYPE } from './journal-format.js';
 import type { JournalSegment } from './journal-host.js';

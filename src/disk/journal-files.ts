@@ -2,7 +2,7 @@
  * Prepares journal files ahead of need, like native/src/journal/journal_files.h: each is filled with zeros once, and
  * later recycled by renaming.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { JournalSpace } from './disk.js';
 import { isDiskFull, isOutOfFiles } from './disk-errors.js';
 import { JOURNAL_BLOCK_BYTES, journalFileName } from './journal-format.js';

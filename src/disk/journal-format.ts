@@ -2,7 +2,7 @@
  * Decodes the bytes of the journal, which native/src/journal/journal_format.h draws and docs/internals/format.md explains.
  * Everything here is pure and trusts nothing: an incomplete or invalid group decodes as undefined.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { crc32c } from './addon.js';
 
 export const JOURNAL_BLOCK_BYTES = 4096;

@@ -13,7 +13,7 @@
  * group; if only the header is unreadable, a valid first group replaces it.) Corruption in the very last group cannot be
  * distinguished from a torn write.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Disk } from './disk.js';
 import {
   decodeFileEnd,

@@ -3,7 +3,7 @@
  *
  * Waiters are settled before any callback runs. The first failure counts: nothing becomes durable after it.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { JournalOptions, JournalSpace, JournalStats } from './disk.js';
 
 export interface JournalWriter {

@@ -2,8 +2,8 @@
  * The journal writer: an asynchronous port of native/src/journal/journal.cc. It uses the same names, so that the two
  * can be read side by side. native/src/journal/journal.h describes ordering, grouping, syncs and failures.
  */
-import { VarveError } from '../errors.js';
-import { inParallel, PARALLEL_FILES } from '../in-parallel.js';
+import { VarveError } from '../errors/errors.js';
+import { inParallel, PARALLEL_FILES } from '../concurrency/in-parallel.js';
 import { DirectFlush, type DirectRun } from './direct-flush.js';
 import type { JournalOptions, JournalStats, LogIdentity } from './disk.js';
 import {

@@ -1,5 +1,5 @@
 /** The backend for production: the addon's mapped segments, journal thread and flock. Linux only. */
-import type { VarveError } from '../errors.js';
+import type { VarveError } from '../errors/errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
 import { DeletedFiles } from './deleted-files.js';
 import { refuseIfHeld } from './directory-lock.js';

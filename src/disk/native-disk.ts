@@ -10,7 +10,7 @@ import { closeSync, fstatSync, ftruncateSync, lstatSync, openSync, readSync, unl
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve, sep } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { cachedBytes, cachedSize } from './cached-files.js';
 import type {
   DirectoryEntry,

@@ -1,5 +1,5 @@
 /** The journal of the native backend: a wrapper around the writer thread in journal.h. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
 import type {
   FlushMode,

@@ -5,7 +5,7 @@
  * so a window is as long as its first read, and grows only for a reader that moves on in sequence. A window keeps the file mapped
  * until it is garbage collected. Small reads are copied instead, so a segment that has served only those is unmapped by `close`.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { addon, type NativeSegmentHandle } from './addon.js';
 import type { SegmentFile } from './disk.js';
 import { countWindow } from './external-memory.js';

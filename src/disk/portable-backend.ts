@@ -4,7 +4,7 @@
  */
 import { relative } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { lockDirectory } from './directory-lock.js';
 import type { JournalOptions, OpenSegmentOptions, SegmentFile, SegmentOptions, SegmentStats } from './disk.js';
 import type { BackendJournal, DiskBackend, OnError } from './disk-backend.js';

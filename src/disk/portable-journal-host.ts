@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import {
   type FileCalls,
   type OpenDirectory,

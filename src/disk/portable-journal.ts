@@ -6,7 +6,7 @@
  * The writer runs as asynchronous steps (wake, write, sync …) instead of a thread. Records submitted before it wakes
  * join the current group; those submitted while it writes or syncs join the next one.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { FlushMode, Journal, JournalOptions, JournalStats, LogIdentity, SegmentFile } from './disk.js';
 import { STORED_RECORD_TYPE } from './journal-format.js';
 import type { JournalHost, JournalSegment } from './journal-host.js';

@@ -3,7 +3,7 @@
  * untrusted bytes.
  */
 import table from 'crc-32/crc32c.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { SCAN_STRIDE, type ScanBatches, type ScanEnd, type WalkRecords } from './batch-scan.js';
 
 const HEADER_BYTES = 61;

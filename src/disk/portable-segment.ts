@@ -7,7 +7,7 @@
 import fs from 'node:fs';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { OpenSegmentOptions, SegmentFile } from './disk.js';
 import { isDiskFull, isOutOfFiles } from './disk-errors.js';
 import { type BlockingCalls, type FileCalls, syncDirectory } from './file-calls.js';

@@ -6,7 +6,7 @@
  */
 import fs from 'node:fs';
 import { sep } from 'node:path';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { isOutOfFiles } from './disk-errors.js';
 import { type BlockingCalls, OPEN_FLAGS } from './file-calls.js';
 import type { StoreHealth } from './store-health.js';

@@ -1,5 +1,5 @@
 /** Records a store's first failed write or sync, which fails it permanently. A port of native/src/system/health.h. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { advice, isOutOfFiles } from './disk-errors.js';
 
 export class StoreHealth {

@@ -14,7 +14,7 @@
  */
 import { getSystemErrorName } from 'node:util';
 import { constants } from 'node:os';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { addon, type NativeTraceHandle } from './addon.js';
 
 /** The kinds of traced operations, in the order of the native enumeration. */

@@ -1,5 +1,5 @@
 /** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
-import { FEATURES, supports } from '../features.js';
+import { FEATURES, supports } from '../conventions/features.js';
 import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
 import { requireRights } from '../queue/contract/rights.js';

@@ -2,7 +2,7 @@
 import { type Operation, type Resource, VarveError } from '../main.js';
 import type { Queue, QueueEngine, QueueOwner } from '../queue/main.js';
 import type { Requester } from '../queue/contract/rights.js';
-import type { BrokerConnection } from '../brokers/shared/connection.js';
+import type { BrokerConnection } from '../listener/connection.js';
 import { AmqpError, describe, notFound } from './format/errors.js';
 import type { Exchange } from './routing/exchanges.js';
 import { qualify, unqualify } from './routing/names.js';

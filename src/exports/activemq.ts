@@ -3,7 +3,7 @@
  * @module varve/activemq
  */
 
-export type { ListenerOptions } from '../brokers/shared/listener.js';
+export type { ListenerOptions } from '../listener/listener.js';
 export {
   type EmbeddedActiveMq,
   type EmbeddedActiveMqOptions,

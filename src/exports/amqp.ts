@@ -3,7 +3,7 @@
  * @module varve/amqp
  */
 
-export type { ListenerOptions } from '../brokers/shared/listener.js';
+export type { ListenerOptions } from '../listener/listener.js';
 export { type EmbeddedAmqp, type EmbeddedAmqpOptions, startAmqp } from '../testing/embedded.js';
 export { type AmqpListener, amqpMachines, listenAmqp } from '../brokers/amqp/listener.js';
 export type { AmqpOptions, AmqpSettings } from '../brokers/amqp/server/options.js';

@@ -3,7 +3,7 @@
  * @module varve/rocketmq
  */
 
-export type { ListenerOptions } from '../brokers/shared/listener.js';
+export type { ListenerOptions } from '../listener/listener.js';
 export { type EmbeddedRocketmq, type EmbeddedRocketmqOptions, startRocketmq } from '../testing/embedded.js';
 export { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../brokers/rocketmq/listener.js';
 export type { RocketmqOptions, RocketmqSettings } from '../brokers/rocketmq/server/options.js';

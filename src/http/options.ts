@@ -1,7 +1,7 @@
 /** The options of the HTTP listener. */
-import type { ListenerOptions } from '../brokers/shared/options.js';
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import type { ListenerOptions } from '../listener/options.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 import type { NodeProcesses } from './api/cluster-data.js';
 
 /** Options of `listenHttp`. */

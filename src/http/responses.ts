@@ -6,8 +6,8 @@
 import type { RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { MiddlewareHandler } from 'hono';
-import { Budget } from '../brokers/shared/budget.js';
-import type { Environment } from '../environment.js';
+import { Budget } from '../listener/budget.js';
+import type { Environment } from '../system/environment.js';
 import { HttpError } from './api/failures.js';
 import type { HttpEnv } from './api/handler.js';
 

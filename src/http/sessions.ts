@@ -1,5 +1,5 @@
 /** The console's sessions on this node. Adding one takes no time in proportion to their number. */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 const SESSIONS_PER_USER = 100;
 /** Beyond this many sessions, the user with the most sessions loses the oldest. */

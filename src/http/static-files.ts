@@ -7,7 +7,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { MiddlewareHandler } from 'hono';
 import { getMimeType } from 'hono/utils/mime';
-import { VARVE_PACKAGE } from '../package-files.js';
+import { VARVE_PACKAGE } from '../system/package-files.js';
 import { HttpError } from './api/failures.js';
 
 /** The folder of the console's files, which has no subfolders. Undefined in a bundle that was deployed without the package. */

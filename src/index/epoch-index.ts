@@ -13,7 +13,7 @@
  *
  * The index can always be rebuilt from the batches, so `fromBytes` returns undefined for any invalid file.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 export interface EpochStart {
   readonly epoch: number;

@@ -13,7 +13,7 @@
  *
  * `fromBytes` returns undefined for any invalid file, and the caller then rebuilds the index from the log.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { lastOffsetDeltaAt } from '../record/record-batch.js';
 
 export const OFFSET_INDEX_ENTRY_BYTES = 8;

@@ -13,7 +13,7 @@
  *
  * The index can always be rebuilt from the log, so `fromBytes` returns undefined for any invalid file.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 export const TIME_INDEX_ENTRY_BYTES = 12;
 const INITIAL_ENTRIES = 16;

@@ -1,6 +1,6 @@
 /** Adapts the parsers of this folder to commander, which names the flag in the error. */
 import { InvalidArgumentError } from 'commander';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { parseInteger } from './values.js';
 
 /** A parser for `.option()` or `.argument()`. `previous` is the earlier value of a repeated flag. */

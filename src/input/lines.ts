@@ -3,7 +3,7 @@
  * mark. Memory is bounded by one line. Nothing is ever replaced with U+FFFD.
  */
 import { isUtf8 } from 'node:buffer';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 
 export interface Line {
   /** The line number, counted from 1 and including blank lines. */

@@ -1,5 +1,5 @@
 /** The parsers of values.ts for numbers, sizes and durations. The console uses them too, so they import nothing of Node.js. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from './terminal-text.js';
 
 /** Inclusive bounds. */

@@ -3,7 +3,7 @@
  * path but never quotes the contents.
  */
 import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { cannotRead, decodeText } from './text-file.js';
 
 /** The size limit of a settings file, so that a device or a log given by mistake cannot fill the memory. */

@@ -1,7 +1,7 @@
 /** Reads whole text files in the encodings of lines.ts. Every error is a VarveError that names the file. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { getSystemErrorMap } from 'node:util';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { detectEncoding, LineError, lineText, splitLines } from './lines.js';
 
 export interface TextOptions {

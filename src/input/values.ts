@@ -4,7 +4,7 @@
  * `named` and argument.ts.
  */
 import { homedir } from 'node:os';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { invalidValue } from './quantities.js';
 
 export * from './quantities.js';

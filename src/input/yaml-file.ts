@@ -1,7 +1,7 @@
 /** Parses YAML files, and reports errors with file and line. */
 import type { Document, Node, Scalar, YAMLError, YAMLMap, YAMLSeq } from 'yaml';
-import { type ErrorCode, VarveError } from '../errors.js';
-import { requireNative } from '../package-files.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
+import { requireNative } from '../system/package-files.js';
 import { readTextFile } from './text-file.js';
 import { resolveAliases } from './yaml-aliases.js';
 

@@ -12,7 +12,7 @@ import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { bootId } from '../disk/boot-id.js';
 import { SharedMemoryFile } from '../disk/volatile-file.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { CHECKPOINT_FILE, type Checkpoint, decodeCheckpoint, PREVIOUS_CHECKPOINT_FILE } from '../journal/checkpoint.js';
 import { type LogState, logKey } from '../journal/log-state.js';
 import { type DirectoryMeta, JOURNAL_DIRECTORY, META_FILE, readMeta } from '../store/recovery/data-directory.js';

@@ -4,7 +4,7 @@
  */
 import { JOURNAL_BLOCK_BYTES, journalFileName, parseJournalFileName, peekGroupHeader } from '../disk/journal-format.js';
 import { type JournalEnd, JournalReader } from '../disk/journal-reader.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { RecordType } from '../journal/journal-records.js';
 import { JOURNAL_DIRECTORY } from '../store/recovery/data-directory.js';
 import type { Finding, JournalFileInspection, JournalGroupInspection, JournalInspection } from './inspection.js';

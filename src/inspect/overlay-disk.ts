@@ -16,7 +16,7 @@ import type {
   SegmentStats,
   VolatileFile,
 } from '../disk/disk.js';
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import type { ReadableFiles } from './read-only-files.js';
 
 const PAGE_BYTES = 4096;

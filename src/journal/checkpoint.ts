@@ -13,7 +13,7 @@
  * What can go wrong: a bad last delta is a torn write, and is ignored. Any other fault is CORRUPT_CHECKPOINT.
  */
 import { crc32c } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { isLogState, type LogState, logKey } from './log-state.js';
 import { applyPatch, type RowPatch } from './row-patch.js';
 

@@ -12,7 +12,7 @@
  * checkpoint, updated by recovery from the journal and the log's tail, and checked against every stamp that is appended. A log
  * without stamps has dense = raw.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { stampAt } from '../record/control-batch.js';
 import { baseOffsetAt } from '../record/record-batch.js';
 import { batchesOf } from './configuration-history.js';

@@ -26,7 +26,7 @@
  * swap replaces segments with the one compacted from them (base of the first, new tag), which holds the same offsets, up to `end`.
  */
 import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from '../disk/journal-format.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { HardState } from '../raft/types.js';
 import type { SegmentName } from '../segment/file-names.js';
 import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';

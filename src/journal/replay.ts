@@ -14,7 +14,7 @@
  * precedes it.
  */
 import type { JournalRecord } from '../disk/journal-format.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { EpochIndex } from '../index/epoch-index.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, batchSizeAt, epochAt } from '../record/record-batch.js';
 import type { SegmentName } from '../segment/file-names.js';

@@ -2,7 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { Metadata } from '../brokers/kafka/protocol/apis/cluster.js';
 import type { Decoded } from '../brokers/kafka/protocol/schema.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress, type HostAndPort } from '../input/address.js';
 import { BATCH_HEADER_BYTES, batchSizeAt } from '../record/record-batch.js';
 import { KafkaConnection, type KafkaSecurity } from './kafka-connection.js';

@@ -8,7 +8,7 @@ import { SaslAuthenticate, SaslHandshake } from '../brokers/kafka/protocol/apis/
 import { Errors } from '../brokers/kafka/protocol/errors.js';
 import { decodeResponse, encodeRequest, LENGTH_BYTES } from '../brokers/kafka/protocol/frames.js';
 import type { Api, Decoded, Encodable } from '../brokers/kafka/protocol/schema.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { formatAddress, type HostAndPort } from '../input/address.js';
 import { type InPlaceSocket, inPlaceSocket } from '../rpc/in-place-socket.js';
 

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { readFileBytes, readTextFile } from '../input/text-file.js';
 
 const KEYTOOL_MS = 60_000;

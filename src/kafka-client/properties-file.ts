@@ -2,7 +2,7 @@
  * Reads a Kafka client's configuration file. Java's has the escapes and continued lines of `java.util.Properties`. In librdkafka's, a
  * backslash is an ordinary character. The file holds secrets, so no error quotes a line.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { readTextFile } from '../input/text-file.js';
 
 const MAX_BYTES = 2 ** 20;

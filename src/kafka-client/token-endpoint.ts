@@ -1,5 +1,5 @@
 /** Gets tokens for SASL OAUTHBEARER with the client credentials grant (RFC 6749 §4.4), as Kafka's clients do (KIP-768). */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { quoted } from '../input/terminal-text.js';
 import { certificateFault } from '../rpc/tls-errors.js';
 import { TIMEOUT_MS } from './kafka-connection.js';

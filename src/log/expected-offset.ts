@@ -1,6 +1,6 @@
 /** Checks the expected offset of a conditional append, for embedded and replicated logs. */
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 
 /** @throws VarveError INVALID_ARGUMENT */
 export function checkExpectedOffset(offset: number | undefined): void {

@@ -6,8 +6,8 @@ import { MEASURED } from '../disk/direct-flush.js';
 import { isDeepStrictEqual } from 'node:util';
 import { checkDiskChoice } from '../disk/disk-backend.js';
 import { checkTrace } from '../disk/trace.js';
-import { VarveError } from '../errors.js';
-import { checkInteger, checkOptionNames, invalid } from '../arguments.js';
+import { VarveError } from '../errors/errors.js';
+import { checkInteger, checkOptionNames, invalid } from '../errors/arguments.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import type { Cleanup, LogOptions, StoreOptions } from './options.js';
 

@@ -2,15 +2,15 @@
  * Collects the records that are submitted in one turn of the event loop into record batches. Each is encoded and copied at
  * once, so the caller may reuse its objects and buffers. Timestamps are left for the leader to fill in.
  */
-import { checkSignal, onAbort } from '../abort.js';
-import type { Environment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { checkSignal, onAbort } from '../concurrency/abort.js';
+import type { Environment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { BatchBuilder } from '../record/batch-builder.js';
 import { withNewCrc } from '../record/batch-header.js';
 import { forEachRecord } from '../record/decode.js';
 import { MachineRecord } from './machine-record.js';
 import { ValueWriter } from './values.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 
 /** A batch is closed at either of these limits, though a single record may exceed the byte limit. */
 const BATCH_BYTES = 256 * 1024;

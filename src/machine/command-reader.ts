@@ -3,12 +3,12 @@
  * all records nearby are kept for a moment: reads in order then cost only their decoding. A read far from all others
  * checks one batch and keeps one record.
  */
-import { type Environment, type Timer, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type Environment, type Timer, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { scanStep, warmStep } from './committed-records.js';
 import type { MachineLog } from './machine-log.js';
 import { decodeRecord, MachineRecord } from './machine-record.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 
 const WINDOW_BYTES = 64 * 1024;
 /** The most cached read windows. A machine needs one for each position that it reads from, such as the heads of its queues. */

@@ -1,5 +1,5 @@
 /** Reads the committed records of a state machine's log in steps, each small enough for one turn of the event loop. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { forEachRecord } from '../record/decode.js';
 import { isLossGapAt } from '../record/loss-gap.js';

@@ -1,5 +1,5 @@
 /** Runs a state machine on an embedded log, which is the only replica and so always the leader. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Log, ReadViewsResult } from '../log/log.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';
 import { checkMachineLog, type CommittedLog, type MachineLog } from './machine-log.js';

@@ -4,7 +4,7 @@
  * half the speed of the monotonic clock until the wall clock has caught up. A large lead would take too long to work off, so
  * it is kept, and timers run at full speed.
  */
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 
 const SLOWDOWN = 2;
 const MAX_SLOWED_LEAD_MS = 600_000;

@@ -2,7 +2,7 @@
  * What a running machine needs of the log under it: one replica of a partition (src/cluster/replica/replica-machine-log.ts), or an
  * embedded log (embedded-machine.ts).
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Log } from '../log/log.js';
 
 /** The read-only interface to a log's committed records. */

@@ -29,7 +29,7 @@
  *
  * Other kinds are skipped, so a new kind that changes the state must wait for a raised version.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, recordCountAt, writeInt64 } from '../record/record-batch.js';
 import { pack, unpackCopy } from './values.js';
 

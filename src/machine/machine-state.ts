@@ -6,8 +6,8 @@
  * replicas throw at the same entry. One from a callback that only reads it refuses the snapshot (INVALID_ARGUMENT).
  */
 import { crc32c } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 import { AnswerChecksum, type Digest } from './digest.js';
 import {
   decodePart,

@@ -1,5 +1,5 @@
 /** Describes what a state machine's own code has thrown, so that its author can find the line. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 
 export function messageOf(cause: unknown): string {
   return cause instanceof Error ? cause.message : String(cause);

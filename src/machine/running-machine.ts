@@ -11,10 +11,10 @@
  * If the log stops or the machine throws, the machine ends and all waiters get the error; the replica still stores and
  * votes. If part of the log is corrupted, nothing from there on is applied until it is repaired.
  */
-import { type AbortOptions, abortable, checkSignal } from '../abort.js';
-import { type Environment, systemEnvironment, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
-import { checkOptionNames, invalid } from '../arguments.js';
+import { type AbortOptions, abortable, checkSignal } from '../concurrency/abort.js';
+import { type Environment, systemEnvironment, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
+import { checkOptionNames, invalid } from '../errors/arguments.js';
 import type { RecordVisitor } from '../record/record-visitor.js';
 import { Batcher, rejectAll, type Waiter } from './batcher.js';
 import { CommandReader } from './command-reader.js';

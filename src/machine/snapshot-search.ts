@@ -3,7 +3,7 @@
  * since a machine may keep gigabytes of bodies before its snapshot. The search resumes when the high watermark moves,
  * because a replica that was reset receives the snapshot only as it catches up from the log start.
  */
-import { type Environment, turn } from '../environment.js';
+import { type Environment, turn } from '../system/environment.js';
 import { visitStep, warmStep } from './committed-records.js';
 import type { CommittedLog } from './machine-log.js';
 import { decodePart, MachineRecord, type SnapshotPart } from './machine-record.js';

@@ -6,9 +6,9 @@
  *   write    the parts, each after the one before is committed: commands are applied between them
  *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
  */
-import { buggify } from '../buggify.js';
-import { type Environment, type Timer, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { buggify } from '../diagnostics/buggify.js';
+import { type Environment, type Timer, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { RECORD_OVERHEAD_BYTES } from './batcher.js';
 import type { MachineLog } from './machine-log.js';
 import { encodePart, PART_HEADER_BYTES, type SnapshotPart } from './machine-record.js';

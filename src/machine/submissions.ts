@@ -4,7 +4,7 @@
  * An answer comes from applying the entry on this replica. If leadership ends before the entry is committed, the caller gets
  * OUTCOME_UNKNOWN.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { withNewCrc } from '../record/batch-header.js';
 import { BASE_TIMESTAMP_AT, MAX_TIMESTAMP_AT, recordCountAt, writeInt64 } from '../record/record-batch.js';
 import { type CommandBatch, rejectAll, type Waiter } from './batcher.js';

@@ -9,8 +9,8 @@
  * anywhere turns that on for the whole process, as nodes and embedded machines do.
  */
 import { Packr, Unpackr } from 'msgpackr/pack';
-import { VarveError } from '../errors.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 
 /** The deepest nesting allowed. The decoder is recursive, and must not run out of stack on any replica. */
 const MAX_DEPTH = 2000;

@@ -2,7 +2,7 @@
  * Fires a state machine's timers from its leader. When the next timer is due, the leader appends a time entry, whose
  * timestamp fires the timer on every replica.
  */
-import type { Environment, Timer } from '../environment.js';
+import type { Environment, Timer } from '../system/environment.js';
 import type { LeaderClock } from './leader-clock.js';
 
 /** The longest timer delay; Node.js fires longer timers immediately. */

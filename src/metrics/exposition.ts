@@ -1,7 +1,7 @@
 /**
  * Prometheus' text format, version 0.0.4: for each metric its help, its type, and a line for each series.
  */
-import type { Metric, Sample } from '../metric.js';
+import type { Metric, Sample } from '../diagnostics/metric.js';
 
 export type { Metric, Sample };
 

@@ -5,7 +5,7 @@
  */
 import type { Node } from '../cluster/node/node.js';
 import { lagOf } from '../cluster/partition/lag.js';
-import { Pacer } from '../scheduler.js';
+import { Pacer } from '../concurrency/scheduler.js';
 import type { Metric, Sample } from './exposition.js';
 
 /** Prometheus gives up on a scrape after 10 s by default. */

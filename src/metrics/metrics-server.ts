@@ -14,7 +14,7 @@ import type { AddressInfo } from 'node:net';
 import type { Address } from '../cluster/node-options.js';
 import type { Node } from '../cluster/node/node.js';
 import { checkStop } from '../cluster/node/stop-check.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { NodeMetrics } from './node-metrics.js';
 import { readinessOf } from './readiness.js';
 

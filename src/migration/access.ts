@@ -10,7 +10,7 @@ import { Errors } from '../brokers/kafka/protocol/errors.js';
 import type { Api, Decoded, Encodable } from '../brokers/kafka/protocol/schema.js';
 import { ruleOf } from '../brokers/kafka/security/acl-bindings.js';
 import { changeAccess, describeAccess } from '../client/access.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { KafkaCluster } from '../kafka-client/kafka-cluster.js';
 import { errorOf } from '../kafka-client/kafka-connection.js';
 import type { AclRule } from '../main.js';

@@ -4,7 +4,7 @@ import { type ConfigValues, LONG_MAX } from '../brokers/kafka/configs/definition
 import { configsOf, TOPIC_CONFIGS, topicOptionsFor } from '../brokers/kafka/configs/topic-configs.js';
 import type { TopicChanges, TopicSummary } from '../client/admin/topics.js';
 import { DEFAULT_PARTITION_SETTINGS } from '../cluster/partition-settings.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { resolveLogOptions } from '../log/resolved-options.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import type { SourceConfigs } from './source.js';

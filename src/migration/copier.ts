@@ -7,8 +7,8 @@
 import type { TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION } from '../cluster/partition-settings.js';
 import type { GroupOffset } from '../cluster/group-store.js';
-import { VarveError } from '../errors.js';
-import { inParallel } from '../in-parallel.js';
+import { VarveError } from '../errors/errors.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { groupedBy, PARTITIONS_PER_REQUEST } from '../kafka-client/cluster-reader.js';
 import { copiedConfigs } from './configs.js';
 import { COPY_AGAIN, expected, mayPass, PATIENCE_MS, patiently, Stop } from './failures.js';

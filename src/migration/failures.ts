@@ -1,7 +1,7 @@
 /** Which failures of a migration end a topic's work, and which are waited out. */
-import { systemEnvironment } from '../environment.js';
-import { type ErrorCode, VarveError } from '../errors.js';
-import { isTransient, retry } from '../retry.js';
+import { systemEnvironment } from '../system/environment.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
+import { isTransient, retry } from '../concurrency/retry.js';
 
 /** How long a command that is meant to end waits for a broker or a node. */
 export const PATIENCE_MS = 60_000;

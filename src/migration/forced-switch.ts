@@ -1,5 +1,5 @@
 /** Opens copies as they are, without their source, and aborts the transactions whose outcome has not arrived. */
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { maxTimestampAt } from '../record/record-batch.js';
 import { patiently } from './failures.js';
 import { Handover, type SwitchResult } from './handover.js';

@@ -2,9 +2,9 @@
 import { askBroker } from '../client/admin/group-offsets.js';
 import type { ClusterClient } from '../client/cluster-client.js';
 import { type GroupOffset, offsetRowOf } from '../cluster/group-store.js';
-import { sleep } from '../environment.js';
-import type { VarveError } from '../errors.js';
-import { inParallel } from '../in-parallel.js';
+import { sleep } from '../system/environment.js';
+import type { VarveError } from '../errors/errors.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { allPages } from '../rpc/pages.js';
 import { expected, mayPass, patiently } from './failures.js';
 import { forbiddenGroup, placeOf, type SourceGroup, sourceGroups } from './groups.js';

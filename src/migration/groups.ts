@@ -8,8 +8,8 @@ import {
 import { Errors } from '../brokers/kafka/protocol/errors.js';
 import { Reader } from '../brokers/kafka/protocol/reader.js';
 import type { GroupOffset } from '../cluster/group-store.js';
-import { VarveError } from '../errors.js';
-import { inParallel } from '../in-parallel.js';
+import { VarveError } from '../errors/errors.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { checked, type KafkaConnection } from '../kafka-client/kafka-connection.js';
 import type { Source } from './source.js';
 import { PARALLEL_REQUESTS } from './target.js';

@@ -11,9 +11,9 @@
 import { describeCluster, type TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { alterationsOf, MAX_ALTERED_TOPICS } from '../controller/commands.js';
-import { invariant, VarveError } from '../errors.js';
-import { FEATURES, supports } from '../features.js';
-import { inParallel } from '../in-parallel.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { FEATURES, supports } from '../conventions/features.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { FrameType } from '../rpc/protocol.js';
 import { expected, Stop } from './failures.js';
 import {

@@ -6,7 +6,7 @@
  * a later committed one. The source may also lack a tombstone, since a copy keeps those until its switch. Kafka's replicas also
  * drop tombstones at their own pace, so a new leader may have one that was never copied. That is harmless if it has nothing to delete.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { AbortedRecords } from '../record/aborted-records.js';
 import { decodeBatch, forEachRecord } from '../record/decode.js';
 import {

@@ -8,7 +8,7 @@ import { type RunWriter, shiftProducerId } from '../backup/partition-import.js';
 import type { TopicSummary } from '../client/admin/topics.js';
 import { EARLIEST, listOffset } from '../client/list-offset.js';
 import { COPYING, MIGRATION } from '../cluster/partition-settings.js';
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import {
   baseOffsetAt,

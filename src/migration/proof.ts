@@ -14,7 +14,7 @@
  */
 import type { TopicSummary } from '../client/admin/topics.js';
 import { MIGRATION, RESTORING } from '../cluster/partition-settings.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { epochAt } from '../record/record-batch.js';
 import { expected } from './failures.js';
 import { hasContent, isSameBatch } from './log-comparison.js';

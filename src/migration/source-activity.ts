@@ -5,7 +5,7 @@
  * records, expires offsets and members, and ends abandoned transactions with a marker. None of that refuses it. Members and open
  * transactions may belong to a client that has stopped, so a switch waits for them.
  */
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { groupedBy } from '../kafka-client/cluster-reader.js';
 import { isControlAt, lastOffsetAt, recordCountAt } from '../record/record-batch.js';
 import { patiently } from './failures.js';

@@ -2,8 +2,8 @@
 import { DescribeConfigs } from '../brokers/kafka/protocol/apis/admin.js';
 import { Fetch, OffsetForLeaderEpoch } from '../brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../brokers/kafka/protocol/errors.js';
-import { sleep, systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { sleep, systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { ClusterReader, FORBIDDEN, groupedBy, type Partition } from '../kafka-client/cluster-reader.js';
 import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '../kafka-client/kafka-cluster.js';
 import { checked, errorOf } from '../kafka-client/kafka-connection.js';

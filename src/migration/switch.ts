@@ -9,8 +9,8 @@
  * A refusal hands the copies back. An interruption after step 2 leaves them read-only, and the next switch starts again at step 1.
  */
 import type { TopicSummary } from '../client/admin/topics.js';
-import { sleep } from '../environment.js';
-import { inParallel } from '../in-parallel.js';
+import { sleep } from '../system/environment.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { applicationsOf } from './applications.js';
 import { Copier } from './copier.js';
 import { expected, patiently, Stop } from './failures.js';

@@ -1,7 +1,7 @@
 /** Compares the records of a topic's partitions on both sides, and keeps what that proves. */
 import type { TopicSummary } from '../client/admin/topics.js';
 import { EARLIEST, listOffset } from '../client/list-offset.js';
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { patiently, Stop } from './failures.js';
 import { type Counts, compareLogs } from './log-comparison.js';
 import { keepProofs, type Proof, proofAt, provenEnd, usableProofs } from './proof.js';

@@ -8,7 +8,7 @@ import { createHash, randomInt, randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { Stop } from './failures.js';
 
 export const KEYS_MAX = 100_000;

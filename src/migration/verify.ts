@@ -3,7 +3,7 @@
  * if it reaches the state that the source had at the beginning.
  */
 import type { TopicSummary } from '../client/admin/topics.js';
-import { sleep } from '../environment.js';
+import { sleep } from '../system/environment.js';
 import { configDifferences, copiedConfigs } from './configs.js';
 import { expected, patiently, Stop } from './failures.js';
 import { groupDifferences } from './group-offsets.js';

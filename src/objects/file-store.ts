@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { abortable } from '../abort.js';
+import { abortable } from '../concurrency/abort.js';
 import { syncDirectory } from '../disk/file-calls.js';
 import {
   checkKey,

@@ -5,7 +5,7 @@
  * appears whole or not at all, and reads and listings see a `put` that has returned. Stored bytes may be corrupted: readers check them.
  * A store may also be the wrong one, lose objects, or acknowledge a `put` that it drops, so no local copy is deleted on a reply alone.
  */
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 
 /** The bytes of an object to be stored. */
 export interface ObjectBody {

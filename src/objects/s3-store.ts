@@ -7,11 +7,11 @@ import { createHash, subtle } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { CompletedPart, S3 } from '@aws-sdk/client-s3';
-import { abortable } from '../abort.js';
-import { VarveError } from '../errors.js';
-import { lookup } from '../host-names.js';
-import { inParallel } from '../in-parallel.js';
-import { requireNative } from '../package-files.js';
+import { abortable } from '../concurrency/abort.js';
+import { VarveError } from '../errors/errors.js';
+import { lookup } from '../system/host-names.js';
+import { inParallel } from '../concurrency/in-parallel.js';
+import { requireNative } from '../system/package-files.js';
 import {
   checkKey,
   notFound,

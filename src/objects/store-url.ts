@@ -1,6 +1,6 @@
 /** Opens an object store by its URL. Errors never quote the URL, which may hold a secret by mistake. */
 import { fileURLToPath } from 'node:url';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { FileStore } from './file-store.js';
 import type { ObjectStore } from './object-store.js';
 import { type S3Address, S3Store } from './s3-store.js';

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { DECLARABLE_NAME, isBrokersOwn, placeOf } from '../access/queue-names.js';
-import { check, checkFields, integer, invalid } from '../arguments.js';
+import { check, checkFields, integer, invalid } from '../errors/arguments.js';
 import { firstBySize, NAME } from './contract/arguments.js';
 import { type Requester, requireRights, RIGHT_TO_READ_INTERNAL } from './contract/rights.js';
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats } from './contract/types.js';

@@ -3,7 +3,7 @@
  * are handed on, so a consumer without a prefetch, or a paused one, cannot draw a whole backlog into memory.
  */
 import { type AbortOptions, unlessAborted } from '../main.js';
-import { check, integer } from '../arguments.js';
+import { check, integer } from '../errors/arguments.js';
 import type { SessionWait } from './lost-connections.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';

@@ -21,7 +21,7 @@ import {
   type RunningMachine,
   VarveError,
 } from '../main.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 import { checkMessage } from './contract/arguments.js';
 import { decodeMessage, MAX_BODY_BYTES, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
 import { declarersOf, onBehalfOf, rightsToForward } from './declarers.js';

@@ -4,7 +4,7 @@
  * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
  * such as an administrator's, has the cluster's rights. A target that a policy has chosen needs no right, but must not be denied.
  */
-import { supports } from '../features.js';
+import { supports } from '../conventions/features.js';
 import { type FullClientAccess, type Node, VarveError } from '../main.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';

@@ -4,7 +4,7 @@
  * blocks nobody. Publishers also wait for the node's memory alarm, so `reason` and its watchers cover both.
  */
 import type { AbortOptions, Channel, DiskLevel, Node } from '../main.js';
-import { check, FUNCTION } from '../arguments.js';
+import { check, FUNCTION } from '../errors/arguments.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 

@@ -1,7 +1,7 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
-import { supports } from '../features.js';
+import { supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
-import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../arguments.js';
+import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
 import { checkConsumer, checkDeclaration, checkGet, checkMessage, DELETED, idOf, NAME } from './contract/arguments.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';

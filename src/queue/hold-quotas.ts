@@ -6,7 +6,7 @@
  * shards that use their share also split the node's free memory. They stay below the memory alarm, which would block
  * publishers.
  */
-import { supports } from '../features.js';
+import { supports } from '../conventions/features.js';
 import type { Node } from '../main.js';
 import { TIMES_FREE } from './shard/session-holds.js';
 import type { HoldQuota } from './shard/shard-commands.js';

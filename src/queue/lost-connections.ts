@@ -9,7 +9,7 @@
  *
  * Either way the messages return to their places before the client gets later ones. Consumers that are already running are not held up.
  */
-import { supports } from '../features.js';
+import { supports } from '../conventions/features.js';
 import type { Channel, MachineHandle, Node } from '../main.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { leadingMachine, SHARD_TOPIC, askLeader } from './shard-reader.js';

@@ -9,7 +9,7 @@ import {
 } from '../main.js';
 import { queueActivity } from './activity.js';
 import { serveAdministration } from './administration.js';
-import { checkFields, FUNCTION, integer, isObject } from '../arguments.js';
+import { checkFields, FUNCTION, integer, isObject } from '../errors/arguments.js';
 import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Engine } from './engine.js';
 import { shardShareBytes } from './hold-quotas.js';

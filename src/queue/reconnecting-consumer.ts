@@ -3,7 +3,7 @@
  * happens, with the same prefetch and pause. At most one of them exists at a time.
  */
 import { type AbortOptions, unlessAborted, type VarveError } from '../main.js';
-import { check, integer } from '../arguments.js';
+import { check, integer } from '../errors/arguments.js';
 import type { ConsumeOptions, DrainableConsumer } from './contract/types.js';
 import { isRecoverable, type Lifetime } from './contract/waiting.js';
 

@@ -2,7 +2,7 @@
  * The background duties of a shard's leader. Each duty reads committed state and is idempotent, so a deposed leader may
  * safely still be running it when the next one begins.
  */
-import { supports } from '../features.js';
+import { supports } from '../conventions/features.js';
 import { Pacer, type RunningMachine } from '../main.js';
 import type { Adjustments } from './adjustments.js';
 import { firstBySize } from './contract/arguments.js';

@@ -5,8 +5,8 @@
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
-import { check } from '../arguments.js';
-import { type Feature, FEATURES } from '../features.js';
+import { check } from '../errors/arguments.js';
+import { type Feature, FEATURES } from '../conventions/features.js';
 import { DURATION } from './contract/arguments.js';
 import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import { OrderedCommands } from './contract/ordered-commands.js';

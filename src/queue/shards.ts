@@ -5,9 +5,9 @@
  * shard for each past shard count, and is looked for on the earlier ones first. That also fences them: they create no more queues
  * for a node that has yet to hear of the new number, so two shards never have the same name.
  */
-import { type Feature, supports } from '../features.js';
+import { type Feature, supports } from '../conventions/features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 import { idOf } from './contract/arguments.js';
 import { HoldQuotas } from './hold-quotas.js';
 import { AbsentSessions } from './lost-connections.js';

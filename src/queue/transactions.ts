@@ -10,7 +10,7 @@
  * there first. With one shard, `prepare` commits at once.
  */
 import { invariant, VarveError } from '../main.js';
-import { BOOLEAN, checkFields, invalid, type Rule } from '../arguments.js';
+import { BOOLEAN, checkFields, invalid, type Rule } from '../errors/arguments.js';
 import { checkMessage, DELETED } from './contract/arguments.js';
 import type { MessageLimits } from './contract/message-format.js';
 import type { Settlement } from './shard/shard-commands.js';

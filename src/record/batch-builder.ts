@@ -11,9 +11,9 @@
  *
  * Errors: INVALID_ARGUMENT for a record that cannot be encoded; the batch built so far is unharmed.
  */
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import type { BatchBuffers } from './batch-buffers.js';
-import { shown } from '../shown.js';
+import { shown } from '../errors/shown.js';
 import { completeBatch, writeBatchHeader } from './batch-header.js';
 import { type BatchProducer, checkBatchProducer } from './batch-producer.js';
 import { codecFor, compress } from './codecs.js';

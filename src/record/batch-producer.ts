@@ -1,5 +1,5 @@
 /** The producer fields of a batch header (KIP-98), which a log uses to deduplicate retries and to track transactions. */
-import { checkOptionNames, invalid } from '../arguments.js';
+import { checkOptionNames, invalid } from '../errors/arguments.js';
 
 /** Identifies a batch of an idempotent producer (KIP-98). The log remembers a producer's last five batches per partition. */
 export interface BatchProducer {

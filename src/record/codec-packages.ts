@@ -1,6 +1,6 @@
 /** Loads each native compression package at its first use. If one fails to load, as in a bundled program, only its codec is disabled. */
-import { VarveError } from '../errors.js';
-import { builtin, requireNative } from '../package-files.js';
+import { VarveError } from '../errors/errors.js';
+import { builtin, requireNative } from '../system/package-files.js';
 import type { Compression } from './types.js';
 
 interface Packages {

@@ -9,8 +9,8 @@
  */
 import { promisify } from 'node:util';
 import type { ZlibOptions } from 'node:zlib';
-import { VarveError } from '../errors.js';
-import { builtin } from '../package-files.js';
+import { VarveError } from '../errors/errors.js';
+import { builtin } from '../system/package-files.js';
 import { checkCodecPackage, codecPackage, hasBuiltinZstd } from './codec-packages.js';
 import { compressLz4Frame, compressLz4FrameSync, decompressLz4Frame, decompressLz4FrameSync } from './lz4-frame.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';

@@ -13,7 +13,7 @@
  * In a topic with dense offsets, the record has a stamp: a header "varve.hidden" whose value (i64) is the number of stamped
  * batches before it (src/journal/hidden-batches.ts).
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { BatchBuilder } from './batch-builder.js';
 import { withNewCrc } from './batch-header.js';
 import { forEachRecord } from './decode.js';

@@ -11,8 +11,8 @@
  * Keys and values are views of the bytes given (or of the decompressed bytes): they keep all of these alive, and over a
  * mapped segment they must never be written to. `copy: true` copies the records of a batch once.
  */
-import { VarveError } from '../errors.js';
-import { checkOptionNames, invalid } from '../arguments.js';
+import { VarveError } from '../errors/errors.js';
+import { checkOptionNames, invalid } from '../errors/arguments.js';
 import { asBuffer, Views } from './bytes.js';
 import { codecFor } from './codecs.js';
 import { type DecompressionLimits, limitsOf } from './limits.js';

@@ -3,9 +3,9 @@
  * an absolute limit, and a ratio limit that applies only above a harmless size, since a megabyte of equal bytes
  * legitimately compresses ten-thousandfold.
  */
-import { VarveError } from '../errors.js';
-import { checkOptionNames } from '../arguments.js';
-import { shown } from '../shown.js';
+import { VarveError } from '../errors/errors.js';
+import { checkOptionNames } from '../errors/arguments.js';
+import { shown } from '../errors/shown.js';
 import type { Compression } from './types.js';
 
 /** Limits on the output of decompression. */

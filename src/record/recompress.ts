@@ -5,7 +5,7 @@
  * Batches that the log would refuse are returned unchanged, so that the log reports the error or recognizes a retry.
  */
 import { walkRecords } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { completeBatch } from './batch-header.js';
 import { type Codec, compress } from './codecs.js';
 import { DEFAULT_DECOMPRESSION_LIMITS, outputBoundBytes } from './limits.js';

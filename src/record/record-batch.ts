@@ -26,7 +26,7 @@
  *
  * The field readers (`…At`) trust their caller to have checked that a whole header lies at `pos`.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { COMPRESSIONS, type Compression } from './types.js';
 import { unboxed } from './unboxed.js';
 

@@ -1,6 +1,6 @@
 /** Checks the shape of the records that a caller gives to `append`. */
-import { VarveError } from '../errors.js';
-import { didYouMean } from '../suggestion.js';
+import { VarveError } from '../errors/errors.js';
+import { didYouMean } from '../errors/suggestion.js';
 import type { RecordInput } from './types.js';
 
 const RECORD_FIELDS = ['key', 'value', 'headers', 'timestamp'];

@@ -13,7 +13,7 @@
  * Walking them allocates nothing per record: the visitor gets numbers. Every length is checked against the bytes that
  * are really there before it is used. Errors: CORRUPT_BATCH, with the position.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import {
   baseOffsetAt,
   baseTimestampAt,

@@ -10,7 +10,7 @@
  * position of the buffer.
  */
 import { crc32c } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import {
   BATCH_HEADER_BYTES,
   baseOffsetAt,

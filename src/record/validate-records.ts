@@ -6,7 +6,7 @@
  * Compressed records are decompressed for the check, but stored as received.
  */
 import { walkRecords } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { withNewCrc } from './batch-header.js';
 import { asBuffer } from './bytes.js';
 import { codecFor } from './codecs.js';

@@ -5,7 +5,7 @@
  * Values are safe integers. Those of up to 30 bits take the fast path in 32-bit arithmetic; larger ones (time
  * differences) are taken apart by division, since JavaScript's shifts stop at 32 bits.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 
 /** The longest encoding of an i64. */
 export const MAX_VARINT_BYTES = 10;

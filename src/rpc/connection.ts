@@ -13,8 +13,8 @@
  *
  * What can go wrong: bytes that are not frames close the connection, after an Error frame (correlation id 0) that says why.
  */
-import { type Environment, systemEnvironment, type Timer } from '../environment.js';
-import { ERROR_CODES, type ErrorCode, VarveError } from '../errors.js';
+import { type Environment, systemEnvironment, type Timer } from '../system/environment.js';
+import { ERROR_CODES, type ErrorCode, VarveError } from '../errors/errors.js';
 import { encodeFrame, type Frame, FrameDecoder, unpackHeader } from './frame.js';
 import type { FrameMemory, FrameRoom } from './frame-memory.js';
 import { NO_BYTES, NO_HEADER, PendingRequests, type ReplyCallback } from './pending-requests.js';

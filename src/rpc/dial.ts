@@ -6,9 +6,9 @@
  * AUTHENTICATION_FAILED (one side's certificate does not satisfy the other), PROTOCOL_ERROR (whoever listens there does
  * not speak this protocol).
  */
-import { systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
-import { hostNames } from '../host-names.js';
+import { systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
+import { hostNames } from '../system/host-names.js';
 import { formatAddress } from '../input/address.js';
 import { Connection, type ConnectionOptions } from './connection.js';
 import { type Handshake, type Identity, packHandshake, unpackHandshakeReply } from './handshake.js';

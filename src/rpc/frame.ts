@@ -16,8 +16,8 @@
  */
 import { Packr, Unpackr } from 'msgpackr/pack';
 import { crc32c } from '../disk/addon.js';
-import { VarveError } from '../errors.js';
-import { isPlainMsgpack } from '../plain-msgpack.js';
+import { VarveError } from '../errors/errors.js';
+import { isPlainMsgpack } from '../input/plain-msgpack.js';
 import type { FrameMemory, FrameRoom } from './frame-memory.js';
 import { MAX_FRAME_BYTES, MAX_HEADER_BYTES } from './protocol.js';
 

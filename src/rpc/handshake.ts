@@ -2,7 +2,7 @@
  * The first frame in each direction, with the sender's identity, cluster and protocol version. Both sides check it, and
  * refuse with an Error frame that gives the reason, so that a misconfigured address is easy to diagnose.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { unpackHeader } from './frame.js';
 import {
   type DiskVersion,

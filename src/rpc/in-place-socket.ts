@@ -8,7 +8,7 @@
  * Either way the bytes arrive as 'data' events, in order, and pausing works as it does on any socket.
  */
 import type { Socket, SocketConstructorOpts } from 'node:net';
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 
 /** A socket that reads directly into a buffer that its owner supplies. */
 export interface InPlaceSocket extends Socket {

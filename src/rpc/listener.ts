@@ -4,8 +4,8 @@
  *
  * With TLS, a peer that claims to be a node must have that node's certificate. Clients are admitted up to a number; nodes always.
  */
-import { type Environment, systemEnvironment, type Timer } from '../environment.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { type Environment, systemEnvironment, type Timer } from '../system/environment.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { Connection, type ConnectionOptions } from './connection.js';
 import type { Frame } from './frame.js';
 import { type ByteStream, Newcomers, type StreamServer, tcpTransport, type Transport } from './transport.js';

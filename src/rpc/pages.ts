@@ -5,7 +5,7 @@
  *
  * A place is a key, not an index, so an item that exists throughout a listing appears in it exactly once.
  */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { MAX_HEADER_BYTES, type Place } from './protocol.js';
 
 export const FIRST_PLACE: Place = ['', 0];

@@ -5,7 +5,7 @@
  * address is not checked and need not be in the certificate: a caller that dials node 3 wants node 3, wherever it runs.
  */
 import type { X509Certificate } from 'node:crypto';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { distinguishedName } from './distinguished-name.js';
 
 export class PeerCertificate {

@@ -2,8 +2,8 @@
  * The requests of one connection that await a reply, by correlation id, with their deadlines. Each fails once or succeeds
  * once: OUTCOME_UNKNOWN if it left and may have changed something, otherwise TIMEOUT or CONNECTION_LOST.
  */
-import type { Environment, Timer } from '../environment.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import type { Environment, Timer } from '../system/environment.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { FrameType } from './protocol.js';
 
 /** Called once per request: with an error, or with the reply's header and body. */

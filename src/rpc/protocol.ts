@@ -17,7 +17,7 @@
  * so that bulk data never delays a heartbeat. The node with the lower id accepts, the one with the higher id dials. A node that
  * forwards calls to a leader dials a third one, on which it sends the requests of a client.
  */
-import type { ErrorCode } from '../errors.js';
+import type { ErrorCode } from '../errors/errors.js';
 
 export const PROTOCOL_VERSION = 2;
 

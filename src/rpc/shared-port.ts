@@ -17,9 +17,9 @@ import { readFile } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { getSystemErrorName, promisify } from 'node:util';
 import { addon, optionalAddon } from '../disk/addon.js';
-import { systemEnvironment } from '../environment.js';
-import { invariant, VarveError } from '../errors.js';
-import { lookup } from '../host-names.js';
+import { systemEnvironment } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { lookup } from '../system/host-names.js';
 
 /** What the nodes on a port must agree on, and who the other party is if they do not. */
 const RIVALS = {

@@ -3,9 +3,9 @@
  * file instead of failing a connection later.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { readSettingsFile } from '../input/settings-file.js';
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 import { PeerCertificate } from './peer-certificate.js';
 
 /** Paths of PEM files. */

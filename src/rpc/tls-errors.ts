@@ -1,5 +1,5 @@
 /** Translates OpenSSL's error codes into messages that say which file or clock to check. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 
 const OTHER_AUTHORITY = 'is not signed by the CA of this cluster';
 

@@ -9,9 +9,9 @@
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContextOptions, Server } from 'node:tls';
-import { VarveError } from '../errors.js';
-import { lookup } from '../host-names.js';
-import { builtin } from '../package-files.js';
+import { VarveError } from '../errors/errors.js';
+import { lookup } from '../system/host-names.js';
+import { builtin } from '../system/package-files.js';
 import {
   listenOn,
   type ByteStream,

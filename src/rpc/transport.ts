@@ -7,11 +7,11 @@
  */
 import { once } from 'node:events';
 import type { Server } from 'node:net';
-import type { VarveError } from '../errors.js';
-import { lookup } from '../host-names.js';
+import type { VarveError } from '../errors/errors.js';
+import { lookup } from '../system/host-names.js';
 import { inPlaceSocket, readInPlace } from './in-place-socket.js';
 import type { PeerCertificate } from './peer-certificate.js';
-import { builtin } from '../package-files.js';
+import { builtin } from '../system/package-files.js';
 
 export interface ByteStream {
   readonly remoteAddress?: string | undefined;

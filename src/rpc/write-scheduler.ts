@@ -2,7 +2,7 @@
  * Collects connections with frames to send, so that each makes one gathered write per event-loop turn. An owner that
  * already runs a step at the end of each turn, as a node does, flushes there instead of scheduling another callback.
  */
-import { type Environment, systemEnvironment } from '../environment.js';
+import { type Environment, systemEnvironment } from '../system/environment.js';
 
 export interface Flushable {
   flush(): void;

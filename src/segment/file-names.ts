@@ -17,9 +17,9 @@
  * A name is never reused while a journal record that refers to the earlier file may still be replayed. That is why a segment's name
  * may carry a generation, and why that tag is part of the segment's identity.
  */
-import { invariant, VarveError } from '../errors.js';
-import { MAX_TOPIC_LENGTH, shortenedTopic, TOPIC_PATTERN } from '../topic-name.js';
-import { checkInteger } from '../arguments.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { MAX_TOPIC_LENGTH, shortenedTopic, TOPIC_PATTERN } from '../conventions/topic-name.js';
+import { checkInteger } from '../errors/arguments.js';
 
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
 const DIRECTORY_PATTERN = /^([a-zA-Z0-9._-]{1,200}|[a-zA-Z0-9._-]{200}~)-(\d{1,10})\.([0-9a-f]{32})$/;

@@ -15,7 +15,7 @@
  */
 import { crc32c } from '../disk/addon.js';
 import type { Disk } from '../disk/disk.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { MAX_RELATIVE_OFFSET, OffsetIndex, type OffsetIndexLimits } from '../index/offset-index.js';
 import { TimeIndex } from '../index/time-index.js';
 

@@ -2,7 +2,7 @@
  * The segments of one log in offset order. A segment holds the offsets from its base to the next one's base; only the
  * last one is appended to.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import type { Segment } from './segment.js';
 
 export class SegmentList {

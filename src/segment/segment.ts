@@ -16,7 +16,7 @@
 import type { Dating, RecordDate } from './dating.js';
 import type { SegmentFile } from '../disk/disk.js';
 import type { DiskBudget } from '../disk/disk-budget.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { entryMatches, type OffsetIndex } from '../index/offset-index.js';
 import {
   BATCH_HEADER_BYTES,

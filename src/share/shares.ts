@@ -1,5 +1,5 @@
 /** One node's access to the share groups of one protocol, which consume partitions record by record. */
-import { FEATURES, supports } from '../features.js';
+import { FEATURES, supports } from '../conventions/features.js';
 import {
   ensureInternalTopic,
   type GroupOffset,

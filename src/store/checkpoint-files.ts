@@ -9,7 +9,7 @@
  */
 import type { Disk } from '../disk/disk.js';
 import { isDiskFull } from '../disk/disk-errors.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import {
   assembleCheckpoint,
   CHECKPOINT_FILE,

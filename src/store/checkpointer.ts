@@ -14,13 +14,13 @@
  *
  * On a full disk the checkpoint is retried later, and the old one stays valid until then. Any other failure fails the store.
  */
-import { crashPoint } from '../crash-points.js';
+import { crashPoint } from '../diagnostics/crash-points.js';
 import type { Disk, Journal } from '../disk/disk.js';
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import { type CheckpointHead, encodeLogState } from '../journal/checkpoint.js';
 import { type LogState, logKey } from '../journal/log-state.js';
 import type { CommitQueue } from '../log/partition/commit-queue.js';
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import type { PartitionLog } from '../log/partition/partition-log.js';
 import type { SnapshotWork } from '../log/producers/partition-producers.js';
 import type { SegmentWork } from '../log/segments/segment-writeback.js';
@@ -29,7 +29,7 @@ import type { CheckpointFiles } from './checkpoint-files.js';
 import { removeDeleted } from './log-removal.js';
 import { EPOCH_FILE } from './recovery/own-files.js';
 import { TimeSlice } from './time-slice.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 const PARALLEL_LOGS = 4;
 /**

@@ -7,13 +7,13 @@
  * store.
  */
 import type { Disk } from '../disk/disk.js';
-import type { Environment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import type { Environment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { ByteRation } from '../log/compaction/byte-ration.js';
 import { type CompactibleLog, CompactionPass, dirtyRatio, isOverdue } from '../log/compaction/compaction-pass.js';
 import type { CompactionReport, CompactionStats } from '../log/compaction-report.js';
 import type { StoreOptions } from '../log/options.js';
-import { SerialQueue } from '../serial-queue.js';
+import { SerialQueue } from '../concurrency/serial-queue.js';
 
 export interface CompactorParts {
   readonly environment: Environment;

@@ -22,8 +22,8 @@
  */
 import { SHORTAGE_TEXT, shortageOf } from '../disk/disk-errors.js';
 import type { Disk, JournalSpace, Shortage } from '../disk/disk.js';
-import type { Environment, Timer } from '../environment.js';
-import { invariant, VarveError } from '../errors.js';
+import type { Environment, Timer } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { CHECKPOINT_FILE } from '../journal/checkpoint.js';
 import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';
 import type { SpaceClaim } from '../log/partition/log-host.js';

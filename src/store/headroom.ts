@@ -8,7 +8,7 @@
  */
 import { SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { Disk } from '../disk/disk.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { StoreOptions } from '../log/options.js';
 import type { SpaceClaim } from '../log/partition/log-host.js';
 import type { DiskReserve } from './disk-reserve.js';

@@ -1,7 +1,7 @@
 /** A store's logs, by topic id and partition: open logs, logs being opened, and the checkpoint state of the rest. */
 import type { Disk } from '../disk/disk.js';
 import { isDiskFull } from '../disk/disk-errors.js';
-import { invariant, VarveError } from '../errors.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { encodeRelaxed, RecordType } from '../journal/journal-records.js';
 import { type LogState, logKey, newLogState } from '../journal/log-state.js';
 import {
@@ -11,7 +11,7 @@ import {
   logFileName,
   partitionDirectory,
 } from '../segment/file-names.js';
-import { isLongTopic } from '../topic-name.js';
+import { isLongTopic } from '../conventions/topic-name.js';
 import type { MappedSegments } from '../segment/mapped-segments.js';
 import type { Segment } from '../segment/segment.js';
 import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';

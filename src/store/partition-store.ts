@@ -13,8 +13,8 @@
  */
 import type { Journal, JournalSpace, JournalStats, SegmentStats, Shortage } from '../disk/disk.js';
 import { DiskBudget } from '../disk/disk-budget.js';
-import { systemEnvironment, type Timer } from '../environment.js';
-import { invariant, VarveError } from '../errors.js';
+import { systemEnvironment, type Timer } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import type { LogState } from '../journal/log-state.js';
 import { TailWitness } from '../journal/tail-witness.js';
 import { MappedSegments } from '../segment/mapped-segments.js';
@@ -37,7 +37,7 @@ import { trimSegments } from './segment-trimming.js';
 import { SideFiles } from './side-files.js';
 import { isFixed, type SpaceBounds, SpacePlan, spaceBoundsOf } from './space-plan.js';
 import { type OpenedDirectory, openDirectory, type ResolvedRuntime, type StoreRuntime } from './store-opening.js';
-import { SerialQueue } from '../serial-queue.js';
+import { SerialQueue } from '../concurrency/serial-queue.js';
 import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { CompactionStats } from '../log/compaction-report.js';
 

@@ -11,7 +11,7 @@
  * time except in a shortage, and become rarer while a reader really holds a view.
  */
 import type { Disk } from '../disk/disk.js';
-import type { Environment, Timer } from '../environment.js';
+import type { Environment, Timer } from '../system/environment.js';
 import type { MappedSegments } from '../segment/mapped-segments.js';
 
 const POLL_MS = 250;

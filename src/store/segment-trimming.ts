@@ -11,7 +11,7 @@
  */
 import type { Disk } from '../disk/disk.js';
 import type { LogState } from '../journal/log-state.js';
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { aliasesOf, logFileName, partitionDirectory } from '../segment/file-names.js';
 
 const PARALLEL_LOGS = 32;

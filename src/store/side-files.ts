@@ -3,10 +3,10 @@
  * atomically and durably, and the store does not interpret their contents.
  */
 import type { Disk } from '../disk/disk.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { META_FILE } from './recovery/data-directory.js';
 import type { DiskReserve } from './disk-reserve.js';
-import type { SerialQueue } from '../serial-queue.js';
+import type { SerialQueue } from '../concurrency/serial-queue.js';
 
 export class SideFiles {
   readonly #disk: Disk;

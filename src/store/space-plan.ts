@@ -10,7 +10,7 @@
  * journal, and every deletion behind it. So the reserve grows before the append that needs it (`cover`), as a segment does.
  */
 import type { Disk, Journal, Shortage } from '../disk/disk.js';
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import type { StoreOptions } from '../log/options.js';
 import type { CommitQueue } from '../log/partition/commit-queue.js';
 import type { DiskReserve } from './disk-reserve.js';

@@ -8,9 +8,9 @@
  * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL, CORRUPT_LOG (files gone),
  * DISK_FULL, DISK_FAILED; INVALID_ARGUMENT for settings that do not fit the disk.
  */
-import { crashPoint } from '../crash-points.js';
+import { crashPoint } from '../diagnostics/crash-points.js';
 import type { Disk } from '../disk/disk.js';
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import { CHECKPOINT_FILE, type Checkpoint, encodeCheckpoint, Format } from '../journal/checkpoint.js';
 import {
   JOURNAL_DIRECTORY,

@@ -6,8 +6,8 @@ import { diskError, isMissing } from '../disk/disk-errors.js';
 import { bootId } from '../disk/boot-id.js';
 import { syncDirectory } from '../disk/file-calls.js';
 import { openDisk } from '../disk/native-disk.js';
-import { type Environment, systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type Environment, systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import {
   checkEmpty,
   checkMeta,

@@ -1,5 +1,5 @@
 /** Lets long work on the event loop yield to other work. */
-import { type Environment, turn } from '../environment.js';
+import { type Environment, turn } from '../system/environment.js';
 
 const SLICE_MS = 2;
 

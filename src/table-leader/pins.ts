@@ -4,7 +4,7 @@
  *
  * Writers never wait for a pin, and a new pin is never refused. One that costs too much is dropped, and its next read fails.
  */
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import type { KeyView } from '../table-state/key-index.js';
 import type { TableState } from '../table-state/table-state.js';
 

@@ -4,10 +4,10 @@
  * Handles may be plain clients, so they never supply log records. The leader checks each request, and submits it as one command of a
  * machine session (machine/session-table.ts), which makes it take effect once.
  */
-import { buggify } from '../buggify.js';
+import { buggify } from '../diagnostics/buggify.js';
 import { crc32c } from '../disk/addon.js';
-import { sleep, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { sleep, type Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../machine/running-machine.js';
 import type { Entry, SessionInfo } from '../machine/state-machine.js';

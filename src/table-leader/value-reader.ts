@@ -5,8 +5,8 @@
  * to thousands of bodies again and again. They are therefore all kept for a moment, which costs little since most are views of the log.
  */
 import { isMapped } from '../disk/mapped-buffers.js';
-import { type Environment, type Timer, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type Environment, type Timer, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { KEEP_MS } from '../machine/command-reader.js';
 import { scanStep, warmStep } from '../machine/committed-records.js';
 import type { CommittedLog } from '../machine/machine-log.js';

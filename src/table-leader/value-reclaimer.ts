@@ -2,13 +2,13 @@
  * Gives a table's disk space back, on the leader. The log is trimmed only from its start, and only up to a snapshot. So the oldest
  * values are copied to the end once enough after them is dead, as a queue's messages are, and snapshots follow the log's growth.
  */
-import { buggify } from '../buggify.js';
-import { type Environment, sleep, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { buggify } from '../diagnostics/buggify.js';
+import { type Environment, sleep, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import type { Log } from '../log/log.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import { ValueWriter } from '../machine/values.js';
-import { shown } from '../shown.js';
+import { shown } from '../errors/shown.js';
 import type { DiskLevel } from '../store/headroom.js';
 import { bytesOf } from '../table-state/key-map.js';
 import { lengthOf, offsetOf, type Place, placesOf } from '../table-state/table-calls.js';

@@ -8,7 +8,7 @@
  * Nothing here is replicated. Each reply has a token that the next poll must show. After a lost reply or an election it does not match,
  * and the handle adds all its watches to a new group.
  */
-import type { Environment } from '../environment.js';
+import type { Environment } from '../system/environment.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import type { Change } from '../table-state/change-history.js';
 import { keyOf } from '../table-state/key-map.js';

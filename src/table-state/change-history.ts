@@ -1,5 +1,5 @@
 /** A table's latest changes, for watches. It is replicated state, so a watch continues on the next leader. */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { bytesOf, keyOf } from './key-map.js';
 import { type Cursor, type Item, isLarge, type Location, lengthOf, offsetOf, positionOf } from './table-calls.js';
 import { TOUCH_WORK, WORK, workOf } from './table-reads.js';

@@ -2,11 +2,11 @@
  * What a table's handle sends to the leader, as msgpack. A `calls` request with a write is stored in the log as it arrived, and the
  * index points into those bytes. So this is also the stored format: extend it only under a new machine version.
  */
-import { isInteger } from '../arguments.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import { isInteger } from '../errors/arguments.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { SessionKey } from '../machine/machine-record.js';
 import { unpack } from '../machine/values.js';
-import { isPlainMsgpack } from '../plain-msgpack.js';
+import { isPlainMsgpack } from '../input/plain-msgpack.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
 export const BULK_VERSION = 2;

@@ -9,7 +9,7 @@
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  */
 import { crc32c } from '../disk/addon.js';
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { SlicedMachine } from '../machine/sliced-machine.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../machine/state-machine.js';
 import { unpack } from '../machine/values.js';

@@ -1,5 +1,5 @@
 /** Counts the live values in each stretch of a table's log, to know where the log may start and when copying would free space. */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import { type Location, lengthOf, offsetOf, placesOf } from './table-calls.js';
 
 /** No less than the log bytes of a copied value, besides itself and its key. Otherwise copying would never catch up. */

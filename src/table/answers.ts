@@ -1,5 +1,5 @@
 /** Decodes the leader's results for the rest of the handle, and fetches the values that are too large for a reply. */
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import {
   type Item,
   isLarge,

@@ -4,8 +4,8 @@
  *
  * A request that was given up may still be on its way. Its session is therefore ended before any later call is sent.
  */
-import { turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { ValueWriter } from '../machine/values.js';
 import { type Answer, answerOf, fetchAnswer } from './answers.js';
 import {

@@ -3,9 +3,9 @@
  * reads name the pin and its revision, and need no place in the order. The leader's side is table-leader/pins.ts.
  */
 import { AbstractSnapshot } from 'abstract-level';
-import { invalid } from '../arguments.js';
-import { turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { invalid } from '../errors/arguments.js';
+import { turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { type Answer, type Found, fetchAnswer } from './answers.js';
 import { type CallQueue, prepareRead } from './call-queue.js';
 import { MAX_CALLS, PAGE_KEYS, type Read } from '../table-state/table-calls.js';

@@ -1,5 +1,5 @@
 /** Opens or creates a table, and carries a handle's requests to its leader: in a local folder, from a node, or from a plain client. */
-import { checkInteger, invalid, isObject } from '../arguments.js';
+import { checkInteger, invalid, isObject } from '../errors/arguments.js';
 import { createTopic, listTopics, type TopicSummary } from '../client/admin/topics.js';
 import { type ClientRuntime, ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
@@ -8,17 +8,17 @@ import { crcOf, REPEATABLE, responseBytes } from '../cluster/machine/call-replie
 import type { MachineCallHeader } from '../cluster/machine/machine-calls.js';
 import type { Node } from '../cluster/node/node.js';
 import type { CreateTopicOptions } from '../cluster/topic-commands.js';
-import { type Environment, systemEnvironment } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type Environment, systemEnvironment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { shellWord } from '../input/terminal-text.js';
 import { EmbeddedMachineLog } from '../machine/embedded-machine.js';
 import { RunningMachine } from '../machine/running-machine.js';
 import { pack, unpack } from '../machine/values.js';
-import { defaultMemoryLimitBytes } from '../memory-limit.js';
-import { retry } from '../retry.js';
+import { defaultMemoryLimitBytes } from '../system/memory-limit.js';
+import { retry } from '../concurrency/retry.js';
 import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
-import { isTopicName, TABLE_MACHINE } from '../topic-name.js';
+import { isTopicName, TABLE_MACHINE } from '../conventions/topic-name.js';
 import { MAX_CALL_BYTES, type Replies, type Request } from '../table-state/table-calls.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from '../table-leader/table-machine.js';
 import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../table-leader/value-reclaimer.js';

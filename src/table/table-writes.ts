@@ -1,6 +1,6 @@
 /** Turns a handle's batches and clears into calls. One that takes several calls keeps its place in the handle's order. */
-import { buggify } from '../buggify.js';
-import { VarveError } from '../errors.js';
+import { buggify } from '../diagnostics/buggify.js';
+import { VarveError } from '../errors/errors.js';
 import type { Answer } from './answers.js';
 import { type CallQueue, type Prepared, prepareRead } from './call-queue.js';
 import {

@@ -9,10 +9,10 @@ import {
   type AbstractPutOptions,
   type AbstractSnapshot,
 } from 'abstract-level';
-import { abortable, checkSignal } from '../abort.js';
-import { checkInteger, checkOptionNames, invalid, isObject } from '../arguments.js';
+import { abortable, checkSignal } from '../concurrency/abort.js';
+import { checkInteger, checkOptionNames, invalid, isObject } from '../errors/arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import type { Answer, Found } from './answers.js';
 import { CallQueue } from './call-queue.js';
 import { ChainedBatch, type EncodedOperation } from './chained-batch.js';

@@ -2,9 +2,9 @@
  * Carries all watches of a handle in one long poll, which names only the watches that have begun or stopped waiting since the last one.
  * The leader's side, and the protocol, are in table-leader/watch-groups.ts.
  */
-import { abortable } from '../abort.js';
-import { turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { abortable } from '../concurrency/abort.js';
+import { turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { type Answer, type Found, fetchAnswer } from './answers.js';
 import {
   type Cursor,

@@ -8,7 +8,7 @@ import { parseDuration } from '../input/values.js';
 import type { AnyStateMachine } from '../main.js';
 import type { ShardMachine } from '../queue/shard/shard-machine.js';
 import { SHARD_TOPIC } from '../queue/shard-reader.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 import type { TestCluster } from './test-cluster.js';
 import type { Duration } from './types.js';
 import { CLUSTER_WAIT_MS, waitFor } from './waiting.js';

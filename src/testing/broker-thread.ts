@@ -6,9 +6,9 @@
  */
 import { scheduler } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import type { NodeEvent } from '../node-event.js';
-import type { Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
+import type { Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { realTime } from './real-time.js';
 import type { Reply, Request } from './worker.js';
 

@@ -6,10 +6,10 @@ import { topicNameOf } from '../exchange/streams/topics.js';
 import { varveName } from '../brokers/rocketmq/storage/names.js';
 import { quoted } from '../input/terminal-text.js';
 import { Admin, decodeRead, isTransient, type Node, type Partition, retry, VarveError } from '../main.js';
-import { checkOptionNames, invalid } from '../arguments.js';
+import { checkOptionNames, invalid } from '../errors/arguments.js';
 import { openQueues, type Queue, type QueuedMessage, type QueueEngine } from '../queue/main.js';
 import { tcpTransport } from '../rpc/transport.js';
-import { didYouMean } from '../suggestion.js';
+import { didYouMean } from '../errors/suggestion.js';
 import { realTime } from './real-time.js';
 import type { TestCluster } from './test-cluster.js';
 import type {

@@ -4,7 +4,7 @@ import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
 import type { MqttOptions } from '../brokers/mqtt/options.js';
 import type { RocketmqOptions } from '../brokers/rocketmq/server/options.js';
-import type { ListenerOptions } from '../brokers/shared/options.js';
+import type { ListenerOptions } from '../listener/options.js';
 import { formatAddress } from '../input/address.js';
 import type { Address, Node } from '../main.js';
 import type { ListenerName } from './listeners.js';

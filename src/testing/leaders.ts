@@ -1,6 +1,6 @@
 /** Finds and moves the leader of a partition or queue. */
 import { type Node, type Partition, VarveError } from '../main.js';
-import { checkOptionNames, invalid } from '../arguments.js';
+import { checkOptionNames, invalid } from '../errors/arguments.js';
 import { shardOf } from '../queue/shard/shard-commands.js';
 import { SHARD_TOPIC } from '../queue/shard-reader.js';
 import { ask, findQueue, partitionsOf } from './contents.js';

@@ -1,8 +1,8 @@
 /** The listeners that a test broker can have, with the defaults that suit a test. The code of each is loaded only when used. */
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
-import type { ListenerOptions } from '../brokers/shared/options.js';
-import type { RunningListener } from '../brokers/shared/start-listener.js';
+import type { ListenerOptions } from '../listener/options.js';
+import type { RunningListener } from '../listener/start-listener.js';
 import type { Node, NodeOptions } from '../main.js';
 
 export interface LoadedListener {

@@ -1,5 +1,5 @@
 /** The offset that a test has added to the wall clock of all its nodes. */
-import type { TestClock } from '../environment.js';
+import type { TestClock } from '../system/environment.js';
 
 export class ManualClock implements TestClock {
   advancedMs = 0;

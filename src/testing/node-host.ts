@@ -6,7 +6,7 @@
  */
 import { Socket } from 'node:net';
 import type { Address } from '../cluster/node-options.js';
-import type { Environment, TestClock, Timer } from '../environment.js';
+import type { Environment, TestClock, Timer } from '../system/environment.js';
 import { type ListenOptions, type StreamServer, type Transport, tcpTransport } from '../rpc/transport.js';
 import { realTime } from './real-time.js';
 

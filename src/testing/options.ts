@@ -1,11 +1,11 @@
 /** Checks the options of a test broker, before anything is started. */
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
-import type { ListenerOptions } from '../brokers/shared/options.js';
+import type { ListenerOptions } from '../listener/options.js';
 import { checkListeners, listenerOptionsFor } from '../declarations/apply.js';
 import { checkDeclarations, DECLARATION_KEYS } from '../declarations/check.js';
 import type { Plan } from '../declarations/declarations.js';
-import { VarveError } from '../errors.js';
-import { checkOptionNames, invalid, isInteger, isObject } from '../arguments.js';
+import { VarveError } from '../errors/errors.js';
+import { checkOptionNames, invalid, isInteger, isObject } from '../errors/arguments.js';
 import { LISTENER_NAMES, type ListenerName } from './listeners.js';
 import type { BrokerOptions, PortOption } from './types.js';
 

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { runInNewContext, runInThisContext } from 'node:vm';
-import type { Environment, Timer } from '../environment.js';
+import type { Environment, Timer } from '../system/environment.js';
 
 const realm = runInThisContext('globalThis') as typeof globalThis;
 const fresh = runInNewContext('({ now: Date.now, random: Math.random })') as Pick<Environment, 'now' | 'random'>;

@@ -2,7 +2,7 @@
 import { type Admin, type Node, type TopicView, VarveError } from '../main.js';
 import { openQueues } from '../queue/main.js';
 import { Table } from '../table/main.js';
-import { TABLE_MACHINE } from '../topic-name.js';
+import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import { ask, partitionsOf, withAdmin } from './contents.js';
 import { LISTENERS, type LoadedListener } from './listeners.js';
 import type { TestCluster } from './test-cluster.js';

@@ -1,6 +1,6 @@
 /** `startBroker`: a handle in the test's thread for a cluster in the worker thread. */
 import { fileURLToPath } from 'node:url';
-import { VarveError } from '../errors.js';
+import { VarveError } from '../errors/errors.js';
 import { BrokerThread } from './broker-thread.js';
 import { LISTENER_NAMES } from './listeners.js';
 import { makeTemporaryDirectory, type TemporaryDirectory } from './temporary-directory.js';

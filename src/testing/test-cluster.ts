@@ -1,13 +1,13 @@
 /** Starts, stops and injects faults into the nodes of a test broker, in this thread. */
 import { setMaxListeners } from 'node:events';
 import { applyDeclarations } from '../declarations/apply.js';
-import { sleep } from '../environment.js';
-import { FEATURE_LEVEL } from '../features.js';
+import { sleep } from '../system/environment.js';
+import { FEATURE_LEVEL } from '../conventions/features.js';
 import { type Node, VarveError } from '../main.js';
 import { LISTENERS, type ListenerName, type LoadedListener } from './listeners.js';
 import { ManualClock } from './manual-clock.js';
 import { NodeHost } from './node-host.js';
-import { invalid } from '../arguments.js';
+import { invalid } from '../errors/arguments.js';
 import { LOOPBACK, type ResolvedOptions } from './options.js';
 import { realTime } from './real-time.js';
 import { type ClusterPlan, TestNode } from './test-node.js';

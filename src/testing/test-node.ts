@@ -1,7 +1,7 @@
 /** One node of a test cluster with its listeners, through any number of kills and restarts. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { RunningListener } from '../brokers/shared/start-listener.js';
+import type { RunningListener } from '../listener/start-listener.js';
 import { systemRuntime } from '../cluster/node/node-runtime.js';
 import { Node, type NodeOptions, type PeerOptions, type Store } from '../main.js';
 import type { ListenerName, LoadedListener } from './listeners.js';

@@ -4,8 +4,8 @@ import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
 import type { MqttOptions } from '../brokers/mqtt/options.js';
 import type { RocketmqOptions } from '../brokers/rocketmq/server/options.js';
-import type { ListenerOptions } from '../brokers/shared/options.js';
-import type { NodeEvent } from '../node-event.js';
+import type { ListenerOptions } from '../listener/options.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
 import type { Declarations } from '../declarations/declarations.js';
 
 /** Options common to `startBroker`, `startKafka` and the other start functions. */

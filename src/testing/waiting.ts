@@ -1,6 +1,6 @@
 /** Waiting for a condition, in real time. */
-import { sleep } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { sleep } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { realTime } from './real-time.js';
 
 /** The timeout for elections and the like. Only a broken cluster takes this long. */

@@ -1,7 +1,7 @@
 /** The worker thread that runs the clusters of `startBroker`. It answers each request once. */
 import { parentPort } from 'node:worker_threads';
-import type { NodeEvent } from '../node-event.js';
-import { type ErrorCode, VarveError } from '../errors.js';
+import type { NodeEvent } from '../diagnostics/node-event.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { type Controls, controlsOf, endpointsOf, startCluster } from './controls.js';
 import type { BrokerOptions, Endpoint } from './types.js';
 

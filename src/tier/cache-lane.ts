@@ -6,7 +6,7 @@
  * A range is *held* from a reader's request until the reader releases it. A hold lapses only by the lane's *pressure*, a clock that runs
  * while a reader waits for room. So a consumer that pauses between its fetches loses nothing, unless another one needs the memory.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 
 /** The pressure after which a range that nobody has asked for counts as abandoned. */
 const ABANDONED_MS = 5000;

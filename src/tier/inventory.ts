@@ -2,7 +2,7 @@
  * Compares a remote log with what the object store holds now. Deletions rely on the result, so nothing here comes from the cache.
  */
 import { crc32c } from '../disk/addon.js';
-import { inParallel } from '../in-parallel.js';
+import { inParallel } from '../concurrency/in-parallel.js';
 import { decodePage, FANOUT, keyOf, type PartitionId, type RemoteObject } from './remote-log.js';
 import type { TimedStore } from './timed-store.js';
 

@@ -6,10 +6,10 @@
  * there are, and each byte is downloaded once.
  */
 import { crc32c } from '../disk/addon.js';
-import { sleep, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { sleep, type Timer } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { unavailable } from '../objects/object-store.js';
-import { SerialQueue } from '../serial-queue.js';
+import { SerialQueue } from '../concurrency/serial-queue.js';
 import { CacheLane, type LaneEntry } from './cache-lane.js';
 import type { TimedStore } from './timed-store.js';
 

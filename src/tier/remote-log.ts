@@ -8,7 +8,7 @@
  * Invariants: the objects join end to end, the first one ends above `start`, their levels never rise, and fewer than FANOUT have the
  * same level. No object is ever rewritten, so each stays valid until `start` passes it.
  */
-import { invariant } from '../errors.js';
+import { invariant } from '../errors/errors.js';
 import type { Log } from '../log/log.js';
 
 /** How many objects an index page lists. */

@@ -2,8 +2,8 @@
  * Finds objects, blocks, timestamps and epochs in one version of a partition's remote log. Errors are those of `ObjectCache.get`.
  * A reader serves one read or one lookup, and remembers the ranges that it holds in the cache for it.
  */
-import { turn } from '../environment.js';
-import { invariant } from '../errors.js';
+import { turn } from '../system/environment.js';
+import { invariant } from '../errors/errors.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { forEachRecordAsync } from '../record/decode.js';
 import { batchSizeAt, isControlAt, lastOffsetAt, maxTimestampAt } from '../record/record-batch.js';

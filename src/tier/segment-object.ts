@@ -9,8 +9,8 @@
  * so the base offsets and epochs are covered, which a batch's own CRC leaves out.
  */
 import { crc32c } from '../disk/addon.js';
-import { type Environment, turn } from '../environment.js';
-import { invariant, VarveError } from '../errors.js';
+import { type Environment, turn } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
 import { EpochIndex, type EpochStart } from '../index/epoch-index.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { HiddenBatches, type HiddenRow, type OffsetTranslation } from '../journal/hidden-batches.js';

@@ -1,8 +1,8 @@
 /** A node's access to its object store. Every call has a deadline, ends when the node stops, and fails only with a `VarveError`. */
 import { setMaxListeners } from 'node:events';
-import { abortable } from '../abort.js';
-import { type Environment, type Timer, turn } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { abortable } from '../concurrency/abort.js';
+import { type Environment, type Timer, turn } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { type ObjectBody, type ObjectStore, type StoredObject, unavailable } from '../objects/object-store.js';
 
 /** The read timeout is below the 30 s after which clients give up, so that they learn the cause. It counts from the last progress. */

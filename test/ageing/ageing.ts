@@ -11,7 +11,7 @@ import { runInNewContext } from 'node:vm';
 import { expect, onTestFinished } from 'vitest';
 import { systemRuntime } from '../../src/cluster/node/node-runtime.js';
 import { ControllerState } from '../../src/controller/controller-state.js';
-import { type Environment, systemEnvironment, type Timer } from '../../src/environment.js';
+import { type Environment, systemEnvironment, type Timer } from '../../src/system/environment.js';
 import { Snapshotter } from '../../src/machine/snapshotter.js';
 import { Node, type Store } from '../../src/main.js';
 import { hashOf, SHARDS } from '../../src/share/share-shard.js';

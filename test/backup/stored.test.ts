@@ -8,7 +8,7 @@ import type { BackupTarget, LogSink } from '../../src/backup/backup-target.js';
 import { pruneBackups } from '../../src/backup/prune-backups.js';
 import { storeTarget } from '../../src/backup/store-target.js';
 import { chunkKeysOf, findBackup, listBackups, MANIFESTS, RUNNING } from '../../src/backup/stored-backups.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { BatchBuilder, createBackup, type ObjectStore, restoreBackup, verifyBackup } from '../../src/main.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { bodyOf } from '../../src/objects/object-store.js';

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { parseUsers } from '../../src/access/users.js';
-import { Authenticator } from '../../src/brokers/shared/authenticator.js';
+import { Authenticator } from '../../src/listener/authenticator.js';
 import { explained } from '../../src/cli/broker-command.js';
 import { parseConfig } from '../../src/cli/config-file.js';
 import { nodeSettings } from '../../src/cli/settings.js';

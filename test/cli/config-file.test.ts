@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parseConfig, readConfigFile } from '../../src/cli/config-file.js';
 import { nodeSettings } from '../../src/cli/settings.js';
-import { didYouMean } from '../../src/suggestion.js';
+import { didYouMean } from '../../src/errors/suggestion.js';
 import { ENCODINGS } from '../input/encodings.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 

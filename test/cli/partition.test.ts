@@ -3,7 +3,7 @@ import { rename } from 'node:fs/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { renderPartition, renderPartitions } from '../../src/cli/reports/partition-report.js';
 import { remarksOf } from '../../src/cli/reports/status-report.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { Admin } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster, type FakeRequest } from '../client/fake-cluster.js';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { watchStatus } from '../../src/cli/reports/status-watch.js';
 import { reportedHealth } from '../../src/cluster/reported-health.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { startCluster, until } from '../cluster/harness.js';
 
 /** Runs the watch over a list of statuses or errors, and aborts it after the last. */

@@ -1,7 +1,7 @@
 /** `varve topic`: creating, describing, altering and deleting topics. */
 import { expect, onTestFinished, test } from 'vitest';
 import { TOPIC_SETTING_NAMES, topicChanges } from '../../src/cli/topic-spec.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from '../client/fake-cluster.js';
 import { startCluster } from '../cluster/harness.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { NodeLink } from '../../src/client/node-link.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { TestCluster } from '../cluster/harness.js';
 

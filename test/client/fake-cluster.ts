@@ -2,8 +2,8 @@
  * An in-process fake cluster that speaks the client protocol and keeps its logs in arrays. It behaves
  * like a healthy cluster, unless a test intercepts requests (`intercept`), moves leaders or kills nodes.
  */
-import { systemEnvironment, type Timer } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { systemEnvironment, type Timer } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import {
   baseOffsetAt,
   batchSizeAt,

@@ -2,7 +2,7 @@
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { Consumer } from '../../src/client/consumer/consumer.js';
 import { LeaderWatch } from '../../src/client/leader-watch.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { Producer } from '../../src/client/producer/producer.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from './fake-cluster.js';

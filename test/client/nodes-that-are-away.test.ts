@@ -1,6 +1,6 @@
 /** Clients of a cluster in which a node is down, has stale metadata, or is known under several addresses. */
 import { expect, onTestFinished, test } from 'vitest';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { Admin, Consumer, Producer } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { until } from '../cluster/harness.js';

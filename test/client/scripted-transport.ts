@@ -1,7 +1,7 @@
 /** A transport that the test answers by hand. Sent requests wait in `requests`. */
 import type { PartResult, ProducePart, ProduceTransport } from '../../src/client/producer/accumulator.js';
-import type { ErrorCode } from '../../src/errors.js';
-import { VarveError } from '../../src/errors.js';
+import type { ErrorCode } from '../../src/errors/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { decodeBatchAsync } from '../../src/record/decode.js';
 
 export interface ScriptedRequest {

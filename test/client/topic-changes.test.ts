@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { Accumulator } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, eventually, simulateCluster, type TestCluster, until } from '../cluster/harness.js';
 import { adminOf, consumerOf, producerOf, read } from './clients.js';

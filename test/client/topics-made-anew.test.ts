@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Accumulator, type PartResult } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { ProducerState } from '../../src/log/producers/producer-state.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { stampBatch } from '../../src/record/record-batch.js';

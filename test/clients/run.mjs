@@ -10,7 +10,7 @@ import { text } from 'node:stream/consumers';
 import { install, missingProgram } from '../../dist/bench/peers/install.js';
 import { Cleanup } from '../../dist/harness/cleanup.js';
 import { script } from '../../dist/harness/script.js';
-import { inParallel } from '../../dist/src/in-parallel.js';
+import { inParallel } from '../../dist/src/concurrency/in-parallel.js';
 import { compare, parseAnswers, parseDifferences } from './answers.mjs';
 
 const CLIENT_LIMIT_MS = 600_000;

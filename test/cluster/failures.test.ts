@@ -1,7 +1,7 @@
 /** How a node handles store failures, which are injected by replacing single methods of its logs. */
 import { describe, expect, test } from 'vitest';
 import { type NodeRuntime, systemRuntime } from '../../src/cluster/node/node-runtime.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Log } from '../../src/log/log.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, simulateCluster, until } from './harness.js';

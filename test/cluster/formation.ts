@@ -1,5 +1,5 @@
 /** Says when a new test cluster has finished forming. From then on it elects nobody, unless the test disturbs it. */
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import type { Node } from '../../src/main.js';
 
 /** A longer election timeout means that the test wants no election from that node. */

@@ -2,7 +2,7 @@
 import { Prng } from '../../harness/prng.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { Admin, type Node, type NodeEvent, type NodeOptions } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { CopyReferee } from '../../torture/sim/copy-referee.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { Admin, Producer } from '../../src/main.js';
 import { useKafka } from '../brokers/kafka/support/cluster.js';
 import { batch, commit, inTransaction, marker, partitionOf } from '../migration/clusters.js';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import amqp from 'amqplib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { SHARD_VERSION } from '../../src/queue/shard/shard-commands.js';
 import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
 import { OpenWireClient, textOf, topic } from '../brokers/activemq/openwire-client.js';

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { queue, textOf, topic } from '../brokers/activemq/openwire-client.js';
 import { RawClient } from '../brokers/kafka/support/client.js';
 import { fetchFrom } from '../brokers/kafka/support/records.js';

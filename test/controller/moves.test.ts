@@ -3,8 +3,8 @@ import { CopyRoom } from '../../src/cluster/moves/copy-room.js';
 import { roomOn } from '../../src/controller/balance/room.js';
 import { admit, rateOf } from '../../src/controller/balance/throttle.js';
 import { endOf, Moves } from '../../src/controller/moves.js';
-import { systemEnvironment } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { systemEnvironment } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { Headroom } from '../../src/store/headroom.js';
 
 const MIB = 2 ** 20;

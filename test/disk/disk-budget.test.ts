@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { quantile } from '../../harness/statistics.js';
 import { DiskBudget } from '../../src/disk/disk-budget.js';
-import { sleep } from '../../src/environment.js';
+import { sleep } from '../../src/system/environment.js';
 import { EventKind, EventLoop } from '../../torture/sim/event-loop.js';
 import { runToEnd } from '../../torture/sim/microtasks.js';
 import { SimMachine } from '../../torture/sim/sim-machine.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import fc from 'fast-check';
 import { beforeAll, expect, test } from 'vitest';
 import { JournalReader } from '../../src/disk/journal-reader.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { EpochIndex } from '../../src/index/epoch-index.js';
 import { OffsetIndex } from '../../src/index/offset-index.js';
 import { TimeIndex } from '../../src/index/time-index.js';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { listed } from '../../src/http/rabbitmq/lists.js';
-import { Pacer } from '../../src/scheduler.js';
+import { Pacer } from '../../src/concurrency/scheduler.js';
 
 test('a name regex is matched over many event-loop turns, and one that is too expensive for a turn is refused', async () => {
   let [clock, turns] = [0, 0];

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { getRequestListener } from '@hono/node-server';
 import { Hono } from 'hono';
 import { expect, onTestFinished, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { boundedResponses, oneAtATime } from '../../src/http/responses.js';
 
 /** More than the sockets' buffers hold. Its two copies leave too little of the budget for another request's estimate. */

@@ -2,7 +2,7 @@
 import { bootId } from '../../src/disk/boot-id.js';
 import type { Disk } from '../../src/disk/disk.js';
 import { openDisk } from '../../src/disk/native-disk.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import type { StoreOptions } from '../../src/log/options.js';
 import { Store } from '../../src/store/partition-store.js';
 

@@ -3,8 +3,8 @@
 import type { Disk, JournalOptions, NewFile } from '../../src/disk/disk.js';
 import { bootId } from '../../src/disk/boot-id.js';
 import { openDisk } from '../../src/disk/native-disk.js';
-import { systemEnvironment } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { systemEnvironment } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { StoreOptions } from '../../src/log/options.js';
 import { Store } from '../../src/store/partition-store.js';
 import { SMALL_STORE } from '../store/small-store.js';

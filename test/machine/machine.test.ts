@@ -1,6 +1,6 @@
 /** One test for each guarantee that a state machine may rely on, on a model of the replicated log and on an embedded log. */
 import { describe, expect, test, vi } from 'vitest';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type MachineOptions, RunningMachine } from '../../src/machine/running-machine.js';
 import { openStore, runMachine, type StateMachine } from '../../src/main.js';
 import { temporaryDirectory } from '../temporary-directory.js';

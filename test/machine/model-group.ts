@@ -3,8 +3,8 @@
  * members that see the first list up to their own high watermarks. The test decides what is committed, who leads, and who loses
  * data.
  */
-import { type Environment, systemEnvironment, type Timer } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { type Environment, systemEnvironment, type Timer } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { CommittedLog, MachineLog } from '../../src/machine/machine-log.js';
 import { ControlKind, encodeControlBatch } from '../../src/record/control-batch.js';
 import { lastOffsetDeltaAt, stampBatch } from '../../src/record/record-batch.js';

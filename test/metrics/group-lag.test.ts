@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { Admin, VarveError } from '../../src/main.js';
 import { groupLagMetrics } from '../../src/metrics/group-lag.js';
 import { NodeMetrics } from '../../src/metrics/node-metrics.js';

@@ -4,7 +4,7 @@ import { OffsetFetch } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { askBroker } from '../../src/client/admin/group-offsets.js';
 import { levelOf } from '../../src/controller/command-features.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { switchTopics } from '../../src/migration/switch.js';
 import { alterCopy, isSwitched, openWriter, targetTopic } from '../../src/migration/target.js';
 import { FrameType } from '../../src/rpc/protocol.js';

@@ -51,7 +51,7 @@ export const amqpMutants = [
   {
     name: 'amqp-stream-confirms-early',
     says: 'a message is confirmed when only the leader of its stream has it',
-    file: 'src/brokers/shared/appender.ts',
+    file: 'src/topic-access/appender.ts',
     changes: [["appendBatch(builder, 'all',", 'appendBatch(builder, 1,']],
     killer: { workload: 'streams', seeds: [1, 10], flags: ['--only', 'kill,partition', '--fault-every', '1'] },
   },

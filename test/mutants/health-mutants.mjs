@@ -43,7 +43,7 @@ export const healthMutants = [
   {
     name: 'listener-stays-closed',
     says: 'a listener is not reopened when its node has recovered',
-    file: 'src/brokers/shared/listener.ts',
+    file: 'src/listener/listener.ts',
     changes: [['await this.#openPort(this.#port);', '']],
     killer,
   },

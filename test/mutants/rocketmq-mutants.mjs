@@ -5,7 +5,7 @@ export const rocketmqMutants = [
   {
     name: 'rocketmq-append-not-idempotent',
     says: 'a RocketMQ send whose leader was lost is stored again when the broker repeats it',
-    file: 'src/brokers/shared/appender.ts',
+    file: 'src/topic-access/appender.ts',
     changes: [['{ producerId: producer.id, producerEpoch: 0, baseSequence }', '']],
     killer: { ...simulated, seeds: [1, 20], flags: ['--only', 'kill,reset', '--fault-every', '1'] },
   },

@@ -1,7 +1,7 @@
 import { readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';

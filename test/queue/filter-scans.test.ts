@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { FilterScans } from '../../src/queue/contract/filter-scans.js';
 
 test('scan pages shrink while many scans are waiting', () => {

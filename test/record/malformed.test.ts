@@ -2,7 +2,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { crc32c } from '../../src/disk/addon.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { codecFor } from '../../src/record/codecs.js';
 import { decodeBatch, decodeBatchAsync } from '../../src/record/decode.js';

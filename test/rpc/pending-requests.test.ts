@@ -1,6 +1,6 @@
 /** Deadlines of requests, on a clock that the test moves. */
 import { expect, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { PendingRequests } from '../../src/rpc/pending-requests.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { inNextTurn, WriteScheduler } from '../../src/rpc/write-scheduler.js';
 
 const target = (flush: () => void = () => {}) => ({ flush });

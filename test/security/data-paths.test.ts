@@ -12,7 +12,7 @@ import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
 import { ShareFetch } from '../../src/brokers/kafka/protocol/apis/share.js';
 import { SaslAuthenticate, SaslHandshake } from '../../src/brokers/kafka/protocol/apis/security.js';
 import { toTime } from '../../src/brokers/rocketmq/grpc/schema.js';
-import { whenLeadersKnown } from '../../src/brokers/shared/view-waits.js';
+import { whenLeadersKnown } from '../../src/topic-access/view-waits.js';
 import { QueueClient } from '../../src/cli/queue/queue-client.js';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
 import { listenAmqp } from '../../src/exports/amqp.js';

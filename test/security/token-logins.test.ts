@@ -7,7 +7,7 @@ import { SaslAuthenticate, SaslHandshake } from '../../src/brokers/kafka/protoco
 import { Produce } from '../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { Code } from '../../src/brokers/rocketmq/grpc/status.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';

@@ -7,7 +7,7 @@ import { checkTokenOptions, type TokenOptions } from '../../src/access/token-opt
 import { Tokens } from '../../src/access/tokens.js';
 import { parseConfig } from '../../src/cli/config-file.js';
 import { nodeSettings, SETTINGS } from '../../src/cli/settings.js';
-import { type Environment, systemEnvironment } from '../../src/environment.js';
+import { type Environment, systemEnvironment } from '../../src/system/environment.js';
 import type { NodeEvent } from '../../src/main.js';
 import { varveWithInput } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';

@@ -1,7 +1,7 @@
 // Races between the disk reserve and changes in free space, on a fake disk that only counts bytes.
 import { expect, test } from 'vitest';
 import type { Disk } from '../../src/disk/disk.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { DiskReserve } from '../../src/store/disk-reserve.js';
 
 const RESERVE_BYTES = 100;

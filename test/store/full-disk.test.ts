@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Log } from '../../src/log/log.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore, type Store } from '../../src/store/store.js';

@@ -3,7 +3,7 @@
 // for a failure before each sync.
 import { beforeEach, expect, test } from 'vitest';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore, type Store } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { bootId } from '../../src/disk/boot-id.js';
 import type { Disk, NewFile } from '../../src/disk/disk.js';
 import { openDisk } from '../../src/disk/native-disk.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { CHECKPOINT_FILE } from '../../src/journal/checkpoint.js';
 import type { Log } from '../../src/log/log.js';
 import { Store } from '../../src/store/partition-store.js';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { Reclaimer } from '../../src/store/reclaimer.js';
 
 const SEGMENT_BYTES = 1000;

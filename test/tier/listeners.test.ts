@@ -4,7 +4,7 @@ import { IncrementalAlterConfigs } from '../../src/brokers/kafka/protocol/apis/a
 import { FindCoordinator } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { ListOffsets } from '../../src/brokers/kafka/protocol/apis/data.js';
 import { ShareFetch, ShareGroupHeartbeat } from '../../src/brokers/kafka/protocol/apis/share.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { listenRocketmq, rocketmqMachines } from '../../src/exports/rocketmq.js';
 import { listenHttp } from '../../src/http/main.js';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { continueFromSurvivor, createBackup, restoreBackup } from '../../src/main.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { batchOf, startCluster } from '../cluster/harness.js';

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { COMMANDS } from '../../dist/src/cli/program.js';
 import { SETTINGS } from '../../dist/src/cli/settings.js';
-import { ERROR_CODES, VarveError } from '../../dist/src/errors.js';
+import { ERROR_CODES, VarveError } from '../../dist/src/errors/errors.js';
 import { STORE_RANGES } from '../../dist/src/log/resolved-options.js';
 import { ANOMALIES } from '../../dist/torture/checker/anomaly.js';
 import { EVENTS, emittedEvents } from './events.mjs';
@@ -113,7 +113,7 @@ function commentsOn(names, file) {
 }
 
 function errorCodes() {
-  const errors = commentsOn(ERROR_CODES.toSorted(), 'errors.ts');
+  const errors = commentsOn(ERROR_CODES.toSorted(), 'errors/errors.ts');
   const anomalies = commentsOn(Object.keys(ANOMALIES), '../torture/checker/anomaly.ts');
   return page(
     'Error codes',

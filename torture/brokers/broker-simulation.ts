@@ -9,7 +9,7 @@
  */
 import { HOSTS, hostOf, nodesBeside, rackOf } from '../../harness/cluster/hosts.js';
 import { Prng } from '../../harness/prng.js';
-import { decideFailpoints } from '../../src/buggify.js';
+import { decideFailpoints } from '../../src/diagnostics/buggify.js';
 import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
 import { RunError } from '../outcome/outcome.js';
 import { ClusterFaults, type Fault } from '../sim/cluster-faults.js';

@@ -1,5 +1,5 @@
 /** The conditions of the `health` workload: faults under which a node half works, and benign ones that look similar. */
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import type { Admin } from '../../src/main.js';
 import { FAST_DISK } from '../sim/sim-machine.js';
 import type { Link } from '../sim/sim-network.js';

@@ -8,9 +8,9 @@
  *   - Stopping a node that may be stopped takes no partition offline.
  *   - After each condition, every node becomes ready and admits clients again.
  */
-import { BrokerListener, type ListenerOptions } from '../../src/brokers/shared/listener.js';
+import { BrokerListener, type ListenerOptions } from '../../src/listener/listener.js';
 import { checkStop } from '../../src/cluster/node/stop-check.js';
-import { FEATURE_LEVEL } from '../../src/features.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { Admin, type Node, Producer, VarveError } from '../../src/main.js';
 import { readinessOf } from '../../src/metrics/readiness.js';
 import type { SimNode } from '../sim/sim-node.js';

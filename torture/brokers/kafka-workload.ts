@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { kafkaMachines, listenKafka } from '../../src/brokers/kafka/listener.js';
 import { ConsumerGroupDescribe, OffsetCommit } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import type { ErrorName } from '../../src/brokers/kafka/protocol/errors.js';
-import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
 import type { Node, NodeOptions } from '../../src/main.js';
 import { expecting, KafkaClient, KafkaProducer, type Message, Refused, type TopicPartition } from './kafka-client.js';
 import { ClassicMember, ConsumerMember, type Member, SESSION_MS } from './kafka-members.js';

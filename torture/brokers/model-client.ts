@@ -1,6 +1,6 @@
 /** A simulated client process and its connections. Model clients must get all clocks, timers and sockets from here. */
 import type { Prng } from '../../harness/prng.js';
-import { type Environment, sleep } from '../../src/environment.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
 import type { ByteStream, Transport } from '../../src/rpc/transport.js';
 import { RunError } from '../outcome/outcome.js';
 

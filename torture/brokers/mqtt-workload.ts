@@ -9,7 +9,7 @@ import type { IConnectPacket, IPublishPacket, Packet } from 'mqtt-packet';
 import { listenMqtt, mqttMachines } from '../../src/brokers/mqtt/listener.js';
 import { decode, encode, packetBytes, Reason } from '../../src/brokers/mqtt/packets.js';
 import type { MachineKind, Node, NodeOptions } from '../../src/main.js';
-import type { ListenerOptions } from '../../src/brokers/shared/kit.js';
+import type { ListenerOptions } from '../../src/listener/kit.js';
 import { RunError } from '../outcome/outcome.js';
 import { QueueChecker } from '../processes/load/queue-checker.js';
 import type { ModelClient, ModelConnection } from './model-client.js';

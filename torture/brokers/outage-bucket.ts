@@ -1,5 +1,5 @@
 /** The object store of outages-workload.ts. Whatever happens to it lasts until the operator acts. */
-import type { Environment } from '../../src/environment.js';
+import type { Environment } from '../../src/system/environment.js';
 import type { ObjectStore } from '../../src/objects/object-store.js';
 import type { SimNode } from '../sim/sim-node.js';
 import { TwinObjectStore } from '../twin/twin-object-store.js';

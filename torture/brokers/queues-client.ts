@@ -1,6 +1,6 @@
 /** The program in each node of a queue simulation: it publishes, consumes, runs transactions and changes the topology. */
 import assert from 'node:assert/strict';
-import { sleep } from '../../src/environment.js';
+import { sleep } from '../../src/system/environment.js';
 import { decodeRead, type Node, VarveError } from '../../src/main.js';
 import {
   type Delivery,

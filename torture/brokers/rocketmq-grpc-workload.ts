@@ -9,7 +9,7 @@
 import { toTime, type Wire } from '../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../src/brokers/rocketmq/grpc/status.js';
 import { rocketmqMachines } from '../../src/brokers/rocketmq/listener.js';
-import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
 import type { Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
 import { check, unlessOutage } from './model-client.js';

@@ -11,7 +11,7 @@ import { listenRocketmq, rocketmqMachines } from '../../src/brokers/rocketmq/lis
 import { Request, Status } from '../../src/brokers/rocketmq/protocol/codes.js';
 import type { Command } from '../../src/brokers/rocketmq/protocol/command.js';
 import { SysFlag } from '../../src/brokers/rocketmq/protocol/message.js';
-import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
 import type { Node } from '../../src/main.js';
 import { openQueues } from '../../src/queue/main.js';
 import { check, Outage } from './model-client.js';

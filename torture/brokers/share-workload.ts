@@ -9,7 +9,7 @@ import * as apis from '../../src/brokers/kafka/protocol/apis/share.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { decodeResponse, encodeRequest } from '../../src/brokers/kafka/protocol/frames.js';
 import type { Encodable } from '../../src/brokers/kafka/protocol/schema.js';
-import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
 import { decodeBatch, type MachineFactory, type Node, type NodeOptions, readBatchHeader } from '../../src/main.js';
 import { expecting, frameLength, KafkaClient, KafkaProducer, Refused } from './kafka-client.js';
 import { type ModelConnection, Outage } from './model-client.js';

@@ -13,7 +13,7 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { Prng } from '../../harness/prng.js';
-import { type Environment, sleep } from '../../src/environment.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
 import type { Node, NodeOptions, RunningMachine, VarveError } from '../../src/main.js';
 import type { TableMachine } from '../../src/table-leader/table-machine.js';
 import { Table, type TableOptions, type TableUpdate } from '../../src/table/main.js';

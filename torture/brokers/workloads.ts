@@ -1,6 +1,6 @@
 /** The workloads of `varve torture sim --workload`, and their interface to the simulation. */
 import type { Prng } from '../../harness/prng.js';
-import type { ListenerOptions } from '../../src/brokers/shared/listener.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
 import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
 import type { Fault } from '../sim/cluster-faults.js';
 import type { CopyReferee } from '../sim/copy-referee.js';

@@ -2,7 +2,7 @@
  * Checks a history (docs/reference/history.md) line by line. Checks that need the whole history, such as whether a record is ever
  * read, run at the end. Memory grows with the number of records, not with that of reads. Time is O(n log n).
  */
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type Anomaly, type AnomalyName, Findings, type Permitted } from './anomaly.js';
 import { collectClaims } from './claims.js';
 import { Configurations } from './configurations.js';

@@ -1,6 +1,6 @@
 /** Streams a history line by line. Errors name the file, the line and the remedy. */
 import { createReadStream } from 'node:fs';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type Line, LineError, parseJsonLine, readLines } from '../../src/input/lines.js';
 import { cannotRead } from '../../src/input/text-file.js';
 import { type CheckOptions, HistoryChecker, type Verdict } from './history-checker.js';

@@ -1,6 +1,6 @@
 /** Validates the fields of each history line. */
-import { shown } from '../../src/shown.js';
-import { didYouMean } from '../../src/suggestion.js';
+import { shown } from '../../src/errors/shown.js';
+import { didYouMean } from '../../src/errors/suggestion.js';
 import { FAULTS, type Operation } from './operation.js';
 
 interface Field {

@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { hasAnyRecord, isListening } from '../../harness/target/proofs.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import type { TargetLoad } from '../../harness/target/target-load.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Exit, Round } from './schedule.js';
 
 /** How long a node runs alone, unless --outage says otherwise. */

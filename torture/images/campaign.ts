@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
-import type { VarveError } from '../../src/errors.js';
+import type { VarveError } from '../../src/errors/errors.js';
 import { failureOf } from '../outcome/blame.js';
 import { RunError } from '../outcome/outcome.js';
 import { DiskModel } from './disk-model.js';

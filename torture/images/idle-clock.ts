@@ -1,5 +1,5 @@
 /** The system's environment, except that a store's periodic maintenance runs only when the caller lets time pass. */
-import { type Environment, systemEnvironment, type Timer } from '../../src/environment.js';
+import { type Environment, systemEnvironment, type Timer } from '../../src/system/environment.js';
 
 /** Longer than the window by which a store measures its use. */
 const QUIET_MS = 20_000;

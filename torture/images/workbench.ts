@@ -4,8 +4,8 @@
  */
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace } from '../../src/disk/trace.js';
-import { type Environment, sleep, systemEnvironment } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { type Environment, sleep, systemEnvironment } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { ControlKind, type Log } from '../../src/log/log.js';
 import type { StoreOptions } from '../../src/log/options.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';

@@ -1,7 +1,7 @@
 /** Decides whether a failure is the engine's, or that of the torture tool and the machine it runs on. */
 import { statfsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type FailureKind, RunError } from './outcome.js';
 
 export interface Failure {

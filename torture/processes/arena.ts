@@ -1,7 +1,7 @@
 /** The interface of a nemesis (a fault injector), and functions that nemeses share. */
 
 import type { Prng } from '../../harness/prng.js';
-import type { CrashPoint } from '../../src/crash-points.js';
+import type { CrashPoint } from '../../src/diagnostics/crash-points.js';
 import type { FaultName } from '../checker/operation.js';
 import type { BrokerName } from './brokers.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';

@@ -2,9 +2,9 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../harness/prng.js';
-import { systemEnvironment } from '../../src/environment.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { tcpTransport } from '../../src/rpc/transport.js';
-import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../src/topic-name.js';
+import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../src/conventions/topic-name.js';
 import { MovedTopics } from '../sim/moved-topics.js';
 import { type Arena, allOf, faulted, type Nemesis } from './arena.js';
 import { HEAL_AFTER_MS } from './cluster/process-cluster.js';

@@ -1,5 +1,5 @@
 /** An operator's recovery commands, retried until they succeed. */
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Arena } from './arena.js';
 import { TOPICS, type TopicName } from './cluster/topics.js';
 

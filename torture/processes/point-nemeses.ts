@@ -2,7 +2,7 @@
  * kill -9 at a named crash point (trap.ts), which the load or the nemesis triggers. A node that does not reach its point is
  * killed anyway, and counted separately.
  */
-import type { CrashPoint } from '../../src/crash-points.js';
+import type { CrashPoint } from '../../src/diagnostics/crash-points.js';
 import { Prng } from '../../harness/prng.js';
 import { type Arena, allOf, caughtAt, excused, faulted, type Nemesis } from './arena.js';
 import { giveReplicasTo } from './membership-nemeses.js';

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Consumer } from '../../src/client/consumer/consumer.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';
 import type { HistoryRecorder } from './load/history-recorder.js';
 

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../harness/prng.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { RunError } from '../outcome/outcome.js';
 import { type Arena, caughtAt, faulted, type Nemesis } from './arena.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';

@@ -8,7 +8,7 @@ import type { Prng } from '../../harness/prng.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
 import type { ConsumerRecord, ProducerOptions } from '../../src/client/options.js';
 import { Producer } from '../../src/client/producer/producer.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { RunError } from '../outcome/outcome.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';
 import { TOPICS, type TopicName } from './cluster/topics.js';

@@ -8,7 +8,7 @@
  * the internal ("hidden") batches.
  */
 import type { Replica } from '../../src/cluster/replica/replica.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Log } from '../../src/log/log.js';
 import { FRESH_MS } from '../../src/log/partition/read-check.js';
 import { stampAt } from '../../src/record/control-batch.js';

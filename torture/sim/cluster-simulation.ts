@@ -11,10 +11,10 @@
  */
 
 import { Prng } from '../../harness/prng.js';
-import type { NodeEvent } from '../../src/node-event.js';
+import type { NodeEvent } from '../../src/diagnostics/node-event.js';
 import type { NodeOptions } from '../../src/cluster/node-options.js';
 import type { FlushMode } from '../../src/disk/disk.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { IDLE_CHECK_MS } from '../../src/log/partition/unsynced-tail.js';
 import type { StateMachine } from '../../src/machine/state-machine.js';
 import { isSimulatorBug } from '../outcome/blame.js';

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { checkFetched, type FetchedBatches } from '../../src/client/consumer/fetched-batches.js';
-import { sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { AbortedRecords } from '../../src/record/aborted-records.js';
 import { baseOffsetAt, crcAt } from '../../src/record/record-batch.js';
 import { type FetchManyHeader, type FetchManyReplyHeader, FrameType } from '../../src/rpc/protocol.js';

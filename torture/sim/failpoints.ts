@@ -1,4 +1,4 @@
-/** Decides from a run's seed which failpoints (src/buggify.ts) fire, and counts them. */
+/** Decides from a run's seed which failpoints (src/diagnostics/buggify.ts) fire, and counts them. */
 import { Prng } from '../../harness/prng.js';
 
 const FAILPOINT_DICE = 0x66_61_69_6c;

@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import type { Node } from '../../src/cluster/node/node.js';
-import { sleep } from '../../src/environment.js';
+import { sleep } from '../../src/system/environment.js';
 import type { Log } from '../../src/log/log.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeBatch } from '../../src/record/decode.js';

@@ -14,8 +14,8 @@ import type { MachineHandle } from '../../src/cluster/machine/machine-handle.js'
 import type { MachineSession } from '../../src/cluster/machine/machine-session.js';
 import type { Node } from '../../src/cluster/node/node.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
-import { type Environment, sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../../src/machine/state-machine.js';
 import { isJoint, sameMembers } from '../../src/raft/membership.js';
 import type { Member } from '../../src/raft/types.js';

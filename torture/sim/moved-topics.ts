@@ -3,7 +3,7 @@
  * the public clients, so it runs against simulated and real nodes alike.
  */
 import type { Prng } from '../../harness/prng.js';
-import { type Environment, sleep } from '../../src/environment.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
 import { Admin, Consumer, Producer, VarveError } from '../../src/main.js';
 import type { Transport } from '../../src/rpc/transport.js';
 import { RunError } from '../outcome/outcome.js';

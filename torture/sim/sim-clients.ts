@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { checkFetched } from '../../src/client/consumer/fetched-batches.js';
 import type { Partition } from '../../src/cluster/partition/types.js';
-import { type Environment, sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { crcAt } from '../../src/record/record-batch.js';
 import type { Connection } from '../../src/rpc/connection.js';

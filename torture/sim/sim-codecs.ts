@@ -1,5 +1,5 @@
 /** Compression codecs that run on simulated time, since the timing of real threads is nondeterministic. */
-import { type Environment, sleep } from '../../src/environment.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
 import { type Codec, codecFor } from '../../src/record/codecs.js';
 import type { Compression } from '../../src/record/types.js';
 

@@ -4,7 +4,7 @@
  */
 import { Node } from '../../src/cluster/node/node.js';
 import { type NodeRuntime, systemRuntime } from '../../src/cluster/node/node-runtime.js';
-import type { NodeEvent } from '../../src/node-event.js';
+import type { NodeEvent } from '../../src/diagnostics/node-event.js';
 import type { NodeOptions } from '../../src/cluster/node-options.js';
 import { Store } from '../../src/store/partition-store.js';
 import { readMeta } from '../../src/store/recovery/data-directory.js';

@@ -2,8 +2,8 @@
  * The simulated operator: deletes old records, transfers leadership and changes membership, one change at a time. After the
  * faults it continues until every node, with its current disk, votes in every partition.
  */
-import { sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
 import { includes, isJoint, isVoter } from '../../src/raft/membership.js';
 import type { ProposedMembership } from '../../src/raft/membership-change.js';

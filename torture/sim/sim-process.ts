@@ -2,7 +2,7 @@
  * One simulated process: its clock, timers, randomness and disk completions. While it is paused (SIGSTOP) its events wait. On
  * resuming, timers run before I/O, as in a real event loop.
  */
-import type { Environment, Timer } from '../../src/environment.js';
+import type { Environment, Timer } from '../../src/system/environment.js';
 import type { Prng } from '../../harness/prng.js';
 import { EventKind, type EventLoop, type EventOwner, type SimEvent } from './event-loop.js';
 import type { SimMachine } from './sim-machine.js';

@@ -15,8 +15,8 @@
 import assert from 'node:assert/strict';
 import { INTERNAL_LOGS } from '../../src/cluster/node-options.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
-import { sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { includes, isJoint } from '../../src/raft/membership.js';
 import type { Member } from '../../src/raft/types.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';

@@ -1,8 +1,8 @@
 /** A simulated client's session. It is a real `MachineSession` on one node, as a broker would open for a connection, and dies with that node. */
 import type { MachineHandle } from '../../src/cluster/machine/machine-handle.js';
 import type { MachineSession } from '../../src/cluster/machine/machine-session.js';
-import { type Environment, sleep } from '../../src/environment.js';
-import { VarveError } from '../../src/errors.js';
+import { type Environment, sleep } from '../../src/system/environment.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { SimProcess } from './sim-process.js';
 
 /** How soon a client notices that its node is gone. */

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { identifiedValue } from '../../harness/identified-value.js';
 import { CALL_MS, type TargetCluster } from '../../harness/target/target-cluster.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { RunError } from '../outcome/outcome.js';
 import { type Ledger, replyMs } from './ledger.js';
 

@@ -3,7 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { Cleanup } from '../../harness/cleanup.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { printableLines, shellWord } from '../../src/input/terminal-text.js';
 import { readTextFile } from '../../src/input/text-file.js';
 import type { Failure } from '../outcome/blame.js';

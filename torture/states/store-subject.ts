@@ -19,7 +19,7 @@ import { marked, newMark, signalFamily, signalProcess } from '../../harness/proc
 import { findProgram } from '../../harness/programs.js';
 import { logTail } from '../../harness/server-process.js';
 import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { shellWord } from '../../src/input/terminal-text.js';
 import { RunError } from '../outcome/outcome.js';
 import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';

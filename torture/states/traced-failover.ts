@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { signalProcess } from '../../harness/process-family.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import { type LoadObserver, TargetLoad } from '../../harness/target/target-load.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { Player } from '../failover/player.js';
 import type { Round } from '../failover/schedule.js';
 import { RunError } from '../outcome/outcome.js';

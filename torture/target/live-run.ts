@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Cleanup } from '../../harness/cleanup.js';
 import { TargetCluster } from '../../harness/target/target-cluster.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { writeTimeline } from '../outcome/timeline-page.js';
 import type { TargetStrike } from './faults.js';
 import { needsOf, replayLineOf, type TargetPlan } from './plan.js';

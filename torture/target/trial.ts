@@ -9,7 +9,7 @@ import type { LostRecord } from '../../harness/target/losses.js';
 import { OutOfReach, Striker, WINDOW_MS_MAX } from '../../harness/target/striker.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import { type Sent, TargetLoad } from '../../harness/target/target-load.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { Permitted } from '../checker/anomaly.js';
 import { checkHistoryFile, checkHistoryStream } from '../checker/history-file.js';
 import type { Operation } from '../checker/operation.js';

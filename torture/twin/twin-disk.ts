@@ -23,7 +23,7 @@ import type {
 import { diskError, isOutOfFiles } from '../../src/disk/disk-errors.js';
 import { isNatural, PortableJournal } from '../../src/disk/portable-journal.js';
 import { SharedCalls } from '../../src/disk/shared-calls.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { type Choose, PAGE_BYTES, TwinFile } from './twin-file.js';
 import { TwinDirectory, type TwinFileSystem, TwinSystemError } from './twin-file-system.js';
 import { twinJournalHost } from './twin-journal-host.js';

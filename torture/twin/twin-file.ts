@@ -12,7 +12,7 @@
  * A sync covers what was written before it began. After a failed sync, what it covered is *lost*: the kernel has marked
  * the pages clean, so no later sync writes them unless they are modified again.
  */
-import { invariant } from '../../src/errors.js';
+import { invariant } from '../../src/errors/errors.js';
 
 export const PAGE_BYTES = 4096;
 export const SECTOR_BYTES = 512;

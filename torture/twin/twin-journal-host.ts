@@ -1,6 +1,6 @@
 /** The journal writer's files and clock on the simulated disk: each file call is one event of the scheduler. */
 import type { JournalHandle, JournalHost } from '../../src/disk/journal-host.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { TwinFile } from './twin-file.js';
 import type { TwinProcess } from './twin-process.js';
 import { twinWrite } from './twin-write.js';

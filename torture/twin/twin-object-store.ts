@@ -2,8 +2,8 @@
  * An object store in memory, on an injected clock, with the faults of src/objects/object-store.ts. A call takes effect after half of its
  * latency, and is answered after the other half. Aborting a call ends the wait, but not its effect.
  */
-import { abortable } from '../../src/abort.js';
-import { type Environment, sleep, turn } from '../../src/environment.js';
+import { abortable } from '../../src/concurrency/abort.js';
+import { type Environment, sleep, turn } from '../../src/system/environment.js';
 import {
   checkKey,
   notFound,

@@ -6,7 +6,7 @@
  * pending calls have no effect and their promises never settle.
  */
 import { StoreHealth } from '../../src/disk/store-health.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import type { TwinFile } from './twin-file.js';
 import { type TwinDirectory, type TwinFileSystem, TwinSystemError } from './twin-file-system.js';
 

@@ -5,7 +5,7 @@
 import type { SegmentFile } from '../../src/disk/disk.js';
 import { noteMapped } from '../../src/disk/mapped-buffers.js';
 import { isNatural } from '../../src/disk/portable-journal.js';
-import { VarveError } from '../../src/errors.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { PAGE_BYTES, type TwinFile } from './twin-file.js';
 import { TwinDirectory } from './twin-file-system.js';
 import type { TwinProcess } from './twin-process.js';

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { HOSTS } from '../../../harness/cluster/hosts.js';
 import { mainThreadCpuMs, threadCpuMs } from '../../../harness/process-cost.js';
 import { sum } from '../../../harness/statistics.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { inWorkspace, say, type Workspace } from '../../machine/workspace.js';
 import { type DriverLog, missingPart, startSessions } from '../../peers/broker.js';
 import { measureWrites, recordSources } from '../../peers/measurement.js';

@@ -14,7 +14,7 @@ import { sum } from '../../../harness/statistics.js';
 import { Produce } from '../../../src/brokers/kafka/protocol/apis/data.js';
 import { encodeRequest, LENGTH_BYTES } from '../../../src/brokers/kafka/protocol/frames.js';
 import { Admin } from '../../../src/client/admin/admin.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { inWorkspace, say, type Workspace } from '../../machine/workspace.js';
 import { type CoresOptions, medianAndRange, ratios, type ScenarioResult, type Target } from './scenario.js';

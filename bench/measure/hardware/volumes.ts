@@ -9,7 +9,7 @@ import type { LaunchOptions } from '../../../harness/cluster/launcher.js';
 import { emulatedMachine } from '../../../harness/emulation/limits.js';
 import { compiled, packageRoot } from '../../../harness/package-root.js';
 import type { Machine } from '../../../harness/server-process.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { Workspace } from '../../machine/workspace.js';
 
 export const LIMITS = { fsyncMs: 1.5, iops: 3000, diskMiBps: 50 };

@@ -1,10 +1,10 @@
 /** Adds ActiveMQ's listeners to a node. */
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
-import type { Protocol } from '../shared/connection.js';
-import type { ListenerOptions } from '../shared/listener.js';
-import { type RunningListener, startListener } from '../shared/start-listener.js';
-import { type WebSocketOptions, webSocketProtocol } from '../shared/websocket.js';
+import type { Protocol } from '../../listener/connection.js';
+import type { ListenerOptions } from '../../listener/listener.js';
+import { type RunningListener, startListener } from '../../listener/start-listener.js';
+import { type WebSocketOptions, webSocketProtocol } from '../../listener/websocket.js';
 import { routerOf } from './jms/router.js';
 import { MAX_FRAME_BYTES, OpenWireConnection } from './openwire/connection.js';
 import { StompConnection } from './stomp/connection.js';

@@ -1,7 +1,7 @@
 /** Adds an AMQP listener to a node. */
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
-import { type RunningListener, startListener } from '../shared/start-listener.js';
+import { type RunningListener, startListener } from '../../listener/start-listener.js';
 import { OVERHEAD_BYTES } from './protocol/frames.js';
 import { type AmqpBroker, AmqpConnection } from './server/connection.js';
 import { TUNE } from './server/handshake.js';

@@ -1,6 +1,6 @@
 /** Adds a Kafka listener to a node. */
 import type { MachineFactory, MachineKind, Node } from '../../main.js';
-import { type RunningListener, startListener } from '../shared/start-listener.js';
+import { type RunningListener, startListener } from '../../listener/start-listener.js';
 import { FAMILIES } from './families.js';
 import { LENGTH_BYTES } from './protocol/frames.js';
 import { KafkaBroker } from './server/broker.js';

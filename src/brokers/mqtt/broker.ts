@@ -1,5 +1,5 @@
 /** What the MQTT connections of a node share: the replicated state, the exchanges, and the queues of sessions. */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import {
   type FullClientAccess,
   type Channel,

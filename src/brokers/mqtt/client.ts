@@ -1,8 +1,8 @@
 /** A client's identity and rights: the checks of a CONNECT, and RabbitMQ's permissions for MQTT as ACLs. */
 import type { IConnectPacket } from 'mqtt-packet';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { type Node, type Operation, qualifyName, type VarveError } from '../../main.js';
-import type { BrokerConnection } from '../shared/kit.js';
+import type { BrokerConnection } from '../../listener/kit.js';
 import type { Claim, Will } from './machine.js';
 import { messageOf, pack } from './messages.js';
 import type { Receiver } from './send-window.js';

@@ -2,7 +2,7 @@
 import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
 import { isTransient, type Node, VarveError } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
-import type { BrokerConnection, FrameHandler, QuotaKind, RequestBudget } from '../shared/kit.js';
+import type { BrokerConnection, FrameHandler, QuotaKind, RequestBudget } from '../../listener/kit.js';
 import type { Broker, Member } from './broker.js';
 import { Client } from './client.js';
 import type { Connected } from './machine.js';

@@ -1,7 +1,7 @@
 /** Adds an MQTT listener to a node. */
 import type { Metric, Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
-import { type RunningListener, startListener } from '../shared/kit.js';
+import { type RunningListener, startListener } from '../../listener/kit.js';
 import { Broker } from './broker.js';
 import { type Host, MqttConnection } from './connection.js';
 import { runDuties } from './duties.js';

@@ -5,7 +5,7 @@ import {
   type WebSocketOptions,
   type WebSocketProtocol,
   webSocketProtocol,
-} from '../shared/kit.js';
+} from '../../listener/kit.js';
 
 const MIB = 2 ** 20;
 /** Each limit's default and maximum. */

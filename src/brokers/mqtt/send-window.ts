@@ -1,7 +1,7 @@
 /** The messages in flight to one client, whether queued, direct or retained, limited by its Receive Maximum. */
 import { VarveError } from '../../main.js';
 import type { Delivery, Queue, QueueConsumer, RemoteClient } from '../../queue/main.js';
-import type { BrokerConnection } from '../shared/kit.js';
+import type { BrokerConnection } from '../../listener/kit.js';
 import type { Broker } from './broker.js';
 import { type MqttMessage, publishParts, type Sending } from './messages.js';
 

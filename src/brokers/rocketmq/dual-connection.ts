@@ -1,6 +1,6 @@
 /** Both of RocketMQ's protocols on one port. A connection's first byte tells which one it speaks. */
-import type { BrokerConnection, FrameHandler } from '../shared/connection.js';
-import type { RequestBudget } from '../shared/request-budget.js';
+import type { BrokerConnection, FrameHandler } from '../../listener/connection.js';
+import type { RequestBudget } from '../../listener/request-budget.js';
 import { Http2Connection, isGrpc } from './grpc/http2.js';
 import type { Service } from './grpc/service.js';
 

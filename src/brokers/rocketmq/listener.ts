@@ -1,10 +1,10 @@
 /** Adds a RocketMQ listener to a node. */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
 import { shareMachines } from '../../share/main.js';
-import type { Protocol } from '../shared/connection.js';
-import { type RunningListener, startListener } from '../shared/start-listener.js';
+import type { Protocol } from '../../listener/connection.js';
+import { type RunningListener, startListener } from '../../listener/start-listener.js';
 import { DualConnection } from './dual-connection.js';
 import { Service } from './grpc/service.js';
 import { RocketmqConnection } from './server/connection.js';

@@ -1,6 +1,6 @@
 /** Converts a broker's settings from flags and the configuration file to the options of its listener. */
-import type { ListenerOptions } from '../../brokers/shared/options.js';
-import { VarveError } from '../../errors.js';
+import type { ListenerOptions } from '../../listener/options.js';
+import { VarveError } from '../../errors/errors.js';
 import { flagOf } from './table.js';
 
 /** @param given values by option path, such as `tls.certFile` @throws VarveError INVALID_CONFIG */

@@ -1,5 +1,5 @@
 /** The brokers that `varve node` and `varve dev` can run. Each entry defines a broker's flags, and loads its code only when used. */
-import type { ListenerOptions } from '../../brokers/shared/options.js';
+import type { ListenerOptions } from '../../listener/options.js';
 import type { Node, NodeOptions } from '../../main.js';
 
 /** How the value of a setting is read from a flag or the configuration file. */

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import { type Document, isMap, isScalar, YAMLMap } from 'yaml';
 import { onFiles, syncDirectory } from '../../backup/files.js';
 import { deriveCredential, formatCredential, parseUsers, SCRAM_MECHANISMS } from '../../access/users.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { readSettingsFile } from '../../input/settings-file.js';
 import { quoted } from '../../input/terminal-text.js';
 import { editableYaml, nameOf } from '../../input/yaml-file.js';

@@ -5,7 +5,7 @@ import type { NodeLink } from '../../client/node-link.js';
 import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/administration.js';
 import { SHARD_TOPIC } from '../../queue/shard-reader.js';
 import { FrameType } from '../../rpc/protocol.js';

@@ -1,6 +1,6 @@
 /** `varve queue`: manages the brokers' queues. Exit code: 0 success, 1 failure, 2 usage error. */
 import { Command } from 'commander';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { integerArgument } from '../../input/argument.js';
 import { quoted } from '../../input/terminal-text.js';
 import { type NewQueue, PEEK_BODY_BYTES, PEEK_MAX, type QueueSummary } from '../../queue/administration.js';

@@ -7,7 +7,7 @@
  *
  * The first line promises the last, so a dump that was cut short is noticed. Keys without the two are valid too, for other programs' sake.
  */
-import type { VarveError } from '../../errors.js';
+import type { VarveError } from '../../errors/errors.js';
 import { type Line, LineError, parseJsonLine, readLines } from '../../input/lines.js';
 import { printable, quoted } from '../../input/terminal-text.js';
 import { MAX_BATCH, MAX_KEY_BYTES } from '../../table-state/table-calls.js';

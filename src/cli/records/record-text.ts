@@ -4,7 +4,7 @@
  * command writes the other can read.
  */
 import { isUtf8 } from 'node:buffer';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type Line, parseJsonLine } from '../../input/lines.js';
 import { quoted } from '../../input/terminal-text.js';
 import type { Header, RecordInput } from '../../record/types.js';

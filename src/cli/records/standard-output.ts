@@ -1,7 +1,7 @@
 /** Writes users' bytes to standard output: unchanged to a file or a pipe, and escaped to a terminal. */
 import { writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { printableLines } from '../../input/terminal-text.js';
 
 /** @returns false if the reader has closed the pipe */

@@ -3,7 +3,7 @@
  * node fails, lines after the first failed one may have been written, and the outcome of others may be unknown.
  */
 import type { SendCallback } from '../../client/options.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { plural } from './plural.js';
 
 type Range = [first: number, last: number];

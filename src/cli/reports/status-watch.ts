@@ -4,7 +4,7 @@
  */
 import { setTimeout } from 'node:timers/promises';
 import type { NodeStatus } from '../../cluster/status.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { printableLines } from '../../input/terminal-text.js';
 import type { ProgressOutput } from './progress-line.js';
 import { renderChange } from './status-report.js';

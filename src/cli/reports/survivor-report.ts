@@ -1,7 +1,7 @@
 /** Formats the possible data loss of recovering a cluster from its one surviving node. */
 import Table from 'cli-table3';
 import type { SurvivingPartition, SurvivorReport } from '../../backup/survivor.js';
-import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';
+import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../conventions/topic-name.js';
 import { type KnownReaders, readerLines } from './reader-report.js';
 
 const CONTENTS: ReadonlyMap<string, string> = new Map([

@@ -1,10 +1,10 @@
 /** Checks a node's configuration file, and the files that it names, with the code that a starting node uses. */
 import type { X509Certificate } from 'node:crypto';
-import { advertisedAddress, type ListenerOptions, listenersOf } from '../../brokers/shared/options.js';
+import { advertisedAddress, type ListenerOptions, listenersOf } from '../../listener/options.js';
 import { NodeSecurity } from '../../access/node-security.js';
 import { type ResolvedNodeOptions, resolveNodeOptions } from '../../cluster/node-options.js';
-import { systemEnvironment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { systemEnvironment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.js';
 import { tcpTransport } from '../../rpc/transport.js';
 import { readOwner } from '../../store/store.js';

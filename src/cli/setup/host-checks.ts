@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import type { MemoryLimits } from '../../control-groups.js';
+import type { MemoryLimits } from '../../system/control-groups.js';
 import { chooseBackend } from '../../disk/disk-backend.js';
 import { type Mount, mountOf } from '../../disk/disk-location.js';
 import { type Finding, failure, judgeFsync, ok, orOk, SET_CLOCK, warning } from './findings.js';

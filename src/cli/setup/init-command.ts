@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Command, Option } from 'commander';
 import { onFiles } from '../../backup/files.js';
 import { resolveNodeOptions } from '../../cluster/node-options.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { isWildcard } from '../../input/address.js';
 import { argument, integerArgument } from '../../input/argument.js';
 import { invalidValue, parseList } from '../../input/values.js';

@@ -1,8 +1,8 @@
 /** The cluster layout: each host's nodes, ports and directories. Later changes never give a node another id, port or directory. */
 import { posix } from 'node:path';
-import { isLoopback } from '../../brokers/shared/options.js';
+import { isLoopback } from '../../listener/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { quoted } from '../../input/terminal-text.js';
 import { nodeName } from '../../rpc/peer-certificate.js';
 import { SETTINGS } from '../settings.js';

@@ -2,7 +2,7 @@
 import type { AccessDescription } from '../../access/access-listing.js';
 import { ClusterClient } from '../../client/cluster-client.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { Target } from './cluster-checks.js';
 import { type Finding, warning } from './findings.js';

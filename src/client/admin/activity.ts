@@ -18,7 +18,7 @@ import { responseOf } from '../../cluster/machine/call-replies.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster } from './topics.js';
-import { invalid } from '../../arguments.js';
+import { invalid } from '../../errors/arguments.js';
 
 type Kinds = Activity & { leaders: LeaderActivity };
 

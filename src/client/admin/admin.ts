@@ -1,5 +1,5 @@
 /** The administrative client. */
-import { checkSignal, onAbort } from '../../abort.js';
+import { checkSignal, onAbort } from '../../concurrency/abort.js';
 import type { AccessChange } from '../../access/access-changes.js';
 import type { AccessDescription } from '../../access/access-listing.js';
 import type {
@@ -10,8 +10,8 @@ import type {
 } from '../../cluster/activity.js';
 import type { NodeStatus, UncleanRecovery } from '../../cluster/status.js';
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
-import { VarveError } from '../../errors.js';
-import { checkOptionNames } from '../../arguments.js';
+import { VarveError } from '../../errors/errors.js';
+import { checkOptionNames } from '../../errors/arguments.js';
 import { type DeleteRecordsHeader, FrameType, type TransferLeadershipHeader } from '../../rpc/protocol.js';
 import { changeAccess, describeAccess } from '../access.js';
 import { type ClientRuntime, ClusterClient } from '../cluster-client.js';

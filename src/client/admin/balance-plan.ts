@@ -1,11 +1,11 @@
 /** Asks all nodes which partitions they lead, and plans the replica moves that balance the cluster. */
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { PartitionStatus } from '../../cluster/status.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { Racks } from '../../controller/racks.js';
-import { sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
+import { sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { wholeStatus } from '../../cluster/whole-status.js';
@@ -14,7 +14,7 @@ import { measureTraffic } from './partition-traffic.js';
 import { describeCluster, hasMember, type NodeDescription } from './topics.js';
 import { Layout, type PlacedPartition, Tally } from '../../controller/balance/layout.js';
 import { planCluster } from '../../controller/balance/cluster-plan.js';
-import { invalid } from '../../arguments.js';
+import { invalid } from '../../errors/arguments.js';
 
 /** A node's load, excluding the cluster's two internal logs. */
 export interface NodeShare {

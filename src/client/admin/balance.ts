@@ -3,8 +3,8 @@
  * were stated finish by themselves, and the next plan starts from wherever the last run ended.
  */
 import { PARALLEL_COPIES, THROTTLE_MIN } from '../../controller/balance/throttle.js';
-import { VarveError } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import { FrameType, type TransferLeadershipHeader } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { type BalanceMove, type BalancePlan, type BalancePlanOptions, planBalance } from './balance-plan.js';
@@ -17,7 +17,7 @@ import {
   type ReplacedPartition,
 } from './replica-moves.js';
 import type { NodeDescription } from './topics.js';
-import { checkInteger } from '../../arguments.js';
+import { checkInteger } from '../../errors/arguments.js';
 
 /** Options of `Admin.balance`. Its `throttle` may be as low as 1 MiB a second. */
 export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {

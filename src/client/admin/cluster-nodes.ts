@@ -3,17 +3,17 @@
  * replicas of new partitions; existing partitions must be moved to it. A leaving node's replicas go to the least loaded nodes
  * first.
  */
-import { sleep } from '../../environment.js';
+import { sleep } from '../../system/environment.js';
 import { checkOwnCommand } from '../../cluster/control/controller-commands.js';
-import { supports } from '../../features.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { supports } from '../../conventions/features.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { INTERNAL_LOGS } from '../../cluster/node-options.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { minimizesPartners } from '../../controller/balance/teams.js';
 import { Partners } from '../../controller/partners.js';
 import { PARTNER_ADVANTAGE } from '../../controller/placement.js';
 import { Racks } from '../../controller/racks.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { checkNewNode } from './node-check.js';

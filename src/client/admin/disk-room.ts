@@ -2,7 +2,7 @@
 import { listActivity } from '../../cluster/activity.js';
 import type { LoadActivity } from '../../cluster/node/node-activity.js';
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { activityAsker } from './activity.js';
 

@@ -1,6 +1,6 @@
 /** Raises a feature level that the nodes' `featureLevel` option holds back. */
-import { sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster } from './topics.js';

@@ -1,7 +1,7 @@
 /** The offsets of consumer groups, wherever they are kept: in the cluster's own log, or by a broker (cluster/group-store.ts). */
 import { type GroupOffset, offsetRowOf } from '../../cluster/group-store.js';
-import { supports } from '../../features.js';
-import { POSITIONS_TOPIC } from '../../topic-name.js';
+import { supports } from '../../conventions/features.js';
+import { POSITIONS_TOPIC } from '../../conventions/topic-name.js';
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
 import { allPages } from '../../rpc/pages.js';
 import { type BrokerGroupsHeader, type BrokerGroupsReplyHeader, FrameType } from '../../rpc/protocol.js';

@@ -1,8 +1,8 @@
 /** Consumer groups, as an administrator sees and changes them: committed offsets and lag. */
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
-import { VarveError } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
-import { checkOptionNames, invalid } from '../../arguments.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
+import { checkOptionNames, invalid } from '../../errors/arguments.js';
 import { LAG_READ_BYTES, lagFrom } from '../../record/consumer-lag.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { EARLIEST, type FoundOffset, LATEST, listOffset } from '../list-offset.js';

@@ -1,8 +1,8 @@
 /** Shows and pauses self-healing (docs/guides/self-healing.md). */
 import { HEALING_CHANNEL, type HealingDescription } from '../../cluster/healing.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
-import { VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster } from './topics.js';

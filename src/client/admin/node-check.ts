@@ -1,6 +1,6 @@
 /** Before a node is added, checks that the server at its address is that node and is waiting to join this cluster. */
 import type { NodeStatus } from '../../cluster/status.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { formatAddress } from '../../input/address.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';

@@ -1,9 +1,9 @@
 /** Asks the leaders of partitions whether the object store has every object that they have recorded. */
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { OBJECT_CHECK_CHANNEL, type ObjectCheck } from '../../cluster/tier/object-audit.js';
-import { VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
-import { inParallel } from '../../in-parallel.js';
+import { VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster, listTopics } from './topics.js';

@@ -1,5 +1,5 @@
 /** Diagnoses a partition and advises the operator. Pure. */
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { CONTROLLER_LOG } from '../../cluster/node-options.js';
 import { describeLoss } from '../../cluster/replica/unclean-recovery.js';
 import type { PartitionDescription, ReplicaDescription } from './partition-description.js';

@@ -4,7 +4,7 @@
  */
 import type { PartitionStatus, UncleanRecovery } from '../../cluster/status.js';
 import type { FlushMode } from '../../disk/disk.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { adviceFor, growthAdvice, rackRisk } from './partition-advice.js';

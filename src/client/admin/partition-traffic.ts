@@ -1,7 +1,7 @@
 /** Measures how fast partitions are written to, from the statuses of their leaders. Nodes of earlier releases report enough for that. */
 import type { PartitionStatus } from '../../cluster/status.js';
 import { NOTABLE_BYTES_PER_SECOND } from '../../controller/balance/traffic-plan.js';
-import { type Environment, sleep } from '../../environment.js';
+import { type Environment, sleep } from '../../system/environment.js';
 
 type Sample = ReadonlyMap<string, Pick<PartitionStatus, 'logStart' | 'logEnd' | 'sizeBytes'>>;
 

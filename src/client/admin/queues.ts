@@ -1,8 +1,8 @@
 /** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
-import { VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster, listTopics } from './topics.js';

@@ -1,8 +1,8 @@
 /** Sends the requests of cluster/remedy.ts. None of them needs a controller. */
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { REMEDY_CHANNEL, type RemedyRequest } from '../../cluster/remedy.js';
-import { sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import { CONTROLLER_LOG } from '../../cluster/node-options.js';
 import type { NodesOfCluster } from './partition-description.js';

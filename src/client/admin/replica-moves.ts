@@ -2,12 +2,12 @@
  * Asks partitions' leaders for replica moves (cluster/moves/mover.ts), and polls until they are done. From feature level 8 on, the
  * cluster stores a move and finishes it without this client. Below that, each poll states the move again.
  */
-import { sleep } from '../../environment.js';
+import { sleep } from '../../system/environment.js';
 import type { PartitionStatus } from '../../cluster/status.js';
 import { CONTROLLER_LOG } from '../../cluster/node-options.js';
 import { PARALLEL_COPIES, THROTTLE_MIN } from '../../controller/balance/throttle.js';
-import { VarveError } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import { type AssignReplicasHeader, type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { whyLost } from './partition-advice.js';

@@ -9,7 +9,7 @@ import {
   type TopicDefaults,
   type TopicSettings,
 } from '../../cluster/topic-commands.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type DescribeClusterReplyHeader, type DescribeTopicsReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { allTopicPages } from '../../rpc/pages.js';
 import type { ClusterClient } from '../cluster-client.js';

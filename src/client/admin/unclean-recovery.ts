@@ -3,14 +3,14 @@
  * told that the longest log may lead; the new leader then reports what was lost. If no majority of the voters is left at all, the
  * longest log takes over instead (cluster/moves/survivor-recovery.ts).
  */
-import { sleep } from '../../environment.js';
+import { sleep } from '../../system/environment.js';
 import type { UncleanRecovery } from '../../cluster/status.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type AllowUncleanRecoveryHeader, FrameType } from '../../rpc/protocol.js';
 import type { TopicPartition } from '../options.js';
 import { longestLog, lostOf, majorityOf, needsTakeover, nodes, sourceOf, whyLost } from './partition-advice.js';
 import { askRemedy } from './remedies.js';
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
+import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import {
   describePartition,
   type NodesOfCluster,

@@ -5,9 +5,9 @@
  * If only control batches were deleted beyond its position, a consumer continues at the log start. The leader can tell while the
  * batch that records the deletion is within the log's first 4 MiB; otherwise the result is `OFFSET_OUT_OF_RANGE`.
  */
-import { type AbortOptions, abortable, checkSignal, unlessAborted } from '../../abort.js';
-import { turn } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type AbortOptions, abortable, checkSignal, unlessAborted } from '../../concurrency/abort.js';
+import { turn } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { type ClientRuntime, ClusterClient } from '../cluster-client.js';
 import { CommittedPositions } from '../committed-positions.js';
 import { type FetchedBatches, recordsOf } from './fetched-batches.js';

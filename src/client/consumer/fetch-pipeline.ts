@@ -4,7 +4,7 @@
  * The offset of a fetch is unknown until the one before is answered, so each asks the node to continue from there. A response is
  * used only if it begins where the reader is; otherwise all are dropped, and an ordinary fetch follows.
  */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { baseOffsetAt, BATCH_HEADER_BYTES } from '../../record/record-batch.js';
 import type { Reply } from '../../rpc/connection.js';
 import { type FetchHeader, type FetchReplyHeader, FrameType } from '../../rpc/protocol.js';

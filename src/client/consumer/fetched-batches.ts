@@ -2,7 +2,7 @@
  * Validates a fetch response: whole batches with valid CRCs, contiguous from the requested position to the next offset. Anything
  * else is an error, so that records are never skipped silently.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type AbortedRange, AbortedRecords } from '../../record/aborted-records.js';
 import { baseOffsetAt, epochAt, isControlAt, lastOffsetAt } from '../../record/record-batch.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';

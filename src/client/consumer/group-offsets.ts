@@ -3,7 +3,7 @@
  * changed. Two commits are automatic, and neither skips a record: a start position that would differ after a restart
  * (such as 'latest'), and progress across offsets without records.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { type CommittedPositions, nameOf, type PlacedPosition } from '../committed-positions.js';
 import type { ConsumerPosition, SeekTarget, TopicPartition } from '../options.js';
 import type { PartitionReader } from './partition-reader.js';

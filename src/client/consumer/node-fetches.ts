@@ -4,9 +4,9 @@
  *
  * A node below feature level 4 gets one Fetch for each read instead, and cannot serve read-committed.
  */
-import type { Environment } from '../../environment.js';
-import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
+import type { Environment } from '../../system/environment.js';
+import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import type { Connection, Reply } from '../../rpc/connection.js';
 import {
   type FetchHeader,

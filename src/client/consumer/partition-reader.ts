@@ -8,7 +8,7 @@
  * The bytes of an answer are taken out of the objects that its promises hold. With many partitions those promises wait long
  * enough to reach V8's old generation, where they would keep the bytes until a full collection.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { epochAt } from '../../record/record-batch.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { FetchPipeline } from './fetch-pipeline.js';

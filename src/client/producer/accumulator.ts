@@ -14,8 +14,8 @@
  * TIMEOUT and was not appended; one that was sent and got no answer fails with OUTCOME_UNKNOWN; an idempotent producer first
  * retries until that timeout.
  */
-import { type Environment, systemEnvironment, type Timer } from '../../environment.js';
-import { invariant, VarveError } from '../../errors.js';
+import { type Environment, systemEnvironment, type Timer } from '../../system/environment.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { BatchBuffers } from '../../record/batch-buffers.js';
 import type { RecordInput } from '../../record/types.js';
 import { DATA_FRAME_BYTES } from '../../rpc/protocol.js';

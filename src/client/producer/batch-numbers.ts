@@ -13,7 +13,7 @@
  *   - The pieces of a split batch share its sequence range. If an unanswered request did store the original, they are out of
  *     order, so nothing is stored twice.
  */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import { sequenceAfter } from '../../record/batch-producer.js';
 import type { ProducerBatch } from './producer-batch.js';
 

@@ -13,8 +13,8 @@
  *
  * Batches respect the topic's known size limit. If the limit was lowered meanwhile, a refused batch is split and sent again.
  */
-import type { Environment } from '../../environment.js';
-import { invariant, VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { BatchBuffers } from '../../record/batch-buffers.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import { decodeBatchAsync } from '../../record/decode.js';

@@ -9,7 +9,7 @@
  *
  * Under acks 0 a request is complete once the kernel has its bytes. If that times out, the connection is closed.
  */
-import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors.js';
+import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors/errors.js';
 import type { Connection } from '../../rpc/connection.js';
 import { FrameType, type ProduceHeader } from '../../rpc/protocol.js';
 import type { PartResult, ProducePart, ProduceTransport } from './accumulator.js';

@@ -2,7 +2,7 @@
  * One batch of a producer: the callbacks of its records and, once it is closed, its bytes. The records themselves are
  * encoded on arrival and not kept.
  */
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { BatchBuilder } from '../../record/batch-builder.js';
 import { stampProducer } from '../../record/batch-header.js';
 import type { BatchProducer } from '../../record/batch-producer.js';

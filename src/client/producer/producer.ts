@@ -1,8 +1,8 @@
 /** The producer. Batching is in accumulator.ts, sending in produce-transport.ts. */
-import { type AbortOptions, unlessAborted } from '../../abort.js';
-import type { Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { didYouMean } from '../../suggestion.js';
+import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
+import type { Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { didYouMean } from '../../errors/suggestion.js';
 import { Accumulator } from './accumulator.js';
 import { type ClientRuntime, ClusterClient } from '../cluster-client.js';
 import type { TopicMetadata } from '../metadata-cache.js';

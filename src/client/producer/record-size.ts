@@ -2,7 +2,7 @@
  * An upper bound of the bytes a record takes in a batch, found without encoding it: it decides whether the record still
  * fits into the open batch. Close to exact; only short strings are counted as if every character took three bytes.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { RecordInput } from '../../record/types.js';
 
 /** A record's length, attributes, two deltas, key length, value length and header count, each at its longest. */

@@ -13,15 +13,15 @@
  * If only two nodes restart and their clocks disagree, the earlier one is used, unless it is behind the stored logs.
  * Two wrong clocks can make the time jump, because after a restart a clock that is ahead looks the same as downtime.
  */
-import type { Environment, Timer } from '../../environment.js';
-import { supports } from '../../features.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { supports } from '../../conventions/features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';
-import type { Metric } from '../../metric.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Metric } from '../../diagnostics/metric.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { type Finding, found } from '../finding.js';
 import type { PeerLink } from '../wire/peer-link.js';
 

@@ -13,7 +13,7 @@
  * help a slow peer. After two timeouts the peer is disconnected. Timed work, such as a long poll or retention, sets an
  * alarm.
  */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import { HeartbeatRoll } from './heartbeat-roll.js';

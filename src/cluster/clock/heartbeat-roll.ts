@@ -22,7 +22,7 @@
  * abstains or owes a reply for half an election timeout. Groups with a state machine always notify followers at once, because
  * those followers act on commits.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import type { Partitions } from '../replica/partitions.js';

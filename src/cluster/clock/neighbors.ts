@@ -3,9 +3,9 @@
  * the node's partitions are placed, and not from the size of the cluster.
  */
 import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS } from '../../controller/records.js';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
+import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
 import type { PeerLink } from '../wire/peer-link.js';

@@ -9,7 +9,7 @@
  * A node tells all its peers when it *doubts* a neighbor. Each then asks that one itself, so nobody is disconnected on hearsay.
  * Silence is counted in ticks, so that a stall of this process is not blamed on a peer.
  */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { HeartbeatRoll } from './heartbeat-roll.js';

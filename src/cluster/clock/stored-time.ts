@@ -4,10 +4,10 @@
  * To a node, clocks that were ahead look the same as clocks that are behind now, and dating records by the latter would delete them
  * early. So it takes an operator's word, and the operator's own clock as evidence.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { HOLD_MS } from '../../log/segments/store-clock.js';
-import type { NodeEvent } from '../../node-event.js';
-import { shownTime } from '../../shown.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
+import { shownTime } from '../../errors/shown.js';
 import type { Store } from '../../store/store.js';
 import { type Finding, found } from '../finding.js';
 

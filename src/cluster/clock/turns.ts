@@ -6,11 +6,11 @@
  * An expired timer first lets one poll phase drain the sockets, and only then ticks: heartbeats that already wait in a socket
  * are handled before an election can time out. A late tick counts once.
  */
-import type { Environment, Timer } from '../../environment.js';
+import type { Environment, Timer } from '../../system/environment.js';
 import { WriteScheduler } from '../../rpc/write-scheduler.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { Replica } from '../replica/replica.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 
 export interface TurnsParts {
   readonly environment: Environment;

@@ -3,12 +3,12 @@
  * retention deletes on all replicas. So nodes tell each other their settings when they connect, and a node applies its own only if
  * the nodes that would delete as much outnumber those that would keep more.
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import type { LogOptions } from '../../log/options.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';

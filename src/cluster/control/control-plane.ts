@@ -3,8 +3,8 @@ import { ControllerState } from '../../controller/controller-state.js';
 import { isInternal, isReservedTopicName } from '../../controller/internal-topics.js';
 import { PositionState } from '../../controller/position-state.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
-import type { Environment, Timer } from '../../environment.js';
-import { supports } from '../../features.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { supports } from '../../conventions/features.js';
 import type { Store } from '../../store/store.js';
 import { stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
@@ -23,8 +23,8 @@ import { ConfiguredTopics } from './configured-topics.js';
 import { type KnownTopic, KnownTopics } from './known-topics.js';
 import { describeCluster, leadershipOf, type PartitionState, type MetadataPage } from './metadata.js';
 import type { Links } from '../../controller/replica-set.js';
-import type { NodeEvent } from '../../node-event.js';
-import { isInternalTopic } from '../../topic-name.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import {
   type Address,
   CONTROLLER_LOG,

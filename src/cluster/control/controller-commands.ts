@@ -1,17 +1,17 @@
 /** Validates controller commands from the network field by field, since every node applies whatever enters the log. */
 
 import { checkStoredChanges } from '../../access/access-changes.js';
-import { checkInteger, invalid, isInteger } from '../../arguments.js';
+import { checkInteger, invalid, isInteger } from '../../errors/arguments.js';
 import { type ControllerCommand, MAX_ALTERED_TOPICS } from '../../controller/commands.js';
 import { MAX_PROPERTIES, type TopicChanges } from '../../controller/records.js';
 import { HEALING_REASONS, REQUEST_REASONS } from '../../controller/moves.js';
 import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
 import { checkQuotaChanges } from '../../controller/quotas.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { LogOptions } from '../../log/options.js';
 import { DEFAULT_LOG_OPTIONS, resolveLogOptions } from '../../log/resolved-options.js';
-import { didYouMean } from '../../suggestion.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { didYouMean } from '../../errors/suggestion.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { checkTopicName, MAX_PARTITIONS } from '../node-options.js';
 import { checkPartitionSettings, MAX_REPLICAS, PARTITION_SETTING_NAMES, splitSettings } from '../partition-settings.js';
 

@@ -8,10 +8,10 @@
  *
  *   level.json   {"released":7}
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import type { Metric } from '../../metric.js';
-import type { NodeEvent } from '../../node-event.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import type { Metric } from '../../diagnostics/metric.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { NodeId } from '../../raft/types.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';

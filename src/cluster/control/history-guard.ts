@@ -3,10 +3,10 @@
  * "The fence"). Dropping a message is always safe.
  */
 import { termOfAttempt } from '../../controller/fences.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { includes, isJoint, membersOf, sameMember, sameMembers } from '../../raft/membership.js';
 import type { Configuration, LogEnd, Member, Message } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { EPOCH_GAP, holdsGivenUpRecords } from '../replica/takeover.js';
 import type { Controller } from './controller.js';

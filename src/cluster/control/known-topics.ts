@@ -7,7 +7,7 @@
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { TopicProperties, TopicRecord } from '../../controller/records.js';
 import { withoutCleanup } from '../../controller/topic-changes.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Member } from '../../raft/types.js';
 import type { ResolvedTopic } from '../node-options.js';
 import { type PartitionSettings, splitSettings } from '../partition-settings.js';

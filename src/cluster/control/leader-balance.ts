@@ -8,8 +8,8 @@
  * reconnects. A flapping node gets nothing, and neither does one that misses a link: the node at its other end, which may be the
  * controller's leader, could not reach the partition any more.
  */
-import type { Environment, Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { NodeId } from '../../raft/types.js';
 import { isFit } from '../replica/leadership-handover.js';
 import type { Replica } from '../replica/replica.js';

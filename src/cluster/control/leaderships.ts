@@ -4,8 +4,8 @@
  * node below feature level 4 takes an announcement to mean that it is not a member, so it gets none for its own
  * partitions.
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { membersOf } from '../../raft/membership.js';
 import type { NodeId } from '../../raft/types.js';
 import { unpackHeader } from '../../rpc/frame.js';

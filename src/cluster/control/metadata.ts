@@ -1,5 +1,5 @@
 /** Builds the metadata reply: node addresses and partition leaders, as this node knows them. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import { membersOf } from '../../raft/membership.js';
 import { majority } from '../../raft/quorum.js';

@@ -13,11 +13,11 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { ControllerState } from '../../controller/controller-state.js';
-import type { Environment, Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
-import { isInternalTopic, shortenedTopic } from '../../topic-name.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
+import { isInternalTopic, shortenedTopic } from '../../conventions/topic-name.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { LogName, Store } from '../../store/store.js';
 import { includes } from '../../raft/membership.js';
@@ -26,7 +26,7 @@ import type { Member } from '../../raft/types.js';
 import { type KnownTopic, type KnownTopics, unknownTopic } from './known-topics.js';
 import { membersOf, votersOf } from './left-replica.js';
 import { handOver } from '../replica/leadership-handover.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import { skipsLostOffsets } from '../offsets-after-loss.js';
 import { MIGRATION, RESTORED, RESTORING } from '../partition-settings.js';

@@ -1,6 +1,6 @@
 /** Delays the reply to a command that creates partitions until this node has opened its own replicas of them. */
 import type { ControllerCommand } from '../../controller/commands.js';
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
 import type { Partitions } from '../replica/partitions.js';

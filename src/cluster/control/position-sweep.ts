@@ -1,9 +1,9 @@
 /** Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's leader. */
 import type { PositionState } from '../../controller/position-state.js';
-import type { Environment, Timer } from '../../environment.js';
-import { supports } from '../../features.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { supports } from '../../conventions/features.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
-import { Pacer } from '../../scheduler.js';
+import { Pacer } from '../../concurrency/scheduler.js';
 import type { Controller } from './controller.js';
 
 const SWEEP_MS = 600_000;

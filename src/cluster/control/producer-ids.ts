@@ -3,7 +3,7 @@
  * of a block is discarded at a restart.
  */
 import { PRODUCER_ID_BLOCK } from '../../controller/controller-state.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { Controller } from './controller.js';
 
 export class ProducerIds {

@@ -9,8 +9,8 @@
  *   - Those copies have this log's acknowledged records, or an operator has agreed to discard them.
  */
 import type { Placement } from '../../controller/placements.js';
-import { invariant } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
+import { invariant } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import { includes } from '../../raft/membership.js';
 import { votingSets } from '../../raft/quorum.js';
 import type { LogEnd, Member, NodeId } from '../../raft/types.js';

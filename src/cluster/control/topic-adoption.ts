@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { TIER_SETTINGS } from '../../controller/command-features.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { ConfiguredTopic } from './configured-topics.js';
 
 type TopicSettings = Extract<ControllerCommand, { type: 'adopt-topic' }>['settings'];

@@ -7,7 +7,7 @@
  * A full replica accepts control batches, but no records. If a majority is full, the control batches that would free its disks wait for
  * ever behind the records of a leader with room. That leader must resign, so that the next one truncates them.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import { type Finding, found } from '../finding.js';

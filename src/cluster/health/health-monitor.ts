@@ -4,7 +4,7 @@
  * Twice in an election timeout it gathers facts, lets leadership.ts decide, and acts. Its limits count those checks, not time, so a
  * pause of the process proves nothing. While all is well, a check visits no idle replica.
  */
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Store } from '../../store/store.js';
 import { type GroupClock, TICKS_PER_HEARTBEAT } from '../clock/group-clock.js';
 import { type Finding, found, sentenceOf } from '../finding.js';

@@ -2,8 +2,8 @@
  * Turns warning events into findings, for failures that leave no state behind that a health check could look at. Background work logs a
  * failure and tries again, so only the repetition shows that something stays wrong.
  */
-import type { Environment } from '../../environment.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Environment } from '../../system/environment.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { type Finding, found } from '../finding.js';
 
 /** For each event, the silence after which its cause has ended: a few of the intervals at which it is retried or logged. */

@@ -1,5 +1,5 @@
 /** Decides who gives up leadership (docs/internals/raft.md, "Nodes that half work"). Pure. */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 

@@ -2,7 +2,7 @@
  * Exchanges the nodes' reports, and answers what the others are good for. A close peer gets the report at every check, and any other
  * for a few checks after a change.
  */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';

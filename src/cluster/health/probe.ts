@@ -2,7 +2,7 @@
  * Tests a node's disk and data connections on request. A hung fsync, or a path that drops large packets, shows only once something is
  * written, so an idle node cannot vouch for them otherwise.
  */
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { found } from '../finding.js';
 import { succeeds } from '../moves/parts.js';

@@ -5,7 +5,7 @@
  * no idle partition.
  */
 import type { NodeId } from '../../raft/types.js';
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
+import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { type Finding, found } from '../finding.js';
 import type { Replica } from '../replica/replica.js';

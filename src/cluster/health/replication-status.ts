@@ -3,7 +3,7 @@ import { Racks } from '../../controller/racks.js';
 import { isMember } from '../../raft/membership.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { staticTopicId } from '../control/topic-id.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { type Finding, found } from '../finding.js';
 import { INTERNAL_LOGS } from '../node-options.js';
 import type { Partitions } from '../replica/partitions.js';

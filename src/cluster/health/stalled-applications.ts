@@ -2,9 +2,9 @@
  * Notices consumer groups that lag and do not advance, and queues whose oldest message keeps ageing. A node watches the groups and queues
  * that it leads, so a new leader counts from the start. It counts samples, not time, so a pause of the process proves nothing.
  */
-import type { Environment, Timer } from '../../environment.js';
-import type { Metric } from '../../metric.js';
-import { Pacer } from '../../scheduler.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import type { Metric } from '../../diagnostics/metric.js';
+import { Pacer } from '../../concurrency/scheduler.js';
 import { type AskNode, type LeaderActivity, listActivity, type QueueActivity, queueFigures } from '../activity.js';
 import { type Finding, found } from '../finding.js';
 import type { LedGroup } from '../group-store.js';

@@ -1,6 +1,6 @@
 /** How a caller judges the reply of a channel or a machine. Clients use this, so it imports nothing of a node. */
 import { crc32c } from '../../disk/addon.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { unpack } from '../../machine/values.js';
 import type { Reply } from '../../rpc/connection.js';
 

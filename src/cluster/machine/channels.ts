@@ -3,16 +3,16 @@
  * delay Raft. A ChannelCall frame has the header [name, crc] and its reply [crc]; the bodies are encoded as commands are.
  * A client may give its request as a third field of the header instead.
  */
-import { type AbortOptions, unlessAborted } from '../../abort.js';
+import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
-import { checkCallback, invalid } from '../../arguments.js';
-import { VarveError } from '../../errors.js';
+import { checkCallback, invalid } from '../../errors/arguments.js';
+import { VarveError } from '../../errors/errors.js';
 import { pack, unpack } from '../../machine/values.js';
-import { isPlainMsgpack } from '../../plain-msgpack.js';
+import { isPlainMsgpack } from '../../input/plain-msgpack.js';
 import type { Reply } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import type { Cluster } from '../partition/cluster.js';
 import { crcOf, responseOf } from './call-replies.js';
 import { TIMEOUT_MS } from './machine-route.js';

@@ -6,19 +6,19 @@
  * next leader, unless no replica has a working machine.
  */
 import { isInternal } from '../../controller/internal-topics.js';
-import { type Environment, sleep, type Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { type Environment, sleep, type Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { messageOf, stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
 import type { SessionRow } from '../../machine/session-table.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { membersOf } from '../../raft/membership.js';
 import type { NodeId, Sender } from '../../raft/types.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from '../../table-leader/table-machine.js';
 import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../../table-leader/value-reclaimer.js';
-import { TABLE_MACHINE } from '../../topic-name.js';
+import { TABLE_MACHINE } from '../../conventions/topic-name.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { type Finding, found } from '../finding.js';
 import type { MachineContext, ResolvedMachineKind } from '../machine-factories.js';

@@ -9,7 +9,7 @@
  *   ['ask']                 the encoded question                          the encoded answer
  *   ['table']               a request of a table's handle                 its reply: table-state/table-calls.ts
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { isRequest, type RequestTag, type SessionKey, type SessionOwner } from '../../machine/machine-record.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';

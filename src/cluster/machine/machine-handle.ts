@@ -1,6 +1,6 @@
 /** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
-import { type AbortOptions, abortable, checkSignal } from '../../abort.js';
-import type { VarveError } from '../../errors.js';
+import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
+import type { VarveError } from '../../errors/errors.js';
 import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
 import { BLANK_REQUEST, NO_SESSION } from '../../machine/machine-record.js';
 import type { RunningMachine } from '../../machine/running-machine.js';

@@ -1,6 +1,6 @@
 /** This node's handles of state machines, and the calls that other nodes forward to it. */
 import type { SessionAccess } from '../../access/session-access.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Frame } from '../../rpc/frame.js';
 import type { Cluster } from '../partition/cluster.js';
 import type { LocalPartition } from '../partition/local-partition.js';

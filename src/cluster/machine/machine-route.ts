@@ -1,7 +1,7 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { type BatchTarget, type CommandBatch, withoutCommands } from '../../machine/batcher.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
@@ -9,7 +9,7 @@ import { unpack } from '../../machine/values.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import { isMember } from '../../raft/membership.js';
 import type { Sender } from '../../raft/types.js';
-import { retry } from '../../retry.js';
+import { retry } from '../../concurrency/retry.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { Authorize } from '../../table-leader/authorize.js';
 import type { ControlPlane } from '../control/control-plane.js';

@@ -7,8 +7,8 @@
  * Questions wait in the same queue, but are never in flight together with commands. They are not in the log, so a question that is
  * repeated after a failure would otherwise see later commands.
  */
-import type { AbortOptions } from '../../abort.js';
-import { VarveError } from '../../errors.js';
+import type { AbortOptions } from '../../concurrency/abort.js';
+import { VarveError } from '../../errors/errors.js';
 import { Batcher, type CommandBatch, rejectAll, waitFor } from '../../machine/batcher.js';
 import { BLANK_REQUEST } from '../../machine/machine-record.js';
 import { SESSION_WINDOW } from '../../machine/session-table.js';

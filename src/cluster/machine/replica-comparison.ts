@@ -4,14 +4,14 @@
  * Varve cannot know which replica is right, so a difference stops none of them. It is reported, and snapshots are withheld: while the log
  * keeps the commands, the right code can rebuild the right state from them.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { compareDigests, type Digest } from '../../machine/digest.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { NodeId } from '../../raft/types.js';
-import { SerialQueue } from '../../serial-queue.js';
+import { SerialQueue } from '../../concurrency/serial-queue.js';
 import type { Replica } from '../replica/replica.js';
 
 const INTERVAL_MS = 5000;

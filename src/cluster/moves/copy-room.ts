@@ -12,8 +12,8 @@
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
 import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';

@@ -4,9 +4,9 @@
  * only voter, and an ordinary move adds the others. It refuses acks=all until that is done: see `ReplicaRecovery.awaitsCopies`.
  */
 import type { Fence } from '../../controller/fences.js';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { membersOf } from '../../raft/membership.js';
-import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { EPOCH_GAP, holdsEverything, isSuperseded } from '../replica/takeover.js';
 import { describeLoss, uncleanRecoveryOf } from '../replica/unclean-recovery.js';

@@ -6,10 +6,10 @@ import type { ControllerState } from '../../controller/controller-state.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { addReplicas } from '../../controller/placement.js';
 import { checkReplicaSet, type Links } from '../../controller/replica-set.js';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { candidatesOf, countMissingLinks } from './candidates.js';
 

@@ -2,7 +2,7 @@
 import { isFilling } from '../../controller/balance/healing-plan.js';
 import { partitionKey } from '../../controller/moves.js';
 import { isJoint, isSoleVoter } from '../../raft/membership.js';
-import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { restoresReplication } from './move-rules.js';
 import type { Mover } from './mover.js';

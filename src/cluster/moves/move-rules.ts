@@ -3,10 +3,10 @@ import type { ControllerState } from '../../controller/controller-state.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { isHealing, isRepair, type Move } from '../../controller/moves.js';
 import type { Objection } from '../../controller/replica-set.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 
 export interface MoveFacts {
   readonly request: Move | undefined;

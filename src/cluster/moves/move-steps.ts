@@ -10,7 +10,7 @@
  * The voters that an automatic move wants are checked before every step, up to the switch, since links can fail during a long copy.
  */
 import { isByOperator, isManual, type Move } from '../../controller/moves.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { includes, isJoint } from '../../raft/membership.js';
 import type { Member, Membership, NodeId } from '../../raft/types.js';
 import { awaitedOf, type MoveFacts, type Verdict } from './move-rules.js';

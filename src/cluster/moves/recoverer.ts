@@ -3,8 +3,8 @@
  * survivor-recovery.ts whether a recovery may begin at all.
  */
 import type { Attempt, Fence, RecoveryPlan } from '../../controller/fences.js';
-import { invariant, VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { invariant, VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { includes, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { Replica } from '../replica/replica.js';

@@ -10,7 +10,7 @@
  * another. An attempt ends with its process and its term, so not even an older copy of a disk can use an epoch twice.
  */
 import { type Attempt, type Fence, termOfAttempt } from '../../controller/fences.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { upToDate } from '../../raft/election.js';
 import { includes, sameMember } from '../../raft/membership.js';
 import type { LogEnd, Member, NodeId, Role } from '../../raft/types.js';

@@ -9,10 +9,10 @@
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
-import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
 import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
 import { candidatesOf, countMissingLinks } from './candidates.js';

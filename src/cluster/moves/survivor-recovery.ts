@@ -3,8 +3,8 @@
  * recovery. recoverer.ts carries it out. Where the controller cannot store a recovery, direct-takeover.ts stands in.
  */
 import { termOfAttempt } from '../../controller/fences.js';
-import { supports } from '../../features.js';
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
+import { supports } from '../../conventions/features.js';
+import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { historyOf } from '../replica/takeover.js';
 import { uncleanRecoveryOf } from '../replica/unclean-recovery.js';

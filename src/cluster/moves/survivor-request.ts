@@ -1,5 +1,5 @@
 /** A request to continue a partition from this node's replica, and the cases in which it is refused. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { includes, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { Replica } from '../replica/replica.js';

@@ -1,19 +1,19 @@
 /** `node.access`: lists and changes the cluster's stored users, ACL rules, virtual hosts and policies, and applies them on this node. */
-import { checkCallback } from '../../arguments.js';
+import { checkCallback } from '../../errors/arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import { printable } from '../../input/terminal-text.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import { type AccessChange, ANONYMOUS, checkPatterns, toStoredChanges } from '../../access/access-changes.js';
 import { type AccessDescription, describeUser } from '../../access/access-listing.js';
 import { unmatchedIn } from '../../access/unmatched-rules.js';
 import type { Controller } from '../control/controller.js';
 import { loadPatternsOf, type PolicyTarget } from '../../access/grants.js';
 import type { Channel } from '../machine/channels.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Cluster } from '../partition/cluster.js';
 import { type ChangeAccessOptions, ClusterQuotas } from './cluster-quotas.js';
 import { Watchers } from '../replica/watchers.js';

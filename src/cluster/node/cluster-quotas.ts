@@ -2,7 +2,7 @@
 import type { ClientAccess } from '../../access/broker-security.js';
 import { checkQuotaChanges, type Quota, type QuotaChange, type Quotas } from '../../controller/quotas.js';
 import { printable } from '../../input/terminal-text.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Controller } from '../control/controller.js';
 import type { Cluster } from '../partition/cluster.js';
 

@@ -2,8 +2,8 @@
  * Bounds the rate of the events that record deleted data, for a whole node. Each reason has its own allowance, so that retention on
  * thousands of partitions cannot hide a reset. What exceeds the allowance is counted, and reported when the minute ends.
  */
-import type { Environment, Timer } from '../../environment.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 
 const WINDOW_MS = 60_000;
 const LINES_PER_WINDOW = 100;

@@ -10,7 +10,7 @@
  * A corrupted file counts as a missing one. That is safe: the directory then lacks every version, so the node abstains.
  */
 import { jsonChecksum } from '../../disk/json-checksum.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import type { NodeId } from '../../raft/types.js';
 import type { DiskVersion } from '../../rpc/protocol.js';
 

@@ -6,15 +6,15 @@
  * release names none, and is refused once it has sent its initial voters.
  */
 import { createHash } from 'node:crypto';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { FoundingStamp } from '../../rpc/protocol.js';
 import { isReservedTopicName } from '../../controller/internal-topics.js';
-import { shownTime } from '../../shown.js';
+import { shownTime } from '../../errors/shown.js';
 import type { Store } from '../../store/store.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { type Finding, found } from '../finding.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Founding } from '../wire/founding.js';

@@ -2,7 +2,7 @@
 import { getHeapSpaceStatistics } from 'node:v8';
 import { optionalAddon } from '../../disk/addon.js';
 import { startCollection } from '../../disk/external-memory.js';
-import { oldSpaceLimitBytes } from '../../memory-limit.js';
+import { oldSpaceLimitBytes } from '../../system/memory-limit.js';
 
 /** V8 collects next at halfway to its limit, so a heap just below this share is measured again at seven eighths. */
 const FULL_SHARE = 0.75;

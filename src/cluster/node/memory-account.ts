@@ -7,10 +7,10 @@
  * Clients of any node fill every replica, so a node that nears its limit tells the others, and all raise the alarm. The alarm differs
  * between nodes and over time: read it before submitting a command, never while applying one.
  */
-import { checkCallback, invalid } from '../../arguments.js';
+import { checkCallback, invalid } from '../../errors/arguments.js';
 import type { Channel } from '../machine/channels.js';
-import type { Metric } from '../../metric.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Metric } from '../../diagnostics/metric.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Cluster } from '../partition/cluster.js';
 import type { MemoryUsage } from '../status.js';
 

@@ -1,13 +1,13 @@
 /** Answers the activity channel (cluster/activity.ts) from the brokers' sources, and with what the node knows itself. */
 import { nodesOnDisk } from '../../controller/colocation.js';
-import { checkCallback, invalid } from '../../arguments.js';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { checkCallback, invalid } from '../../errors/arguments.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { pack } from '../../machine/values.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { PeerCertificate } from '../../rpc/peer-certificate.js';
 import { NATIVE_LISTENER } from '../../rpc/protocol.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import type { Activity, ActivityPage, ActivitySource, ConnectionActivity, LeaderActivity } from '../activity.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import type { Cluster } from '../partition/cluster.js';

@@ -1,7 +1,7 @@
 /** Reports events to the node's `onEvent`, and suppresses the repeats that a failing replica would cause. */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import { type ClockReading, HOLD_MS } from '../../log/segments/store-clock.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Replica } from '../replica/replica.js';
 import { DeletionTrail } from './deletion-trail.js';
 

@@ -1,6 +1,6 @@
 /** Builds a node's full status (`varve status --json`), and the smaller set of figures for metrics. */
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
-import type { VarveError } from '../../errors.js';
+import type { VarveError } from '../../errors/errors.js';
 import type { Listener, Refusals } from '../../rpc/listener.js';
 import type { Store, StoreStats } from '../../store/store.js';
 import type { GroupClock } from '../clock/group-clock.js';

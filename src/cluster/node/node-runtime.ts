@@ -1,7 +1,7 @@
 /** A node's clock, network, storage and process. The simulator supplies its own, so no other file here accesses them directly. */
 import { locate } from '../../disk/disk-location.js';
-import { type Environment, systemEnvironment } from '../../environment.js';
-import { FEATURE_LEVEL } from '../../features.js';
+import { type Environment, systemEnvironment } from '../../system/environment.js';
+import { FEATURE_LEVEL } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import { openNodeStore, readOwner } from '../../store/store.js';
 import { Raft } from '../../raft/raft.js';

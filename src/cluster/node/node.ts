@@ -6,12 +6,12 @@
  */
 
 import type { FullBrokerSecurity } from '../../access/broker-security.js';
-import { checkCallback, checkOptionNames } from '../../arguments.js';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { checkCallback, checkOptionNames } from '../../errors/arguments.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { MachineOptions, RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
-import type { Metric, MetricSource } from '../../metric.js';
+import type { Metric, MetricSource } from '../../diagnostics/metric.js';
 import type { InPlaceSocket } from '../../rpc/in-place-socket.js';
 import type { ByteStream, StreamServer, Transport } from '../../rpc/transport.js';
 import type { DiskRoom } from '../../store/headroom.js';

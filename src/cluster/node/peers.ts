@@ -1,8 +1,8 @@
 /**
  * Manages a node's peers: admits their connections, tells the node's components when links go up or down, and dispatches frames.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Message, NodeId, Sender } from '../../raft/types.js';
 import type { Connection, ConnectionOptions } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
@@ -17,7 +17,7 @@ import type { GroupClock } from '../clock/group-clock.js';
 import type { LeaderBalance } from '../control/leader-balance.js';
 import type { PeerReports } from '../health/peer-reports.js';
 import type { LogCare } from '../repair/log-care.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { PeerOptions, ResolvedNodeOptions } from '../node-options.js';
 import type { Partitions } from '../replica/partitions.js';
 import { type PeerChannel, PeerLink } from '../wire/peer-link.js';

@@ -8,8 +8,8 @@ import {
   PerformanceObserver,
   performance,
 } from 'node:perf_hooks';
-import { systemEnvironment, type Timer } from '../../environment.js';
-import { defaultMemoryLimitBytes } from '../../memory-limit.js';
+import { systemEnvironment, type Timer } from '../../system/environment.js';
+import { defaultMemoryLimitBytes } from '../../system/memory-limit.js';
 import type { NodeStatus } from '../status.js';
 import { HeapGauge } from './heap-gauge.js';
 

@@ -1,5 +1,5 @@
 /** Serves the requests of remedy.ts. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Store } from '../../store/store.js';
 import { acceptClock } from '../clock/stored-time.js';
 import { continueOnOneCopy, recoverFromSurvivor } from '../moves/survivor-recovery.js';

@@ -5,9 +5,9 @@
  * A node that cannot store a term must not vote, so all of this stops when the disk fails. The node still serves
  * committed records.
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import { schedulerOf } from '../../scheduler.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import { schedulerOf } from '../../concurrency/scheduler.js';
 import type { Store } from '../../store/store.js';
 import type { NodeId, Sender } from '../../raft/types.js';
 import type { ConnectionOptions } from '../../rpc/connection.js';

@@ -7,9 +7,9 @@
  *
  * A node announces a run only once the run, and any rollback before it, is on its disk. Until then its peers keep the evidence.
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import type { NodeEvent } from '../../node-event.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { includes, isVoter } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';

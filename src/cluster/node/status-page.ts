@@ -3,7 +3,7 @@
  * topic and number, and each page says where to continue.
  */
 import type { StatusPlace, StatusReplyHeader } from '../../rpc/protocol.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import type { NodeStatus, PartitionStatus } from '../status.js';
 

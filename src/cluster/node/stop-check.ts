@@ -1,5 +1,5 @@
 /** Answers "may this node be stopped?" inside a node, which asks its peers for their statuses. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { NodeStatus } from '../status.js';
 import { decideStop, requireNode, type StopOptions, type StopSurvey, type StopVerdict } from '../stop-verdict.js';

@@ -1,5 +1,5 @@
 /** The appends of one request to many partitions of this node. They share one deadline and one promise. */
-import { type ErrorCode, VarveError } from '../../errors.js';
+import { type ErrorCode, VarveError } from '../../errors/errors.js';
 import type { ProduceReplyHeader } from '../../rpc/protocol.js';
 import { ProduceRequest } from '../replica/produce-request.js';
 import type { LocalPartition } from './local-partition.js';

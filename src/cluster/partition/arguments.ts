@@ -1,8 +1,8 @@
 /** Checks the arguments of the broker API and fills in their defaults. Every refusal is INVALID_ARGUMENT. */
-import { checkSignal } from '../../abort.js';
+import { checkSignal } from '../../concurrency/abort.js';
 import { checkExpectedOffset } from '../../log/expected-offset.js';
 import type { Isolation } from '../../log/log.js';
-import { checkInteger, checkOptionNames, invalid } from '../../arguments.js';
+import { checkInteger, checkOptionNames, invalid } from '../../errors/arguments.js';
 import { asBuffer } from '../../record/bytes.js';
 import type { ReadRequest } from './replica-reads.js';
 import type { AppendOptions, EndTransactionOptions, ReadLimits, WaitOptions } from './types.js';

@@ -3,16 +3,16 @@
  * connections that nodes have among themselves, so it needs no address and no credentials.
  */
 import { setMaxListeners } from 'node:events';
-import { type AbortOptions, unlessAborted } from '../../abort.js';
+import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { ControllerCommand } from '../../controller/commands.js';
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
-import { FEATURES, supports } from '../../features.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
-import { retry } from '../../retry.js';
+import { retry } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { checkOwnCommand, checkReplicas } from '../control/controller-commands.js';
 import { unknownTopic } from '../control/known-topics.js';

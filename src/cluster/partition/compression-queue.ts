@@ -5,8 +5,8 @@
  *
  * A waiting write is not in the log and is not acknowledged. If the leadership ends meanwhile, it is refused with NOT_LEADER.
  */
-import { type Environment, turn } from '../../environment.js';
-import { invariant, VarveError } from '../../errors.js';
+import { type Environment, turn } from '../../system/environment.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { ProducerDescription } from '../../log/log.js';
 import type { Codec } from '../../record/codecs.js';
 import { DEFAULT_DECOMPRESSION_LIMITS, outputBoundBytes } from '../../record/limits.js';

@@ -5,7 +5,7 @@
  *
  * Copies go into pooled memory, since page-faulting a fresh buffer costs twice as much as sending it.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import { isRaftBatchAt } from '../../record/control-batch.js';
 import {

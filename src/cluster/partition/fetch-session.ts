@@ -4,10 +4,10 @@
  * A session watches its partitions and tracks which have changed, so idle partitions add nothing to the cost of a
  * fetch. Nothing polls: a wait ends on a change or at its deadline.
  */
-import { abortable } from '../../abort.js';
-import type { Environment, Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
+import { abortable } from '../../concurrency/abort.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import type { Watchers } from '../replica/watchers.js';
 import { LIMIT_NAMES, readRequest, WAIT_NAMES, waitOptions } from './arguments.js';
 import type { ReadRequest } from './replica-reads.js';

@@ -4,9 +4,9 @@
  * A forwarded write names the leader epoch that it was sent in and is refused in any other. Within an epoch all writes take one
  * connection, and epochs only grow, so the writes that succeed take effect in call order.
  */
-import { type AbortOptions, abortable, unlessAborted } from '../../abort.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
-import { type ErrorCode, VarveError } from '../../errors.js';
+import { type AbortOptions, abortable, unlessAborted } from '../../concurrency/abort.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
+import { type ErrorCode, VarveError } from '../../errors/errors.js';
 import type { Isolation, ProducerDescription } from '../../log/log.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Reply } from '../../rpc/connection.js';

@@ -2,9 +2,9 @@
  * Connections for calls that this node forwards to a leader. Each carries the client protocol with a node's rights, apart from the
  * Raft connections, so that backpressure on it never delays replication. Requests to one node leave in call order.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { FEATURES, supports } from '../../features.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection, Reply } from '../../rpc/connection.js';
 import { dial } from '../../rpc/dial.js';

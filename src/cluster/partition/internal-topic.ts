@@ -1,5 +1,5 @@
 /** Creates the topic that holds a broker's state machines. The first node that needs the topic creates it. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { CreateTopicOptions } from '../topic-commands.js';
 import type { Cluster, RetryOptions } from './cluster.js';
 import type { TopicView } from './cluster-view.js';

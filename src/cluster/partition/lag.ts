@@ -1,5 +1,5 @@
 /** Measures a consumer's lag from inside a node. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { LAG_READ_BYTES, lagFrom } from '../../record/consumer-lag.js';
 import type { Cluster } from './cluster.js';
 

@@ -2,8 +2,8 @@
  * The unanswered calls to a partition's remote leader. A leader that is replaced normally answers them itself, with their real outcome.
  * One that is frozen, cut off or stuck on its disk does not, so they fail shortly after this node has heard of its successor.
  */
-import type { Environment, Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { NodeId } from '../../raft/types.js';
 import { MUTATING } from '../../rpc/pending-requests.js';
 import { FrameType } from '../../rpc/protocol.js';

@@ -10,11 +10,11 @@
  *   - A leader whose disk is full hands the partition over.
  *   - Callers never see raw offsets, which count hidden control batches.
  */
-import { type AbortOptions, abortable, unlessAborted } from '../../abort.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
-import type { Environment } from '../../environment.js';
-import { type ErrorCode, VarveError } from '../../errors.js';
-import type { Feature } from '../../features.js';
+import { type AbortOptions, abortable, unlessAborted } from '../../concurrency/abort.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
+import type { Environment } from '../../system/environment.js';
+import { type ErrorCode, VarveError } from '../../errors/errors.js';
+import type { Feature } from '../../conventions/features.js';
 import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
 import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
 import { hasOtherCodec } from '../../record/recompress.js';

@@ -1,9 +1,9 @@
 /** `node.records`: iterates over a partition on any node, through elections and moves. */
-import { type AbortOptions, abortable, checkSignal } from '../../abort.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
-import { type Environment, turn } from '../../environment.js';
+import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
+import { type Environment, turn } from '../../system/environment.js';
 import type { Record } from '../../record/types.js';
-import { isTransient, retry } from '../../retry.js';
+import { isTransient, retry } from '../../concurrency/retry.js';
 import { LIMIT_NAMES } from './arguments.js';
 import { decodeRead } from './decode-read.js';
 import type { Partition, ReadLimits } from './types.js';

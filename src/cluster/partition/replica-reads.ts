@@ -2,7 +2,7 @@
  * Reads a replica using the offsets that clients see. The log's raw offsets also count hidden control batches: see
  * src/journal/hidden-batches.ts. The caller has checked that the replica may be read.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Isolation, ReadViewsResult } from '../../log/log.js';
 import { type AbortedRange, withMarkers } from '../../record/aborted-records.js';
 import { encodeEmptyBatch, MAX_LAST_OFFSET_DELTA } from '../../record/empty-batch.js';

@@ -5,9 +5,9 @@
  * Shards cannot be removed, and stay where they are placed. Growth therefore waits until all nodes are up, no more are being added, and none
  * looks drained.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { ClusterView, TopicView } from './cluster-view.js';
 
 /** Two checks in a row must find the same nodes. */

@@ -1,5 +1,5 @@
 /** The contract of `node.partition()`. docs/reference/broker-api.md is the guide. */
-import type { AbortOptions } from '../../abort.js';
+import type { AbortOptions } from '../../concurrency/abort.js';
 import type { Isolation, ProducerDescription } from '../../log/log.js';
 import type { AbortedRange } from '../../record/aborted-records.js';
 import type { TransactionResult } from '../../record/transaction-marker.js';

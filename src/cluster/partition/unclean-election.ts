@@ -1,5 +1,5 @@
 /** One round of an unclean election that a broker requests. Operators use `Admin.recoverUnclean`, which checks more. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { upToDate } from '../../raft/election.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';

@@ -10,8 +10,8 @@
  *
  * The end never goes backwards, since the log records how many control batches it has deleted (trailing-gap.ts).
  */
-import { type AbortOptions, unlessAborted } from '../../abort.js';
-import { VarveError } from '../../errors.js';
+import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Isolation, Log } from '../../log/log.js';
 import { raftBatchesBefore } from '../replica/trailing-gap.js';
 import { LocalPartition } from './local-partition.js';

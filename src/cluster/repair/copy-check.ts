@@ -1,5 +1,5 @@
 /** Reads a peer's copy of a log's offsets, to prove that the local one is not the last that is intact. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import { baseOffsetAt, lastOffsetAt } from '../../record/record-batch.js';

@@ -3,7 +3,7 @@
  * record crosses the network. It keeps no state: a request covers a few megabytes, and the answer says where to go on.
  */
 import type { Place } from '../../controller/moves.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { isMember } from '../../raft/membership.js';
 import type { LogEnd } from '../../raft/types.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';

@@ -5,8 +5,8 @@
  * It uses two frames on the data connection. LostBatches requests batches. BadBatches tells a sender that its batches had a bad
  * CRC; the sender checks its own copy and, if that is corrupted, stops leading until repaired.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { DamageReport, Log } from '../../log/log.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
@@ -14,7 +14,7 @@ import { FrameType, type LostBatchesReplyHeader } from '../../rpc/protocol.js';
 import type { SideFiles } from '../../store/side-files.js';
 import { checkCopy } from './copy-check.js';
 import { isReadable, readLostBatches } from './lost-batches.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { DISK_RATES, type ResolvedNodeOptions } from '../node-options.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { RepairPeer } from './peer-batches.js';

@@ -2,7 +2,7 @@
  * Serves a peer's repair with batches from the requested offset: the originals or, if allowed, their compacted form. The peer
  * decides whether they are usable.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Compaction, Log, WantedBatches } from '../../log/log.js';
 import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../record/record-batch.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';

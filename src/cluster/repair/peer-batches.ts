@@ -4,7 +4,7 @@
  * A peer that sends a bad CRC is told to check its copy. Below the log start there are no local epochs to rule out a divergent
  * history, so such batches are accepted only from a peer that knows them to be committed.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { ByteRation } from '../../log/compaction/byte-ration.js';
 import type { BatchSource, Log, OfferedBatches, Refusal, WantedBatches } from '../../log/log.js';
 import { batchSizeAt, lastOffsetAt } from '../../record/record-batch.js';

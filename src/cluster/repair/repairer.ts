@@ -4,8 +4,8 @@
  * A repair fails if no peer has the data (corrupted, deleted, or the peer is down) or there is no space for the new file. The
  * failure is reported, and the replica keeps voting and acknowledging, but does not lead.
  */
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { ByteRation } from '../../log/compaction/byte-ration.js';
 import type { RepairReport } from '../../log/log.js';
 import { PeerBatches, type RepairPeer } from './peer-batches.js';

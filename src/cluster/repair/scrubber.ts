@@ -7,8 +7,8 @@
  * position: however often the node restarts, it reaches every segment. A missing or corrupted file only means starting at the
  * first log.
  */
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import type { SideFiles } from '../../store/side-files.js';
 import type { ScrubberStats } from '../status.js';

@@ -4,7 +4,7 @@
  */
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from './replica.js';
 
 type Group = Pick<Replica, 'log' | 'host' | 'isMachine' | 'membership'>;

@@ -2,8 +2,8 @@
  * Transfers leadership before a planned stop, to avoid an election timeout, and when the disk is full or slow. Each transfer is
  * tried once, and ends within an election timeout.
  */
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { NodeId, PeerStatus } from '../../raft/types.js';
 import { fullVotersOf } from './full-majority.js';
 import type { Replica } from './replica.js';

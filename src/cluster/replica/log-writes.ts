@@ -1,6 +1,6 @@
 /** Applies the writes of a Raft core's `Ready` to the replica's log. */
-import { crashPoint } from '../../crash-points.js';
-import { invariant, VarveError } from '../../errors.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { ControlKind, type Log } from '../../log/log.js';
 import type { LogWrite } from '../../raft/types.js';
 import { encodeEmptyBatch, hasRemovedMarkersAt } from '../../record/empty-batch.js';

@@ -2,7 +2,7 @@
  * Sends a Raft core's messages, attaching the log's bytes to appends. Batches not in memory are first read off the event loop,
  * and later appends to that peer queue behind them to keep the order. Other messages never wait.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log, ReadViewsResult } from '../../log/log.js';
 import type { Message, NodeId } from '../../raft/types.js';
 import { baseOffsetAt } from '../../record/record-batch.js';

@@ -7,7 +7,7 @@
  * Such a log must be copied anew. It may hold the last intact copy of older records, so it is discarded only after the leader has
  * sent its own copy of those offsets with valid checksums. Until then, appends are dropped.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import { hasRemovedMarkersAt } from '../../record/empty-batch.js';
 import { OpenTransactions } from '../../record/open-transactions.js';

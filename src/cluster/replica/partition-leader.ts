@@ -4,8 +4,8 @@
  *
  * Appends go straight to the log. The core learns of them once, at the end of the turn (replica.ts).
  */
-import { invariant, VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { invariant, VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import type { AppendedRange, Log } from '../../log/log.js';
 import { checkSizes } from '../../log/partition/batch-run.js';
 import { isJoint, sameMembers } from '../../raft/membership.js';
@@ -16,7 +16,7 @@ import type { Membership, NodeId, Ready } from '../../raft/types.js';
 import { MAX_LEVEL_4_BATCH_BYTES } from '../../record/limits.js';
 import type { TransactionMarker } from '../../record/transaction-marker.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { COPYING } from '../partition-settings.js';
 import type { CoreAccess } from './core-access.js';
 import { fullFollowersOf } from './full-majority.js';

@@ -2,11 +2,11 @@
  * This node's replicas. Clients look them up by topic name and partition, peers by topic id and partition. They are
  * opened and closed while the node runs, as node-topics.ts decides.
  */
-import { CONTROLLER_TOPIC } from '../../topic-name.js';
-import { invariant, type VarveError } from '../../errors.js';
+import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
+import { invariant, type VarveError } from '../../errors/errors.js';
 import type { OpenLogOptions, Store } from '../../store/store.js';
 import type { Member } from '../../raft/types.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { Replica } from './replica.js';
 import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
 import { PartitionWatchers } from './watchers.js';

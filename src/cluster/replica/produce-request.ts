@@ -3,7 +3,7 @@
  * offset such as the high watermark to pass them. A queue is sorted by end offset, which is arrival order except for
  * duplicates, so an advancing offset completes a prefix without scanning the rest.
  */
-import { type ErrorCode, invariant } from '../../errors.js';
+import { type ErrorCode, invariant } from '../../errors/errors.js';
 import type { AppendedRange, Log } from '../../log/log.js';
 import type { ProduceReplyHeader } from '../../rpc/protocol.js';
 

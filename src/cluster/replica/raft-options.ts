@@ -1,5 +1,5 @@
 /** Builds the Raft core's options from a replica's log and node. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log, Configuration as StoredConfiguration } from '../../log/log.js';
 import type {
   Configuration,
@@ -11,7 +11,7 @@ import type {
   Member,
   RaftOptions,
 } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { DATA_FRAME_BYTES } from '../../rpc/protocol.js';
 import { decodeConfiguration, encodeConfiguration } from '../wire/control-batches.js';
 import type { ReadAhead } from './read-ahead.js';

@@ -7,8 +7,8 @@
  * later, or at the next leader.
  */
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
-import { CONTROLLER_TOPIC, isInternalTopic } from '../../topic-name.js';
-import { VarveError } from '../../errors.js';
+import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
+import { VarveError } from '../../errors/errors.js';
 import { includes, isJoint, sameMember } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
 import type { Configuration, Member } from '../../raft/types.js';

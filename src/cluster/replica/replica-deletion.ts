@@ -6,7 +6,7 @@
  * In a tiered log, the same batch carries the remote log. So the record of an upload commits no later than the deletion of its local
  * copy.
  */
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { ControlKind, type Log } from '../../log/log.js';
 import { writtenAt } from '../../log/segments/retention.js';
 import { isControlAt } from '../../record/record-batch.js';

@@ -1,7 +1,7 @@
 /** The interface that a node provides to its replicas. */
-import type { VarveError } from '../../errors.js';
+import type { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Raft } from '../../raft/raft.js';
 import type { Member, Message, NodeId, RaftOptions, Sender } from '../../raft/types.js';
 import type { Replica } from './replica.js';

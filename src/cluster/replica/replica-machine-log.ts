@@ -1,5 +1,5 @@
 /** Adapts a partition's replica to the log interface that a state machine uses. */
-import { type ErrorCode, VarveError } from '../../errors.js';
+import { type ErrorCode, VarveError } from '../../errors/errors.js';
 import { type CommittedLog, checkMachineLog, type MachineLog } from '../../machine/machine-log.js';
 import { ProduceRequest } from './produce-request.js';
 import type { Replica } from './replica.js';

@@ -6,7 +6,7 @@
  *   a majority is gone for good     `takeOver`, which changes the voters without an election (docs/internals/recovery.md)
  */
 import { termOfAttempt } from '../../controller/fences.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import type { HardState, LogEnd, NodeId, Ready } from '../../raft/types.js';
 import type { UncleanRecovery } from '../status.js';

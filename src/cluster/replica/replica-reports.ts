@@ -1,5 +1,5 @@
 /** The calls to the node that name a replica. Its parts make them through this class, and so need not hold the whole replica. */
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Replica } from './replica.js';
 import type { ReplicaHost } from './replica-host.js';

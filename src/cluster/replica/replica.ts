@@ -15,8 +15,8 @@
  * cannot store its first batch restarts as a follower from what its log holds. The node handles a failed disk or a
  * broken invariant (`ReplicaHost`).
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import { OtherHistoryError } from '../../raft/invariant.js';

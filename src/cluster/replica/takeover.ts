@@ -3,7 +3,7 @@
  * spec/recovery.pml and spec/takeover.pml the models. Pure.
  */
 import { type Fence, termOfAttempt } from '../../controller/fences.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { upToDate } from '../../raft/election.js';
 import { includes } from '../../raft/membership.js';
 import { majority, votingSets } from '../../raft/quorum.js';

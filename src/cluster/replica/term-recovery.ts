@@ -5,7 +5,7 @@
  * read index, which then needs a majority without this replica. That majority overlaps every other one in a node that remembers, so
  * no later term has had a leader. The replica takes that term, and abstains like any other until it has caught up (raft/abstention.ts).
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';

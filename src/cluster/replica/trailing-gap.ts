@@ -6,7 +6,7 @@
  * The gap before the log start has been deleted, so each log start batch carries it in a header. Every result is a lower bound:
  * what is corrupted or too far away counts as records.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import { decodeControlBatch, decodeLogStart, int64Header, int64Of, isRaftBatchAt } from '../../record/control-batch.js';
 import { isLossGapAt, LOSS_GAP } from '../../record/loss-gap.js';

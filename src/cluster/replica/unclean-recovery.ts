@@ -3,7 +3,7 @@
  * majority lost acknowledged records (docs/guides/troubleshooting.md). All logs agree up to the end of that log, so
  * exactly the records acknowledged beyond it are lost.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import type { UncleanStart } from '../../raft/types.js';
 import { maxTimestampAt } from '../../record/record-batch.js';

@@ -1,4 +1,4 @@
-import { checkCallback } from '../../arguments.js';
+import { checkCallback } from '../../errors/arguments.js';
 
 /** Change callbacks. They are called synchronously, possibly from inside Raft, so they must only record the change. */
 export class Watchers {

@@ -10,12 +10,12 @@
  * The cut is correct because of that last check alone; the hold only lets it pass under load. So a hold may expire or end with its
  * leadership, and no clock is trusted. A node coordinates, so that a slow or dying backup client does not prolong the hold.
  */
-import type { Environment, Timer } from '../../environment.js';
+import type { Environment, Timer } from '../../system/environment.js';
 import { isReservedTopicName } from '../../controller/internal-topics.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Controller } from '../control/controller.js';
 import type { Channel } from '../machine/channels.js';
 import type { Replica } from '../replica/replica.js';

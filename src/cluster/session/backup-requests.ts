@@ -3,7 +3,7 @@
  * A tiered partition is served whole, as if it were all local, so a backup never depends on its objects.
  */
 import type { ControllerState } from '../../controller/controller-state.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { findCorruption } from '../../log/repair/corruption.js';
 import { baseOffsetAt } from '../../record/record-batch.js';
 import { unpackHeader } from '../../rpc/frame.js';

@@ -13,8 +13,8 @@ import type { Operation } from '../../access/access-rules.js';
 import type { SessionAccess } from '../../access/session-access.js';
 import { internalRefusal } from '../../controller/internal-topics.js';
 import type { PositionAnswer, PositionState } from '../../controller/position-state.js';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { type Connection, Hold } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
@@ -32,9 +32,9 @@ import {
   type StatusPlace,
   type StatusReplyHeader,
 } from '../../rpc/protocol.js';
-import { Pacer } from '../../scheduler.js';
-import { SerialQueue } from '../../serial-queue.js';
-import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';
+import { Pacer } from '../../concurrency/scheduler.js';
+import { SerialQueue } from '../../concurrency/serial-queue.js';
+import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../conventions/topic-name.js';
 import { askMachine } from '../control/controller.js';
 import type { MetadataPage } from '../control/metadata.js';
 import type { ProducerIds } from '../control/producer-ids.js';

@@ -3,13 +3,13 @@
  *
  * Memory is bounded: fetches wait concurrently, but are read one at a time, and only while the connection is writable.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Isolation } from '../../log/log.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
 import { type FetchManyReplyHeader, type FetchReplyHeader, FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
-import { SerialQueue } from '../../serial-queue.js';
+import { SerialQueue } from '../../concurrency/serial-queue.js';
 import { FetchSession } from '../partition/fetch-session.js';
 import type { LocalPartition } from '../partition/local-partition.js';
 import type { PartitionRead } from '../partition/types.js';

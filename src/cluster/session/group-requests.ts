@@ -1,10 +1,10 @@
 /** Relays an administrator's requests to the group stores of this node's brokers. */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { pageOf, readPlace, rowPlace } from '../../rpc/pages.js';
 import type { BrokerGroupsReplyHeader } from '../../rpc/protocol.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import type { Controller } from '../control/controller.js';
 import { type GroupOffset, type GroupStore, offsetRowOf } from '../group-store.js';
 import type { SessionAccess } from '../../access/session-access.js';

@@ -3,7 +3,7 @@
  * error becomes the reply.
  */
 import { Racks } from '../../controller/racks.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import {
   type AllowUncleanRecoveryReplyHeader,

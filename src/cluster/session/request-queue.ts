@@ -3,12 +3,12 @@
  * replies. One socket read can hold thousands of small requests that each list the whole cluster. They are copied and
  * wait in order, and reading pauses.
  */
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { type Connection, Hold } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';
-import { Pacer } from '../../scheduler.js';
+import { Pacer } from '../../concurrency/scheduler.js';
 
 const FRAME_STEPS = 5;
 /** The pacer is charged one unit of work per this many bytes of request header and immediate reply. */

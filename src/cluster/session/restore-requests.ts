@@ -3,8 +3,8 @@
  * dense offsets, only to a topic that is being restored, and only at the end of its log. So a request may be repeated.
  */
 import type { ControllerState } from '../../controller/controller-state.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { validateStored } from '../../log/partition/batch-run.js';
 import { isRaftBatchAt } from '../../record/control-batch.js';
 import { baseOffsetAt, batchSizeAt, stampBatch } from '../../record/record-batch.js';

@@ -8,10 +8,10 @@
  * was started elsewhere. Neither side can tell which is the original, so neither deletes objects. A node claims when it starts, at
  * intervals, and in answer to an unknown claim; before its first deletion, it waits for such an answer.
  */
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import { inParallel } from '../../in-parallel.js';
-import type { NodeEvent } from '../../node-event.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { EMPTY_BODY, unavailable } from '../../objects/object-store.js';
 import type { NodeId } from '../../raft/types.js';
 import { type Fingerprint, readIndex } from '../../tier/inventory.js';

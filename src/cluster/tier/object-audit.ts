@@ -2,7 +2,7 @@
  * The leader's comparison of a partition's remote log with a listing of its objects. It has missing objects uploaded again while the
  * disks have their records, reports the others, and deletes the objects that are no longer needed.
  */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { EMPTY_BODY, type StoredObject } from '../../objects/object-store.js';
 import { classify, notedStartOf, startNoteKey } from '../../tier/collection.js';
 import { fingerprintOf, type Inventory, inventoryOf, rootsBefore } from '../../tier/inventory.js';

@@ -1,7 +1,7 @@
 /** Reports the downloads that have failed a reader: in the log, in a metric, and as a problem of the node. */
-import type { Environment } from '../../environment.js';
-import type { VarveError } from '../../errors.js';
-import type { Metric, Sample } from '../../metric.js';
+import type { Environment } from '../../system/environment.js';
+import type { VarveError } from '../../errors/errors.js';
+import type { Metric, Sample } from '../../diagnostics/metric.js';
 import { ObjectStoreError } from '../../objects/object-store.js';
 import type { TierHost } from './tier-term.js';
 

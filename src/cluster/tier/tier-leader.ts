@@ -4,9 +4,9 @@
  *
  * The steps run one at a time, or collection would take an upload in progress for an orphan.
  */
-import { crashPoint } from '../../crash-points.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
 import { crc32c } from '../../disk/addon.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { finalWrittenAt, retentionPoint, type TimedSegment } from '../../log/segments/retention.js';
 import { CLOCK_TOLERANCE_MS } from '../../log/segments/store-clock.js';
 import { bodyOf, type ObjectBody, unavailable } from '../../objects/object-store.js';

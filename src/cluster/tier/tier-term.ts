@@ -1,5 +1,5 @@
 /** One term of a tiered partition's leader. The leadership may end at any `await`; every use of the remote log is then refused. */
-import type { NodeEvent } from '../../node-event.js';
+import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { ObjectCache } from '../../tier/object-cache.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
 import type { Replica } from '../replica/replica.js';

@@ -3,10 +3,10 @@
  * leader removes the objects of deleted topics. It hands those partitions over if its store is not the cluster's.
  * Without such topics it has no timer.
  */
-import type { Environment, Timer } from '../../environment.js';
-import { invariant, VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
-import type { Metric, Sample } from '../../metric.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { invariant, VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
+import type { Metric, Sample } from '../../diagnostics/metric.js';
 import type { ObjectStore } from '../../objects/object-store.js';
 import { ObjectCache } from '../../tier/object-cache.js';
 import { topicPrefix } from '../../tier/remote-log.js';

@@ -11,7 +11,7 @@
  * watermark passes it. After a restart the part of the log above the stored high watermark is scanned once; what lies below it
  * has already taken effect (replica-deletion.ts). Configurations are tracked by the log itself.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Log } from '../../log/log.js';
 import { impossible } from '../../raft/membership.js';
 import type { Configuration } from '../../raft/types.js';

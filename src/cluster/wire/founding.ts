@@ -16,7 +16,7 @@
  * be left to act on the first.
  */
 import { jsonChecksum } from '../../disk/json-checksum.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { sameMember } from '../../raft/membership.js';
 import type { Member, NodeId, Sender } from '../../raft/types.js';
 import type { FoundingHeader } from '../../rpc/protocol.js';

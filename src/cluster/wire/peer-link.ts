@@ -13,9 +13,9 @@
  * When the control connection ends, both sides probe the other's port. A refusal suggests that the process is gone, which is
  * worth an early election. A process that is slow or paused still has its port, and a machine that is cut off says nothing.
  */
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { supports } from '../../features.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { supports } from '../../conventions/features.js';
 import { formatAddress, sameAddress } from '../../input/address.js';
 import type { Message, Sender } from '../../raft/types.js';
 import type { Connection, ConnectionOptions } from '../../rpc/connection.js';

@@ -1,5 +1,5 @@
 /** Checks whether a process listens at an address, by connecting and disconnecting before the handshake. */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address } from '../node-options.js';
 

@@ -18,14 +18,14 @@
  * The body of an append is checked here before the core hears of it: whole batches, intact, joining from `start` to `end`, epochs
  * that never go back and never exceed the term.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { AppendRequest, BatchSpan, Message, Recovery, Sender } from '../../raft/types.js';
 import { malformed } from '../../raft/validate.js';
 import { isEmptyAt } from '../../record/empty-batch.js';
 import { baseOffsetAt, epochAt, isControlAt, lastOffsetDeltaAt } from '../../record/record-batch.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import { configurationAt, decodeConfiguration } from './control-batches.js';
 
 const TYPES = [

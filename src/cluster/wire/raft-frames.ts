@@ -9,7 +9,7 @@
  * Each cell is an unsigned LEB128 number; the fields are those of raft-codec.ts, and none is below −1. A frame depends on no
  * other, so that any of them may be lost.
  */
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType, type RaftHeader, type RaftTableHeader } from '../../rpc/protocol.js';
 

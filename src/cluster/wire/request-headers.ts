@@ -2,7 +2,7 @@
  * Validates request headers field by field. A malformed header is a PROTOCOL_ERROR, which closes the connection. A well-formed
  * but invalid value, such as a negative offset, is an INVALID_ARGUMENT for that request alone.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { readPlace } from '../../rpc/pages.js';
 import type {
@@ -27,7 +27,7 @@ import type {
   StatusHeader,
   TransferLeadershipHeader,
 } from '../../rpc/protocol.js';
-import { MAX_TOPIC_LENGTH } from '../../topic-name.js';
+import { MAX_TOPIC_LENGTH } from '../../conventions/topic-name.js';
 import { MAX_NEW_READS } from '../../rpc/protocol.js';
 
 const MAX_PARTS = 4096;

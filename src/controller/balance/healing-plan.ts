@@ -10,8 +10,8 @@
  * goes to a disk with room. That check lets no move crowd a partition more, and goal 3 always crowds it less, so the goals cannot undo
  * each other.
  */
-import { invariant } from '../../errors.js';
-import { isInternalTopic } from '../../topic-name.js';
+import { invariant } from '../../errors/errors.js';
+import { isInternalTopic } from '../../conventions/topic-name.js';
 import { DEFAULT_REPLICAS } from '../records.js';
 import { fromHealing, type HealingMove, type NamedPlace, partitionKey } from '../moves.js';
 import { addReplicas, type Candidate, PARTNER_ADVANTAGE } from '../placement.js';

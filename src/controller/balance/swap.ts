@@ -2,7 +2,7 @@
  * A swap gives each of two partitions the other's replicas and leader. It shifts bytes and traffic, while every node keeps its numbers
  * of replicas and leaders and its partners, and the racks stay as they were. Pure.
  */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { isLess } from '../costs.js';
 import { type Layout, type NodeLoad, type Slot, WEIGHTS } from './layout.js';
 

@@ -5,7 +5,7 @@
  * Teams are not stored. Nodes that hold many partitions together are a team, and the others are grouped by rack and id: with three
  * racks, the k-th node of each. Nodes that are left over have no team, and get their replicas one by one (replica-plan.ts).
  */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { DEFAULT_REPLICAS } from '../records.js';
 import { rackOf } from '../racks.js';
 import { cheapest, type Layout, type NodeLoad, type Slot, Tally } from './layout.js';

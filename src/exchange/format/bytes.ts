@@ -1,5 +1,5 @@
 /** Adds AMQP's string types to the shared byte reader and writer. */
-import { ByteReader, ByteWriter } from '../../brokers/shared/bytes.js';
+import { ByteReader, ByteWriter } from '../../listener/bytes.js';
 import { AmqpError } from './errors.js';
 
 export const SHORT_STRING_BYTES_MAX = 255;

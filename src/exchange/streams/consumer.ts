@@ -5,7 +5,7 @@
 import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, type Pacer, retry, turn, VarveError } from '../../main.js';
 import type { ConsumeOptions, ExtendableDelivery, Message, Queue, QueueConsumer } from '../../queue/main.js';
-import { EMPTY } from '../../brokers/shared/bytes.js';
+import { EMPTY } from '../../listener/bytes.js';
 import type { Entry, Page, Pages } from './pages.js';
 import type { Subscription } from './subscription.js';
 

@@ -12,7 +12,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import type { Header, Record as TopicRecord } from '../../main.js';
-import { EMPTY } from '../../brokers/shared/bytes.js';
+import { EMPTY } from '../../listener/bytes.js';
 import { keyOf, SHORT_STRING_BYTES_MAX, textOf, Writer } from '../format/bytes.js';
 import { decodeTable, encodeTable, Field, NO_FIELDS, type Table } from '../format/field-table.js';
 import { decodeProperties, encodeProperties, type Properties } from '../format/properties.js';

@@ -26,7 +26,7 @@ import type {
   QueueSettings,
 } from '../../queue/main.js';
 import { hasRight, type Requester, type Right, requireRights } from '../../queue/contract/rights.js';
-import { whenLeadersKnown } from '../../brokers/shared/view-waits.js';
+import { whenLeadersKnown } from '../../topic-access/view-waits.js';
 import { AmqpError, describe, notFound } from '../format/errors.js';
 import type { Table } from '../format/field-table.js';
 import { authorizeReader, rightsOnTopic } from '../routing/queue-rights.js';

@@ -6,7 +6,7 @@
  * Earlier releases do not sign, so a stream gets its secret at feature level 6, and its records up to then are trusted as before.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { supports } from '../../features.js';
+import { supports } from '../../conventions/features.js';
 import { Pacer, type Record as TopicRecord, type Timer } from '../../main.js';
 import type { Queue, Topology } from '../../queue/main.js';
 import { isStream } from '../routing/queue-declaration.js';

@@ -1,8 +1,8 @@
 /** This node's appends to one stream. Messages keep their order, and each is stored once, also through elections. */
 import { type Node, type Partition, partitionOfKey, type TopicView } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
-import { appenderOf } from '../../brokers/shared/appender.js';
-import { whenInView } from '../../brokers/shared/view-waits.js';
+import { appenderOf } from '../../topic-access/appender.js';
+import { whenInView } from '../../topic-access/view-waits.js';
 import { AmqpError, describe } from '../format/errors.js';
 import { unqualify } from '../routing/names.js';
 import type { StreamRecord } from './records.js';

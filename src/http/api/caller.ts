@@ -4,7 +4,7 @@
  */
 import type { Operation, Resource } from '../../access/access-rules.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Requester } from '../../queue/contract/rights.js';
 import type { Rights } from './contract.js';
 

@@ -1,5 +1,5 @@
 /** The overview, replicas and leaders. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { adviceFor } from './advice.js';
 import type { Caller } from './caller.js';
 import type { ClusterData } from './cluster-data.js';

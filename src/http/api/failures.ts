@@ -1,7 +1,7 @@
 /** Errors as HTTP responses. */
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
-import { type ErrorCode, VarveError } from '../../errors.js';
-import { isTransient } from '../../retry.js';
+import { type ErrorCode, VarveError } from '../../errors/errors.js';
+import { isTransient } from '../../concurrency/retry.js';
 import type { ApiFailure } from './contract.js';
 
 const STATUSES: Partial<Record<ErrorCode, ContentfulStatusCode>> = {

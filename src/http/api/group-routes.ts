@@ -1,6 +1,6 @@
 /** Consumer groups. */
 import { Admin } from '../../client/admin/admin.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Caller } from './caller.js';
 import type { GroupSort, PartitionName, ResetRequest } from './contract.js';
 import { type Group, groupRow, totalLag } from './group-table.js';

@@ -1,5 +1,5 @@
 /** Searches, sorts and pages a list. */
-import type { Pacer } from '../../scheduler.js';
+import type { Pacer } from '../../concurrency/scheduler.js';
 import type { ListRequest, Page, Sampled } from './contract.js';
 import { type Fields, flag, integer, oneOf, optional, text } from './parsers.js';
 

@@ -7,7 +7,7 @@ import { keyOf } from '../../exchange/format/bytes.js';
 import { decodeProperties, encodeProperties } from '../../exchange/format/properties.js';
 import { changed, fieldOf, toEnvelope, toMessage } from '../../exchange/routing/envelope.js';
 import { isUtf8 } from 'node:buffer';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Message } from '../../queue/main.js';
 import type { HeaderValue } from './contract.js';
 

@@ -1,7 +1,7 @@
 /** Checks the fields of a request. A query has only strings, so numbers and booleans may be given as text. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { HeaderValue, Payload } from './contract.js';
-import { integer as integerRule, isInteger } from '../../arguments.js';
+import { integer as integerRule, isInteger } from '../../errors/arguments.js';
 
 /** @param name the field's name, for the error message @throws VarveError INVALID_ARGUMENT */
 export type Parser<T> = (value: unknown, name: string) => T;

@@ -5,7 +5,7 @@
 import { authorizeReader, rightsOnTopic } from '../../exchange/routing/queue-rights.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
 import { placeOf } from '../../access/queue-names.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Queue } from '../../queue/main.js';
 import { requireRights, RIGHT_TO_READ_INTERNAL } from '../../queue/contract/rights.js';
 import type { Caller } from './caller.js';

@@ -9,7 +9,7 @@ import { decodeProperties } from '../../exchange/format/properties.js';
 import { textOf } from '../../exchange/format/bytes.js';
 import { plainTable } from '../../exchange/routing/descriptions.js';
 import { toEnvelope } from '../../exchange/routing/envelope.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { consumerId } from '../../queue/activity.js';
 import type { Engine } from '../../queue/engine.js';
 import type { Message, Queue } from '../../queue/main.js';

@@ -3,7 +3,7 @@ import { decodeTable } from '../../exchange/format/field-table.js';
 import { plainTable } from '../../exchange/routing/descriptions.js';
 import { isStream } from '../../exchange/routing/queue-declaration.js';
 import { Streams } from '../../exchange/streams/streams.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { createQueue, publishTo } from '../../queue/administration.js';
 import { addDeclarer, declarerFor, rightsToForward } from '../../queue/declarers.js';
 import type { ConsumerRow, ConsumerSort, QueueRow, QueueSort } from './contract.js';

@@ -6,9 +6,9 @@
 import type { TopicView } from '../../cluster/partition/cluster-view.js';
 import { decodePage } from '../../cluster/partition/decode-page.js';
 import type { Partition } from '../../cluster/partition/types.js';
-import { sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { inParallel } from '../../in-parallel.js';
+import { sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import type { Record } from '../../record/types.js';
 import type { RecordSelection, RecordsPage, RecordsRequest, TopicRecord } from './contract.js';
 import { HttpError } from './failures.js';

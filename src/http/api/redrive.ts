@@ -1,5 +1,5 @@
 /** The routes that move ready messages from one queue to others. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Engine } from '../../queue/engine.js';
 import type { Queue, QueuedMessage } from '../../queue/main.js';
 import { type Candidate, Redrive } from '../../queue/redrive.js';

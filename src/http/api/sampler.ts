@@ -1,5 +1,5 @@
 /** Samples figures on demand. One sample serves all callers while it is fresh, and rates compare two samples. */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 
 /** How long a sample is reused. A large one is reused for longer, to limit the node's time spent on sampling. */
 const FRESH_MS = { min: 1000, perItem: 4, max: 10_000 };

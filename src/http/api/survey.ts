@@ -2,7 +2,7 @@
 import { ACTIVITY_CHANNEL, type Activity, listActivity } from '../../cluster/activity.js';
 import type { Node } from '../../cluster/node/node.js';
 import type { OwnActivity } from '../../cluster/node/node-activity.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Sampled } from './contract.js';
 
 const ANSWER_MS = 2000;

@@ -16,7 +16,7 @@ import { exportArguments, exportSettings } from '../../declarations/definition-e
 import { type Given, isBlank } from '../../declarations/given.js';
 import { isOwnExport, readDefinitions } from '../../declarations/rabbitmq-definitions.js';
 import { quoted } from '../../input/terminal-text.js';
-import { isTransient } from '../../retry.js';
+import { isTransient } from '../../concurrency/retry.js';
 import { warningHeaders } from './warning-headers.js';
 import { policiesOf, policyDefinition, userDefinition } from './access-routes.js';
 import { knownQueues, queueArguments, queueDefinition } from './queue-routes.js';

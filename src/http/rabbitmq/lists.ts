@@ -1,7 +1,7 @@
 /** The query parameters of RabbitMQ's lists: `sort`, `sort_reverse`, `columns`, and with `page` also `page_size`, `name` and `use_regex`. */
 import { PATTERN_COST_MAX, patternCost } from '../../brokers/kafka/coordinator/pattern.js';
 import { compilePattern, loadPatterns, type Matcher } from '../../access/patterns.js';
-import type { Pacer } from '../../scheduler.js';
+import type { Pacer } from '../../concurrency/scheduler.js';
 import { HttpError } from '../api/failures.js';
 import { compare } from '../api/lists.js';
 import { flag, integer, invalid, text } from '../api/parsers.js';

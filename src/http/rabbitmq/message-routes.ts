@@ -12,7 +12,7 @@ import { accept, checkDelay, publishedTo } from '../../exchange/publish-checks.j
 import { argumentsOf, shortText, tableOf } from '../../declarations/amqp-rules.js';
 import { type Given, isBlank } from '../../declarations/given.js';
 import type { Delivery } from '../../queue/main.js';
-import { Pacer } from '../../scheduler.js';
+import { Pacer } from '../../concurrency/scheduler.js';
 import { HttpError } from '../api/failures.js';
 import { integer, oneOf, payload } from '../api/parsers.js';
 import { bytesOf } from '../api/payloads.js';

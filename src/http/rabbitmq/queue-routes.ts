@@ -8,7 +8,7 @@ import { declarationOf, queueTypeOf } from '../../exchange/routing/queue-declara
 import { declareQueue, deleteQueue, purgeQueue } from '../../exchange/declarations.js';
 import { amqpName } from '../../declarations/amqp-rules.js';
 import { Given } from '../../declarations/given.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Queue } from '../../queue/main.js';
 import type { QueueCounts } from '../api/contract.js';
 import { flag } from '../api/parsers.js';

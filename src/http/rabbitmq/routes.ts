@@ -7,7 +7,7 @@ import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
 import { OPERATIONS } from '../../access/access-rules.js';
 import { Given } from '../../declarations/given.js';
 import { parseDefinitions } from '../../declarations/rabbitmq-definitions.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Caller } from '../api/caller.js';
 import type { ClusterData } from '../api/cluster-data.js';
 import { HttpError } from '../api/failures.js';

@@ -10,7 +10,7 @@
  *
  * The caller must have checked the batch's structure and CRC.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { completeBatch } from '../../record/batch-header.js';
 import { codecFor, compress } from '../../record/codecs.js';
 import { emptied } from '../../record/empty-batch.js';

@@ -1,5 +1,5 @@
 /** Limits background work to a byte rate, with bursts of at most 100 ms. */
-import { type Environment, sleep } from '../../environment.js';
+import { type Environment, sleep } from '../../system/environment.js';
 
 const BURST_MS = 100;
 

@@ -3,7 +3,7 @@
  *
  * Invariant: the emitted batches and the pending run cover [base, next) without gaps.
  */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { encodeEmptyBatch, MAX_LAST_OFFSET_DELTA } from '../../record/empty-batch.js';
 
 export type BatchSink = (bytes: Buffer, baseOffset: number, lastOffset: number, epoch: number) => void;

@@ -6,7 +6,7 @@
  */
 import { crc32c } from '../../disk/addon.js';
 import type { Disk } from '../../disk/disk.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { maxTimestampAt } from '../../record/record-batch.js';
 import { segmentPaths } from '../../segment/file-names.js';
 import { encodeSeal, SealBuilder, type SealIdentity, type SegmentSeal } from '../../segment/seal.js';

@@ -2,7 +2,7 @@
  * Requires keys in a compacted log, since a keyless record could never be replaced or removed. `validateRecords` checks
  * encoded batches. Compaction keeps keyless records that were stored before it was enabled.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { RecordInput } from '../../record/types.js';
 
 /** @throws VarveError INVALID_BATCH */

@@ -1,5 +1,5 @@
 /** The uncompressed records of one batch, validated once and then read one at a time, so that a reader can pause. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { forEachRecordAsync } from '../../record/decode.js';
 import {
   attributesAt,

@@ -1,5 +1,5 @@
 /** Validates all batches of one append (a *run*) before any of them is stored. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { HardState } from '../../raft/types.js';
 import { asBuffer } from '../../record/bytes.js';
 import {
@@ -14,7 +14,7 @@ import {
 } from '../../record/record-batch.js';
 import type { TransactionResult } from '../../record/transaction-marker.js';
 import { checkExtent, validateProducedBatch, validateStoredBatch } from '../../record/validate-batch.js';
-import { shown } from '../../shown.js';
+import { shown } from '../../errors/shown.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 
 /** The most bytes that one append accepts, unless they are a single batch. */

@@ -9,7 +9,7 @@
  * journal is full.
  */
 import type { FlushMode } from '../../disk/disk.js';
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { unboxed } from '../../record/unboxed.js';
 
 export interface CommitTarget {

@@ -5,9 +5,9 @@
  */
 import { checkRecordKeys } from '../compaction/key-check.js';
 import type { FlushMode } from '../../disk/disk.js';
-import { type Environment, turn } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { checkOptionNames } from '../../arguments.js';
+import { type Environment, turn } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { checkOptionNames } from '../../errors/arguments.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import { codecFor } from '../../record/codecs.js';
 import type { Compression, RecordInput } from '../../record/types.js';

@@ -8,7 +8,7 @@
 import type { FlushMode } from '../../disk/disk.js';
 import { isDiskFull, shortageOf } from '../../disk/disk-errors.js';
 import { isMapped } from '../../disk/mapped-buffers.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { holdsConfiguration } from '../../journal/configuration-history.js';
 import { encodeLogStart, encodeReset, RecordType } from '../../journal/journal-records.js';
 import { type ControlKind, deletesAllBefore, encodeControlBatch } from '../../record/control-batch.js';

@@ -1,6 +1,6 @@
 /** Implements `CompactibleLog`: tracks a log's compaction progress, and swaps in compacted or repaired segments. */
 import { isDiskFull } from '../../disk/disk-errors.js';
-import { VarveError, invariant } from '../../errors.js';
+import { VarveError, invariant } from '../../errors/errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import type { LogState } from '../../journal/log-state.js';
 import type { BatchTail } from '../segments/batch-tail.js';
@@ -11,7 +11,7 @@ import type { LogParts } from './log-parts.js';
 import type { CompactedSegment, LogSegments } from '../segments/log-segments.js';
 import type { Segment } from '../../segment/segment.js';
 import type { LogOptions } from '../options.js';
-import { crashPoint } from '../../crash-points.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
 import { encodeLogStart, encodeSwap, RecordType, type Swap } from '../../journal/journal-records.js';
 
 export class LogCompaction implements CompactibleLog {

@@ -9,7 +9,7 @@
  * `generation` is incremented by each truncation. Completions from an older generation are ignored, because their offsets may now
  * hold different bytes.
  */
-import { invariant } from '../../errors.js';
+import { invariant } from '../../errors/errors.js';
 import { EpochIndex, type EpochStart } from '../../index/epoch-index.js';
 import { ConfigurationHistory, type ConfigurationRow } from '../../journal/configuration-history.js';
 import { HiddenBatches } from '../../journal/hidden-batches.js';

@@ -9,7 +9,7 @@
  * the high watermark matters.
  */
 import { isDiskFull } from '../../disk/disk-errors.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { encodeLogStart, RecordType } from '../../journal/journal-records.js';
 import type { LogHealth } from './log-health.js';
 import type { LogParts } from './log-parts.js';

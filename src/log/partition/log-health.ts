@@ -13,7 +13,7 @@ import type { LogParts } from './log-parts.js';
 import { LogRepair } from './log-repair.js';
 import { verifyLog } from '../repair/log-verification.js';
 import { damageReports } from '../recovery-report.js';
-import { SerialQueue } from '../../serial-queue.js';
+import { SerialQueue } from '../../concurrency/serial-queue.js';
 
 export class LogHealth {
   readonly #log: LogParts;

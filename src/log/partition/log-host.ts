@@ -2,8 +2,8 @@
 import type { Disk, Journal } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
 import { shortageOf } from '../../disk/disk-errors.js';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import type { TailWitness } from '../../journal/tail-witness.js';
 import type { CommitQueue } from './commit-queue.js';
 import type { CompactibleLog } from '../compaction/compaction-pass.js';

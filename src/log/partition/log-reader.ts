@@ -5,11 +5,11 @@
  * A long poll waits for the high watermark to move, never by polling.
  */
 
-import { abortable, checkSignal } from '../../abort.js';
+import { abortable, checkSignal } from '../../concurrency/abort.js';
 import { crc32c } from '../../disk/addon.js';
 import type { SegmentFile } from '../../disk/disk.js';
-import type { Environment, Timer } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import type { Environment, Timer } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { decodeBatchAsync, forEachRecordAsync } from '../../record/decode.js';
 import {
   BATCH_HEADER_BYTES,
@@ -27,8 +27,8 @@ import type { SegmentList } from '../../segment/segment-list.js';
 import { AbortedRecords, withMarkers } from '../../record/aborted-records.js';
 import type { BatchLocator } from '../segments/batch-locator.js';
 import type { AbortedRange, ReadLimit, ReadOptions, ReadResult, ReadViewsResult } from '../log.js';
-import { checkOptionNames } from '../../arguments.js';
-import { shown } from '../../shown.js';
+import { checkOptionNames } from '../../errors/arguments.js';
+import { shown } from '../../errors/shown.js';
 import type { ReadCheck } from './read-check.js';
 
 const NO_OPTIONS: ReadOptions = Object.freeze({});

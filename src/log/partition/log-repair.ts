@@ -17,7 +17,7 @@
  * is.
  */
 import { isMissing } from '../../disk/disk-errors.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import { HiddenBatches } from '../../journal/hidden-batches.js';
 import { compactedName, isCompacted, repairedName } from '../../segment/file-names.js';
 import { decodeSeal, sameSeal } from '../../segment/seal.js';

@@ -17,10 +17,10 @@
  * What can go wrong: DISK_FULL refuses one append and changes nothing; anything else below fails the whole store
  * (DISK_FAILED): appends are refused from then on, reads go on.
  */
-import { crashPoint } from '../../crash-points.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
 import type { FlushMode } from '../../disk/disk.js';
 import { isDiskFull } from '../../disk/disk-errors.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import type { Configuration } from '../../journal/configuration-history.js';
 import type { OffsetTranslation } from '../../journal/hidden-batches.js';

@@ -5,7 +5,7 @@
 import { scanBatches } from '../../disk/addon.js';
 import { SCAN_STRIDE } from '../../disk/batch-scan.js';
 import type { Disk } from '../../disk/disk.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { Segment } from '../../segment/segment.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 

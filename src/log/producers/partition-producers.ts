@@ -20,9 +20,9 @@
  * snapshot, or can read neither snapshot. A snapshot that is followed by deleted batches is ignored, because stale state would
  * reject a valid producer, whereas an unknown producer is always accepted.
  */
-import { crashPoint } from '../../crash-points.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
 import type { DirectoryEntry, Disk, Journal } from '../../disk/disk.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import { HiddenBatches, type OffsetTranslation } from '../../journal/hidden-batches.js';
 import { type LogState, type ProducersInRow, producersInRow } from '../../journal/log-state.js';

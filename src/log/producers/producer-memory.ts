@@ -3,7 +3,7 @@
  * is stored twice, so eviction targets the source of the ids: the topic that holds most state, and its largest partitions. A topic below
  * an equal share loses only producers that are too old to retry.
  */
-import { defaultMemoryLimitBytes } from '../../memory-limit.js';
+import { defaultMemoryLimitBytes } from '../../system/memory-limit.js';
 import { TxnIndexCache } from './txn-index-cache.js';
 
 /** The fraction of the node's memory limit that producer state may take. */

@@ -12,7 +12,7 @@
  * Invariant: transactions are in offset order.
  */
 
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import { sequenceAfter } from '../../record/batch-producer.js';
 import {

@@ -1,9 +1,9 @@
 /** Implements `Log.verify`: checks segments from the oldest on, and records corruption as it is found. */
 import type { Disk } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import type { Environment } from '../../environment.js';
-import { VarveError } from '../../errors.js';
-import { checkOptionNames } from '../../arguments.js';
+import type { Environment } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
+import { checkOptionNames } from '../../errors/arguments.js';
 import type { Segment } from '../../segment/segment.js';
 import type { VerifyOptions, VerifyReport } from '../log.js';
 import type { LogSegments } from '../segments/log-segments.js';

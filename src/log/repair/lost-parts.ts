@@ -7,7 +7,7 @@ import type { StoredBatch } from '../segments/segment-batches.js';
 import { baseOffsetAt, batchSizeAt, epochAt, lastOffsetAt } from '../../record/record-batch.js';
 import type { CompactedFile } from '../compaction/compacted-file.js';
 import type { BatchSource, Refusal } from '../log.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { isEmptyAt } from '../../record/empty-batch.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';

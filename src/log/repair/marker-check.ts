@@ -3,7 +3,7 @@
  * marker (src/record/open-transactions.ts). Other corrupted ranges are checked when they are repaired.
  */
 import type { Disk } from '../../disk/disk.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { hasRemovedMarkersAt } from '../../record/empty-batch.js';
 import { OpenTransactions } from '../../record/open-transactions.js';
 import { batchSizeAt, isControlAt, lastOffsetAt, producerIdAt } from '../../record/record-batch.js';

@@ -8,11 +8,11 @@
  *
  * What can go wrong: no space for a new segment is DISK_FULL, and nothing changed.
  */
-import { crashPoint } from '../../crash-points.js';
-import type { Environment } from '../../environment.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
+import type { Environment } from '../../system/environment.js';
 import type { DirectoryEntry, Disk, SegmentFile } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import { invariant, VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors/errors.js';
 import type { Truncation } from '../../journal/journal-records.js';
 import type { LogState, SegmentState } from '../../journal/log-state.js';
 import {

@@ -5,7 +5,7 @@
  * old records for a whole further retention period. So the segment that holds retention up is read, as far as its records have expired.
  * The result is kept in memory only, and without it the segment is merely deleted later.
  */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import { isControlAt, maxTimestampAt, recordCountAt } from '../../record/record-batch.js';
 import { hasValidCrc } from '../../record/validate-batch.js';
 import type { Segment } from '../../segment/segment.js';

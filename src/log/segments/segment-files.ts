@@ -6,7 +6,7 @@
 import type { Disk, SegmentFile } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
 import { isDiskFull } from '../../disk/disk-errors.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import type { MappedSegments } from '../../segment/mapped-segments.js';
 import type { Segment, SegmentSource } from '../../segment/segment.js';
 import { SegmentIndexes } from '../../segment/segment-indexes.js';

@@ -7,8 +7,8 @@
  * Corruption does not fail the checkpoint: the segment stays unsealed, reads of the range fail, and `Log.verify` locates it.
  */
 import type { Disk } from '../../disk/disk.js';
-import { type Environment, turn } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type Environment, turn } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { lastOffsetAt, maxTimestampAt } from '../../record/record-batch.js';
 import { hasValidCrc } from '../../record/validate-batch.js';
 import { encodeSeal, SealBuilder, type SealIdentity, type SegmentSeal } from '../../segment/seal.js';

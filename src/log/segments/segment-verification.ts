@@ -8,8 +8,8 @@
  */
 import type { Disk } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import { type Environment, sleep } from '../../environment.js';
-import { VarveError } from '../../errors.js';
+import { type Environment, sleep } from '../../system/environment.js';
+import { VarveError } from '../../errors/errors.js';
 import { entryMatches } from '../../index/offset-index.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, MAGIC, magicAt } from '../../record/record-batch.js';
 import { decodeSeal, encodeSeal, SealBuilder, type SealIdentity, sameSeal } from '../../segment/seal.js';

@@ -9,8 +9,8 @@
  */
 import { isUndated } from './segment-dates.js';
 import type { Disk } from '../../disk/disk.js';
-import type { Environment } from '../../environment.js';
-import { inParallel } from '../../in-parallel.js';
+import type { Environment } from '../../system/environment.js';
+import { inParallel } from '../../concurrency/in-parallel.js';
 import type { SegmentState } from '../../journal/log-state.js';
 import { derivedPaths, logFileName, sameSegment, setAsideName } from '../../segment/file-names.js';
 import type { MappedSegments } from '../../segment/mapped-segments.js';

@@ -4,7 +4,7 @@
  *
  * The evidence is the other nodes' clocks, and the latest time at which the store's clock was trusted, which checkpoints preserve.
  */
-import type { Environment } from '../../environment.js';
+import type { Environment } from '../../system/environment.js';
 import type { LogState, SegmentState } from '../../journal/log-state.js';
 import type { ClockDoubt } from '../../segment/dating.js';
 

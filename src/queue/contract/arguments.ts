@@ -13,7 +13,7 @@ import {
   oneOf,
   type Rule,
   STRING,
-} from '../../arguments.js';
+} from '../../errors/arguments.js';
 
 /** The longest allowed duration: a thousand years, so that sums of times stay exact. */
 const MAX_MS = 1000 * 365 * 24 * 60 * 60 * 1000;

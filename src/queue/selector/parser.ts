@@ -4,7 +4,7 @@
  *
  *   OR    AND    NOT    = <> < <= > >= BETWEEN IN LIKE IS NULL    + -    * / %    sign
  */
-import { check, invalid, oneOf } from '../../arguments.js';
+import { check, invalid, oneOf } from '../../errors/arguments.js';
 import {
   ANY_MANY,
   ANY_ONE,

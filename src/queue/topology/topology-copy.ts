@@ -12,7 +12,7 @@ import {
   unlessAborted,
   VarveError,
 } from '../../main.js';
-import { check, FUNCTION } from '../../arguments.js';
+import { check, FUNCTION } from '../../errors/arguments.js';
 import { checkEntry } from '../contract/arguments.js';
 import { OrderedCommands } from '../contract/ordered-commands.js';
 import {

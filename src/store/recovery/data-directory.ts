@@ -12,9 +12,9 @@
  */
 import type { Disk } from '../../disk/disk.js';
 import { jsonChecksum } from '../../disk/json-checksum.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { CLEAN_FILE, isStoreEntry } from './own-files.js';
-import { checkInteger } from '../../arguments.js';
+import { checkInteger } from '../../errors/arguments.js';
 
 export const META_FILE = 'meta.json';
 export const JOURNAL_DIRECTORY = 'journal';

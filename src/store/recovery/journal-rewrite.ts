@@ -7,7 +7,7 @@ import type { Disk } from '../../disk/disk.js';
 import type { JournalGroup } from '../../disk/journal-reader.js';
 import { logKey } from '../../journal/log-state.js';
 import type { Piece } from '../../journal/replay.js';
-import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
+import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
 
 const FLUSH_BYTES = 8 * 1024 * 1024;
 const TOTAL_BYTES = 64 * 1024 * 1024;

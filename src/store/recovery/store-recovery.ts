@@ -15,11 +15,11 @@
  * once, and after a crash its journaled bytes are written, scanned and fsynced in one go. Sizes and reads of up to 64 KiB come
  * straight from the kernel's caches (`RWF_NOWAIT`); a call that would wait is repeated on the thread pool.
  */
-import { crashPoint } from '../../crash-points.js';
+import { crashPoint } from '../../diagnostics/crash-points.js';
 import type { DirectoryEntry, Disk } from '../../disk/disk.js';
 import { journalFileName, parseJournalFileName } from '../../disk/journal-format.js';
 import { type JournalEnd, type JournalGroup, JournalReader } from '../../disk/journal-reader.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import {
   CHECKPOINT_FILE,
   type Checkpoint,
@@ -39,9 +39,9 @@ import {
   sourceOfDerived,
 } from '../../segment/file-names.js';
 import { isDiscardedLogFile } from './own-files.js';
-import { isLongTopic } from '../../topic-name.js';
+import { isLongTopic } from '../../conventions/topic-name.js';
 import { type DirectoryMeta, JOURNAL_DIRECTORY } from './data-directory.js';
-import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
+import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
 import { type RewritePlan, rewriteJournalled } from './journal-rewrite.js';
 import { type ResolvedFiles, recoverLog, resolveFiles } from './log-recovery.js';
 import { readTopicName } from './topic-name-file.js';

@@ -3,9 +3,9 @@
  * durable before the log is opened.
  */
 import type { Disk } from '../../disk/disk.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { parseLogFileName } from '../../segment/file-names.js';
-import { TOPIC_PATTERN } from '../../topic-name.js';
+import { TOPIC_PATTERN } from '../../conventions/topic-name.js';
 import { TOPIC_NAME_FILE } from './own-files.js';
 
 export function writeTopicName(disk: Disk, directory: string, topic: string): Promise<void> {

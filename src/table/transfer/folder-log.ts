@@ -5,7 +5,7 @@
  *   2. The checkpoint of a clean close, which needs no other file.
  *   3. The names of the segment files. The log's end is then unknown, so it ends with a gap.
  */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { OverlayDisk } from '../../inspect/overlay-disk.js';
 import { type ReadableFiles, ReadOnlyFiles } from '../../inspect/read-only-files.js';
 import { CHECKPOINT_FILE, decodeCheckpoint } from '../../journal/checkpoint.js';

@@ -20,7 +20,7 @@ import { ClusterClient } from '../../client/cluster-client.js';
 import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
 import { RESTORED } from '../../cluster/partition-settings.js';
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { ReadOnlyFiles } from '../../inspect/read-only-files.js';
 import { baseOffsetAt } from '../../record/record-batch.js';
 import { RESTORING_TABLE } from '../table-link.js';

@@ -1,5 +1,5 @@
 /** Splits the bytes of a segment into intact records and gaps. It needs no index, since that may be damaged too. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { findCorruption } from '../../log/repair/corruption.js';
 import { MachineRecord } from '../../machine/machine-record.js';
 import { forEachRecord } from '../../record/decode.js';

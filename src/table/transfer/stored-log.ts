@@ -2,8 +2,8 @@
  * Reads a table's log from its segment files, without a store and without writing. Any byte may be wrong, and any file short or missing.
  * A record is returned only if its batch has the right CRC and offset; all other offsets are returned as gaps.
  */
-import { VarveError } from '../../errors.js';
-import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
+import { VarveError } from '../../errors/errors.js';
+import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
 import type { ReadableFiles } from '../../inspect/read-only-files.js';
 import { comparePlaces, lengthOf, type Place } from '../../table-state/table-calls.js';
 import { countWhile } from '../../table-state/value-space.js';

@@ -1,5 +1,5 @@
 /** A table that is not running: its own state machine rebuilds the keys from a stored log, and the values are read from the files. */
-import { VarveError } from '../../errors.js';
+import { VarveError } from '../../errors/errors.js';
 import { quoted } from '../../input/terminal-text.js';
 import { decodePart, MachineRecord, type SnapshotPart } from '../../machine/machine-record.js';
 import { MachineState } from '../../machine/machine-state.js';

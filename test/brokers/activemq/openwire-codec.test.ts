@@ -20,7 +20,7 @@ import {
 } from '../../../src/brokers/activemq/openwire/frequent-frames.js';
 import { toJms, toWire } from '../../../src/brokers/activemq/openwire/messages.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { decodeMessage, encodeMessage } from '../../../src/queue/contract/message-format.js';
 import { sized } from '../../size.js';
 import { frameOf, queue } from './openwire-client.js';

@@ -1,5 +1,5 @@
 /** Nodes with real sockets, on a clock that a test can hurry through the product's fixed waits. */
-import { type Environment, systemEnvironment } from '../../../src/environment.js';
+import { type Environment, systemEnvironment } from '../../../src/system/environment.js';
 import { sleep, TestCluster } from '../../cluster/harness.js';
 
 const STEP_MS = 100;

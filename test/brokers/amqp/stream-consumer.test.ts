@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { StreamConsumer } from '../../../src/exchange/streams/consumer.js';
-import { systemEnvironment as environment } from '../../../src/environment.js';
+import { systemEnvironment as environment } from '../../../src/system/environment.js';
 import { Pacer } from '../../../src/main.js';
 import { until } from '../../cluster/harness.js';
 

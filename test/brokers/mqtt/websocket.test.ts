@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import mqtt from 'mqtt';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { WebSocket } from 'ws';
-import { WebSocketTunnel } from '../../../src/brokers/shared/websocket.js';
+import { WebSocketTunnel } from '../../../src/listener/websocket.js';
 import { type ActiveMqListener, listenStomp } from '../../../src/exports/activemq.js';
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/exports/mqtt.js';
 import type { NodeEvent } from '../../../src/main.js';

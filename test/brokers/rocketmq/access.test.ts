@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { formatCredential } from '../../../src/access/users.js';
-import { deriveCredential } from '../../../src/brokers/shared/scram.js';
+import { deriveCredential } from '../../../src/listener/scram.js';
 import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { TestCluster } from '../../cluster/harness.js';
 import { sharedDirectory } from '../../temporary-directory.js';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { IdempotentAppender } from '../../../src/brokers/shared/appender.js';
+import { IdempotentAppender } from '../../../src/topic-access/appender.js';
 import { BatchBuilder, decodeRead, type ErrorCode, VarveError } from '../../../src/main.js';
 import { simulateCluster } from '../../cluster/harness.js';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { encode, toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../../src/brokers/rocketmq/grpc/status.js';
-import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
+import { whenLeadersKnown } from '../../../src/topic-access/view-waits.js';
 import { listenRocketmq, type RocketmqOptions, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { createBackup, restoreBackup } from '../../../src/main.js';
 import { brokersOf } from '../../backup/clients.js';

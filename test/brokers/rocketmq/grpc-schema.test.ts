@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { decode } from '../../../src/brokers/rocketmq/grpc/schema.js';
-import { RequestBudget } from '../../../src/brokers/shared/request-budget.js';
+import { RequestBudget } from '../../../src/listener/request-budget.js';
 
 function decodePacked(items: number) {
   const pool = { spares: () => true, add() {} };

@@ -8,7 +8,7 @@ import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { encode, toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../../src/brokers/rocketmq/grpc/status.js';
-import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
+import { whenLeadersKnown } from '../../../src/topic-access/view-waits.js';
 import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
 import type { NodeEvent } from '../../../src/main.js';
 import { adminOf } from '../../backup/clients.js';

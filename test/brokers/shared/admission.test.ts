@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { Admission, hashThreads, MAX_WAITING_HASHES } from '../../../src/brokers/shared/admission.js';
+import { Admission, hashThreads, MAX_WAITING_HASHES } from '../../../src/listener/admission.js';
 
 function create(threads = 1) {
   let draws = 0;

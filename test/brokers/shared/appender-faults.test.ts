@@ -1,7 +1,7 @@
 /** `appenderOf` and conditional appends, on simulated nodes. APPENDER_SEEDS runs more seeds, with 20 faults each. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
-import { appenderOf } from '../../../src/brokers/shared/kit.js';
+import { appenderOf } from '../../../src/listener/kit.js';
 import { BatchBuilder, decodeRead, isTransient, type Node, retry, VarveError } from '../../../src/main.js';
 import { NO_QUEUES, SimulatedCluster } from '../../cluster/simulated-cluster.js';
 import { sized } from '../../size.js';

@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { expect, test } from 'vitest';
-import { Authenticator } from '../../../src/brokers/shared/authenticator.js';
-import { deriveCredential } from '../../../src/brokers/shared/scram.js';
+import { Authenticator } from '../../../src/listener/authenticator.js';
+import { deriveCredential } from '../../../src/listener/scram.js';
 import type { BrokerSecurity } from '../../../src/main.js';
 import { holdHashing } from './held-hashing.js';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ByteReader, ByteWriter } from '../../../src/brokers/shared/bytes.js';
+import { ByteReader, ByteWriter } from '../../../src/listener/bytes.js';
 
 class Reader extends ByteReader {
   protected malformed(problem: string): Error {

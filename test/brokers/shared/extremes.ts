@@ -1,7 +1,7 @@
 /** Seeded extreme values for each listener's property test, and the listener's own measure of their cost. */
 import { expect, vi } from 'vitest';
 import { randomFrom } from '../../../harness/statistics.js';
-import { MAX_REQUEST_BYTES, MAX_REQUEST_STEPS } from '../../../src/brokers/shared/request-budget.js';
+import { MAX_REQUEST_BYTES, MAX_REQUEST_STEPS } from '../../../src/listener/request-budget.js';
 import { type Node, Pacer } from '../../../src/main.js';
 
 /** Returns the seeds from 1 to `count`, or to `VARVE_EXTREME_SEEDS`. */

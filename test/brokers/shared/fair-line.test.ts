@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { FairLine } from '../../../src/brokers/shared/fair-line.js';
+import { FairLine } from '../../../src/listener/fair-line.js';
 
 function create() {
   let draws = 0;

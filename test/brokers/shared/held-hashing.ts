@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { onTestFinished } from 'vitest';
-import { admission } from '../../../src/brokers/shared/admission.js';
+import { admission } from '../../../src/listener/admission.js';
 
 /** Occupies the hashing threads, and puts at least `waiting` passwords of one address in line. @returns a function that lets them go */
 export function holdHashing(waiting = 0, from = '127.0.0.1'): () => void {

@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { type BrokerConnection, startListener } from '../../../src/brokers/shared/kit.js';
+import { type BrokerConnection, startListener } from '../../../src/listener/kit.js';
 import { Node } from '../../../src/main.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 

@@ -7,7 +7,7 @@ import { Produce } from '../../../src/brokers/kafka/protocol/apis/data.js';
 import { FindCoordinator } from '../../../src/brokers/kafka/protocol/apis/groups.js';
 import { SaslAuthenticate, SaslHandshake } from '../../../src/brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../../../src/brokers/kafka/protocol/errors.js';
-import type { ListenerOptions, NamedListenerOptions } from '../../../src/brokers/shared/kit.js';
+import type { ListenerOptions, NamedListenerOptions } from '../../../src/listener/kit.js';
 import { parseConfig } from '../../../src/cli/config-file.js';
 import { checkBrokers } from '../../../src/cli/node-command.js';
 import { nodeSettings } from '../../../src/cli/settings.js';

@@ -1,9 +1,9 @@
 import { Writable } from 'node:stream';
 import { expect, test } from 'vitest';
-import { Budget } from '../../../src/brokers/shared/budget.js';
-import { Output } from '../../../src/brokers/shared/output.js';
-import { UnsentBodies } from '../../../src/brokers/shared/unsent-bodies.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { Budget } from '../../../src/listener/budget.js';
+import { Output } from '../../../src/listener/output.js';
+import { UnsentBodies } from '../../../src/listener/unsent-bodies.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 
 const KIB = 1024;
 

@@ -5,7 +5,7 @@ import { listenKafka } from '../../../src/brokers/kafka/listener.js';
 import { Metadata } from '../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Produce } from '../../../src/brokers/kafka/protocol/apis/data.js';
 import { toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
-import { MAX_METERS, Meters } from '../../../src/brokers/shared/meters.js';
+import { MAX_METERS, Meters } from '../../../src/listener/meters.js';
 import type { Node, QuotaChange } from '../../../src/main.js';
 import { ModelClient } from '../../../torture/brokers/model-client.js';
 import { GrpcClient, listenWithoutHttp2 } from '../../../torture/brokers/rocketmq-grpc-client.js';

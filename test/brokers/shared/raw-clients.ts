@@ -16,7 +16,7 @@ import * as mqtt from '../../../src/brokers/mqtt/packets.js';
 import { listenRocketmq, rocketmqMachines } from '../../../src/brokers/rocketmq/listener.js';
 import { Request } from '../../../src/brokers/rocketmq/protocol/codes.js';
 import * as rocketmq from '../../../src/brokers/rocketmq/protocol/command.js';
-import type { ListenerOptions, RunningListener } from '../../../src/brokers/shared/kit.js';
+import type { ListenerOptions, RunningListener } from '../../../src/listener/kit.js';
 import { Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
 import { BatchBuilder, type Node } from '../../../src/main.js';

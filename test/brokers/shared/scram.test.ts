@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { deriveCredential, scramChallenge } from '../../../src/brokers/shared/scram.js';
+import { deriveCredential, scramChallenge } from '../../../src/listener/scram.js';
 
 // The example of RFC 7677 §3.
 const NONCE = 'rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0';

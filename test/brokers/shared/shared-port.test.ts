@@ -9,7 +9,7 @@ import { listenOpenWire, listenStomp } from '../../../src/brokers/activemq/liste
 import { listenAmqp } from '../../../src/brokers/amqp/listener.js';
 import { listenKafka } from '../../../src/brokers/kafka/listener.js';
 import { listenMqtt } from '../../../src/brokers/mqtt/listener.js';
-import { BrokerListener } from '../../../src/brokers/shared/listener.js';
+import { BrokerListener } from '../../../src/listener/listener.js';
 import { parseConfig } from '../../../src/cli/config-file.js';
 import { FOUNDING_FILE } from '../../../src/cluster/wire/founding.js';
 import { SideFiles } from '../../../src/store/side-files.js';

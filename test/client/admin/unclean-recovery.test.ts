@@ -5,8 +5,8 @@
 import { expect, test } from 'vitest';
 import type { NodesOfCluster } from '../../../src/client/admin/partition-description.js';
 import { recoverUnclean } from '../../../src/client/admin/unclean-recovery.js';
-import { systemEnvironment } from '../../../src/environment.js';
-import { VarveError } from '../../../src/errors.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 
 const voters = [1, 2, 3].map((id) => ({ id, directory: `d${id}` }));

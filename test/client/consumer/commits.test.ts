@@ -1,7 +1,7 @@
 /** Committed offsets on real nodes: durability, fencing, and the automatic commits of `run`. */
 import { expect, test, vi } from 'vitest';
 import { Consumer, Producer, VarveError } from '../../../src/main.js';
-import { POSITIONS_TOPIC } from '../../../src/topic-name.js';
+import { POSITIONS_TOPIC } from '../../../src/conventions/topic-name.js';
 import { simulateCluster, sleep, type TestCluster } from '../../cluster/harness.js';
 import { consumerOf, read } from '../clients.js';
 

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { Accumulator } from '../../../src/client/producer/accumulator.js';
 import type { BatchingOptions } from '../../../src/client/resolved-options.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { DATA_FRAME_BYTES, MAX_BATCH_BYTES } from '../../../src/rpc/protocol.js';
 import { appended, refused, ScriptedTransport, turns } from '../scripted-transport.js';
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Accumulator } from '../../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { appended, ScriptedTransport, turns } from '../scripted-transport.js';
 
 test.each([

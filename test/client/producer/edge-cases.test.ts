@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { Accumulator } from '../../../src/client/producer/accumulator.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { Hold } from '../../../src/rpc/connection.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { startFake } from '../fake-cluster.js';

@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Accumulator, type PartResult } from '../../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../../src/client/resolved-options.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { sized } from '../../size.js';
 import { appended, refused, ScriptedTransport, turns } from '../scripted-transport.js';
 

@@ -2,7 +2,7 @@ import { createServer, type Server } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { partitionOfKey } from '../../../src/client/producer/partitioner.js';
 import { Producer } from '../../../src/client/producer/producer.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { decodeBatch } from '../../../src/record/decode.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { sleep } from '../../cluster/harness.js';

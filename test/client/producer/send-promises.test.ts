@@ -1,7 +1,7 @@
 /** The promises that `send` returns for records in the same batch. */
 import { expect, test } from 'vitest';
 import { ProducerBatch } from '../../../src/client/producer/producer-batch.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 
 /** Records 0, 2 and 3 are sends; record 1 has a callback. */
 function mixedBatch() {

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cleanup } from '../../../dist/harness/cleanup.js';
 import { Prng } from '../../../dist/harness/prng.js';
-import { inParallel } from '../../../dist/src/in-parallel.js';
+import { inParallel } from '../../../dist/src/concurrency/in-parallel.js';
 
 /**
  * `quietMs`: how long a line must stay the same. `waitMs`: how long a receive waits for a message that may not come. `patienceMs`: how

@@ -2,10 +2,10 @@
 import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Controller } from '../../../src/cluster/control/controller.js';
-import { VarveError } from '../../../src/errors.js';
-import { FEATURE_LEVEL } from '../../../src/features.js';
+import { VarveError } from '../../../src/errors/errors.js';
+import { FEATURE_LEVEL } from '../../../src/conventions/features.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
 import { eventually, simulateCluster, type TestClient, type TestCluster, until } from '../harness.js';
 
 let ids = 0;

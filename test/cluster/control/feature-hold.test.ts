@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { judgeLevels } from '../../../src/cli/setup/level-checks.js';
-import { FEATURE_LEVEL } from '../../../src/features.js';
+import { FEATURE_LEVEL } from '../../../src/conventions/features.js';
 import { simulateCluster, until } from '../harness.js';
 
 const HELD = FEATURE_LEVEL - 1;

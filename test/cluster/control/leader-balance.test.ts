@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
-import { type Environment, systemEnvironment } from '../../../src/environment.js';
-import { VarveError } from '../../../src/errors.js';
+import { type Environment, systemEnvironment } from '../../../src/system/environment.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const PEER = 2;

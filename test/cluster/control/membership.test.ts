@@ -2,9 +2,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ControlPlane } from '../../../src/cluster/control/control-plane.js';
 import type { Admin } from '../../../src/client/admin/admin.js';
-import type { VarveError } from '../../../src/errors.js';
+import type { VarveError } from '../../../src/errors/errors.js';
 import { notReadyBecause } from '../../../src/metrics/readiness.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
 import { batchOf, freePorts, isNotYet, simulateCluster, type TestCluster, until } from '../harness.js';
 
 /** The feature level that adding nodes and moving replicas need. */

@@ -8,11 +8,11 @@ import type { Replica } from '../../../src/cluster/replica/replica.js';
 import type { ControllerCommand } from '../../../src/controller/commands.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
 import type { Placement } from '../../../src/controller/placements.js';
-import { systemEnvironment } from '../../../src/environment.js';
-import { VarveError } from '../../../src/errors.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { Raft } from '../../../src/raft/raft.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
 import { batchOf, eventually, freePorts, simulateCluster, until, withNewNode } from '../harness.js';
 
 /**

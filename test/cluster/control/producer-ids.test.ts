@@ -1,6 +1,6 @@
 /** Any node allocates producer ids, and no id is repeated across leader changes and restarts. */
 import { expect, test } from 'vitest';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { isNotYet, simulateCluster, type TestCluster, until } from '../harness.js';
 

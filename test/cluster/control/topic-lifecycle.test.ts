@@ -9,8 +9,8 @@ import { NodeTopics, type NodeTopicsParts } from '../../../src/cluster/control/n
 import { systemRuntime } from '../../../src/cluster/node/node-runtime.js';
 import type { OpenPartition } from '../../../src/cluster/replica/partitions.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
-import { systemEnvironment } from '../../../src/environment.js';
-import { VarveError } from '../../../src/errors.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { StoreOptions } from '../../../src/log/options.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { Checkpointer } from '../../../src/store/checkpointer.js';

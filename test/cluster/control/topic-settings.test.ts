@@ -6,9 +6,9 @@ import { Controller } from '../../../src/cluster/control/controller.js';
 import { type NodeRuntime, systemRuntime } from '../../../src/cluster/node/node-runtime.js';
 import { Partitions } from '../../../src/cluster/replica/partitions.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { Abstention } from '../../../src/raft/abstention.js';
-import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
+import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
 import { batchOf, simulateCluster, sleep, startCluster, until } from '../harness.js';
 
 /**

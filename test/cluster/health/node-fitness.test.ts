@@ -1,7 +1,7 @@
 // Nodes that answer heartbeats, but cannot serve.
 import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { BrokerListener } from '../../../src/brokers/shared/listener.js';
+import { BrokerListener } from '../../../src/listener/listener.js';
 import { AccessState } from '../../../src/access/access-state.js';
 import { AccessLag } from '../../../src/cluster/health/access-lag.js';
 import { DataProgress } from '../../../src/cluster/wire/data-progress.js';

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { DeletionTrail } from '../../../src/cluster/node/deletion-trail.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { batchOf } from '../harness.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { render } from '../../../src/cli/reports/status-report.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { Store } from '../../../src/store/store.js';
 import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
 import { batchOf, simulateCluster, startCluster, type TestClient, until } from '../harness.js';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { memoryLimitFor } from '../../../src/memory-limit.js';
+import { memoryLimitFor } from '../../../src/system/memory-limit.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
 const MIB = 2 ** 20;

@@ -5,7 +5,7 @@ import { wholeStatus } from '../../../src/cluster/whole-status.js';
 import { systemRuntime } from '../../../src/cluster/node/node-runtime.js';
 import { statusPage } from '../../../src/cluster/node/status-page.js';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { StoreOptions } from '../../../src/log/options.js';
 import { PartitionLog } from '../../../src/log/partition/partition-log.js';
 import { encodeFrame, type Frame, FrameDecoder, unpackHeader } from '../../../src/rpc/frame.js';

@@ -1,7 +1,7 @@
 /** Iterating over a partition, aborting calls that wait, and `await using`. */
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
-import { appenderOf } from '../../../src/brokers/shared/appender.js';
+import { appenderOf } from '../../../src/topic-access/appender.js';
 import { Admin, Consumer, Producer } from '../../../src/main.js';
 import { batchOf, eventually, simulateCluster, sleep, until } from '../harness.js';
 import { startMachines } from '../machine/machine-cluster.js';

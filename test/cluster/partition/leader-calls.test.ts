@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { LeaderCalls } from '../../../src/cluster/partition/leader-calls.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 
 beforeEach(() => void vi.useFakeTimers());

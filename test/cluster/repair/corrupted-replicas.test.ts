@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
 import { batchOf, simulateCluster, until, withNewNode } from '../harness.js';
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Repairer } from '../../../src/cluster/repair/repairer.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 
 /** A stub replica that is damaged until it is repaired. */
 function damaged(name: string): Replica {

@@ -1,7 +1,7 @@
 // The scrubber's position survives restarts, so a node that restarts more often than a pass takes still checks everything.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Scrubber } from '../../../src/cluster/repair/scrubber.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { Faults, openFailing } from '../../log/failing-disk.js';
 

@@ -1,7 +1,7 @@
 // Followers that lag or catch up.
 import { afterEach, describe, expect, test } from 'vitest';
 import { PeerLink } from '../../../src/cluster/wire/peer-link.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import type { Log } from '../../../src/log/log.js';
 import type { AppendRequest } from '../../../src/raft/types.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';

@@ -4,7 +4,7 @@ import { Admin } from '../../../src/client/admin/admin.js';
 import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
 import { handOver, handOverAll } from '../../../src/cluster/replica/leadership-handover.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
-import { type Environment, systemEnvironment } from '../../../src/environment.js';
+import { type Environment, systemEnvironment } from '../../../src/system/environment.js';
 import { producedBatch } from '../../../torture/images/produced-batch.js';
 import { FAST_LINK } from '../../../torture/sim/sim-network.js';
 import { sized } from '../../size.js';

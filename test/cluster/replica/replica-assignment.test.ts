@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { nextMembership, ReplicaAssignment } from '../../../src/cluster/replica/replica-assignment.js';
-import { type ErrorCode, VarveError } from '../../../src/errors.js';
+import { type ErrorCode, VarveError } from '../../../src/errors/errors.js';
 import { impossible, includes, isMember, sameMembers } from '../../../src/raft/membership.js';
 import type { Configuration, Member } from '../../../src/raft/types.js';
 

@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events';
 import { expect, test } from 'vitest';
 import { isRefused } from '../../../src/cluster/wire/port-probe.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import type { ByteStream } from '../../../src/rpc/transport.js';
 
 const NEVER_MS = 2 ** 30;

@@ -4,7 +4,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Trace } from '../../../src/disk/trace.js';
-import { type Environment, systemEnvironment } from '../../../src/environment.js';
+import { type Environment, systemEnvironment } from '../../../src/system/environment.js';
 import type { Log } from '../../../src/log/log.js';
 import { openStore, type Store } from '../../../src/store/store.js';
 import { until } from '../../cluster/harness.js';

@@ -1,7 +1,7 @@
 // After a compacted log is discarded, its new records are compacted as in a fresh log.
 import { expect, test } from 'vitest';
 import { openDisk } from '../../../src/disk/native-disk.js';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import type { Log } from '../../../src/log/log.js';
 import { openStore, type OpenLogOptions, Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';

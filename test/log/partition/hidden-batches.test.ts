@@ -5,7 +5,7 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { ControlKind, type Log } from '../../../src/log/log.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { openStore } from '../../../src/store/store.js';

@@ -1,7 +1,7 @@
 /** Compares a log's answers to producers and read_committed consumers with a model. */
 import assert from 'node:assert/strict';
 import { expect } from 'vitest';
-import type { VarveError } from '../../../src/errors.js';
+import type { VarveError } from '../../../src/errors/errors.js';
 import type { Log } from '../../../src/log/log.js';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.js';
 import { batchSizeAt, readBatchHeader } from '../../../src/record/record-batch.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { VarveError } from '../../../src/errors.js';
+import type { VarveError } from '../../../src/errors/errors.js';
 import { MAX_PRODUCERS, ProducerState } from '../../../src/log/producers/producer-state.js';
 import { sequenceAfter } from '../../../src/record/batch-producer.js';
 import { stampBatch } from '../../../src/record/record-batch.js';

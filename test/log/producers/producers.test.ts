@@ -2,7 +2,7 @@
 // epochs, markers, rolls, truncations, deletions, checkpoints, reopenings and crashes.
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { VarveError } from '../../../src/errors.js';
+import type { VarveError } from '../../../src/errors/errors.js';
 import type { Log } from '../../../src/log/log.js';
 import { openStore, type Store } from '../../../src/store/store.js';
 import { batchSizeAt, isControlAt } from '../../../src/record/record-batch.js';

@@ -2,7 +2,7 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { Health, Log, OfferedBatches, WantedBatches } from '../../../src/log/log.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { stampBatch } from '../../../src/record/record-batch.js';

@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { type BatchSource, ControlKind, type Log } from '../../../src/log/log.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { batchSizeAt, stampBatch } from '../../../src/record/record-batch.js';

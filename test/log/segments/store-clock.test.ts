@@ -1,6 +1,6 @@
 // An embedded log under a wall clock that is months off. Its records take their timestamps from that clock.
 import { expect, onTestFinished, test } from 'vitest';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { HOLD_MS } from '../../../src/log/segments/store-clock.js';
 import type { Log, Store } from '../../../src/main.js';
 import { openNodeStore } from '../../../src/store/store.js';

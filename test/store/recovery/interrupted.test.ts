@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { openDisk } from '../../../src/disk/native-disk.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { Log } from '../../../src/log/log.js';
 import { Store } from '../../../src/store/partition-store.js';
 import { openStore } from '../../../src/store/store.js';

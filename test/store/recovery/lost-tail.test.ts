@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { systemEnvironment } from '../../../src/environment.js';
+import { systemEnvironment } from '../../../src/system/environment.js';
 import { decodeCheckpoint, encodeCheckpoint } from '../../../src/journal/checkpoint.js';
 import { IDLE_CHECK_MS } from '../../../src/log/partition/unsynced-tail.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';

@@ -4,7 +4,7 @@
  */
 import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { BatchSource, Log } from '../../../src/log/log.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';

@@ -1,6 +1,6 @@
 /** Tests the harness of the broker workloads, with a broker whose requests are four bytes that a state machine counts. */
 import { expect, test } from 'vitest';
-import { BrokerListener } from '../../../src/brokers/shared/listener.js';
+import { BrokerListener } from '../../../src/listener/listener.js';
 import { BrokerSimulation } from '../../../torture/brokers/broker-simulation.js';
 import type { WorkloadFactory } from '../../../torture/brokers/workloads.js';
 

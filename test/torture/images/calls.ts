@@ -4,7 +4,7 @@
  * failed sync may have lost is rewritten before it is trusted.
  */
 import { Trace, type TraceEvent, type TraceFault } from '../../../src/disk/trace.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { replayed, step } from '../../../torture/images/campaign.js';
 import { History, type Note } from '../../../torture/images/history.js';
 import { makeImage } from '../../../torture/images/image-kinds.js';

@@ -14,7 +14,7 @@
  */
 import { chmodSync, existsSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { Log, VerifyReport } from '../../../src/log/log.js';
 import type { Store } from '../../../src/store/partition-store.js';
 import { expectAnswers, expectCommitted } from '../../log/producers/producer-answers.js';

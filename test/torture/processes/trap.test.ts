@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import { ServerProcess } from '../../../harness/server-process.js';
 import { compiled } from '../../../harness/package-root.js';
-import { crashPoints, RECOVERY_POINTS } from '../../../src/crash-points.js';
+import { crashPoints, RECOVERY_POINTS } from '../../../src/diagnostics/crash-points.js';
 import { openStore } from '../../../src/store/store.js';
 import { imageOf, Scratch } from '../../../torture/images/scratch.js';
 import { attack } from '../../../torture/processes/attack.js';
@@ -20,7 +20,7 @@ import { cleanupOfTest, programOf } from './stand-in.js';
 test('a process stops the nth time that it reaches its crash point', async () => {
   const folder = temporaryDirectory();
   const program = programOf(`
-import { crashPoint } from '${pathToFileURL(compiled('src/crash-points.js'))}';
+import { crashPoint } from '${pathToFileURL(compiled('src/diagnostics/crash-points.js'))}';
 for (const point of ['vote', 'roll', 'roll', 'vote', 'vote']) {
   console.log(point);
   crashPoint(point);

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
-import { buggify } from '../../../src/buggify.js';
+import { buggify } from '../../../src/diagnostics/buggify.js';
 import { type StateMachine, VarveError } from '../../../src/main.js';
 import { type MachineTrial, type SimulationError, simulateMachine } from '../../../torture/main.js';
 import { compileExample } from '../../example-project.js';

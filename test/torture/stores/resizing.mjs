@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { cutPower, PoweredDisk } from '../../../dist/harness/power/powered-disk.js';
-import { systemEnvironment } from '../../../dist/src/environment.js';
+import { systemEnvironment } from '../../../dist/src/system/environment.js';
 import { openNodeStore } from '../../../dist/src/store/store.js';
 
 const KIB = 1024;

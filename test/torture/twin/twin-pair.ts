@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Trace, TraceEvent } from '../../../src/disk/trace.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 
 /** This deadline only keeps a broken test from hanging. */
 const SETTLE_DEADLINE_MS = 20_000;

@@ -1,5 +1,5 @@
 /** The load of `varve torture activemq`: ActiveMQ's Java client with `failover:` URLs, judged by the queue checker. */
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { RunError } from '../../outcome/outcome.js';
 import { hasJavaClass, JavaLoad } from '../load/java-clients.js';
 import type { Load, LoadOptions } from '../load/load.js';

@@ -20,7 +20,7 @@ import type { Prng } from '../../../harness/prng.js';
 import type { ServerProcess } from '../../../harness/server-process.js';
 import { Admin } from '../../../src/client/admin/admin.js';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import type { CreateTopicOptions } from '../../../src/main.js';
 import { SHARD_TOPIC } from '../../../src/queue/shard-reader.js';
 import { RunError } from '../../outcome/outcome.js';

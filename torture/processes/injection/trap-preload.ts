@@ -1,6 +1,6 @@
 /** The node's side of a trap, which stops it at a crash point (trap.ts). Loaded by `node --import` before the shipped program. */
 import { existsSync, readFileSync, unlinkSync } from 'node:fs';
-import { crashPoints } from '../../../src/crash-points.js';
+import { crashPoints } from '../../../src/diagnostics/crash-points.js';
 import type { Moment } from './trap.js';
 
 const file = new URL(import.meta.url).searchParams.get('file') as string;

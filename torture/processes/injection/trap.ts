@@ -1,5 +1,5 @@
 /**
- * Stops a node at a named crash point (src/crash-points.ts), so that it can be killed or lose power there.
+ * Stops a node at a named crash point (src/diagnostics/crash-points.ts), so that it can be killed or lose power there.
  *
  *   the torture tool                  the node (trap-preload.ts)
  *   writes node-1.trap         ──▶    reads it at each point; at the one that it names, deletes the file
@@ -10,7 +10,7 @@
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { compiled } from '../../../harness/package-root.js';
-import { type CrashPoint, RECOVERY_POINTS } from '../../../src/crash-points.js';
+import { type CrashPoint, RECOVERY_POINTS } from '../../../src/diagnostics/crash-points.js';
 import type { Prng } from '../../../harness/prng.js';
 
 export interface Moment {

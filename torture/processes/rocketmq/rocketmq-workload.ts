@@ -1,6 +1,6 @@
 /** The load of `varve torture rocketmq`: RocketMQ's Java client in a child process, which reports to the checker. */
 import { dirname } from 'node:path';
-import { VarveError } from '../../../src/errors.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { hasJavaClass, JavaLoad } from '../load/java-clients.js';
 import type { Load, LoadOptions } from '../load/load.js';
 import type { Probes } from '../load/probes.js';

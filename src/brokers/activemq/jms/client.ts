@@ -12,8 +12,8 @@ import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { type Requester, requireRights } from '../../../queue/contract/rights.js';
 import { authorizeReader, deniedSourceOf, rightsOnTopic } from '../../../exchange/routing/queue-rights.js';
 import { isStream } from '../../../exchange/routing/queue-declaration.js';
-import type { BrokerConnection } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Consumer, type ConsumerEvents, RETAINED } from './consumer.js';
 import type { ConsumerOptions } from './consumer-options.js';
 import {

@@ -15,7 +15,7 @@ import type {
   RemoteClient,
 } from '../../../queue/main.js';
 import { isStream } from '../../../exchange/routing/queue-declaration.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { destinationOf } from './destinations.js';
 import { type Dispatcher, within } from './dispatcher.js';
 import { charge, hasCode, JmsError } from './errors.js';

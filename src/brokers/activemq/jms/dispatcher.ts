@@ -2,8 +2,8 @@
  * Schedules message dispatch on one connection. Its consumers take turns while the socket is full or the connection has
  * used up its quota or event-loop time, so ten thousand consumers cause no larger burst than one.
  */
-import { Budget } from '../../shared/budget.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import { Budget } from '../../../listener/budget.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 
 /** The most bytes read from the log at once for dead letters, and for pulls with a selector. */
 const READING_BYTES = 8 * 2 ** 20;

@@ -1,5 +1,5 @@
 /** JMS errors, which are reported to the client in its own protocol and leave the connection open. */
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 
 /** Kinds of errors, named after JMS exceptions. */
 export type JmsErrorKind =

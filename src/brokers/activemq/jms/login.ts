@@ -1,6 +1,6 @@
 /** The login that precedes a JMS connection, in any protocol. */
 import { type Node, VarveError } from '../../../main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { hasCode, JmsError } from './errors.js';
 import { type Router, routerOf } from './router.js';
 

@@ -7,7 +7,7 @@
  * consumers, its sends are refused.
  */
 import { invariant } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Client } from './client.js';
 import { JmsError } from './errors.js';
 import type { Origin } from './message.js';

@@ -7,7 +7,7 @@
  * A producer does not pay for its subscribers' selectors beyond a small allowance. A subscription whose selector would cost more gets
  * the message *unfiltered*, and its consumer drops what the selector rejects.
  */
-import { supports } from '../../../features.js';
+import { supports } from '../../../conventions/features.js';
 import { invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
 import { onBehalfOf, storablePrincipal } from '../../../queue/declarers.js';
 import {
@@ -20,7 +20,7 @@ import {
 } from '../../../queue/main.js';
 import type { Requester } from '../../../queue/contract/rights.js';
 import { admittedOf, authorizeNamed } from '../../../exchange/routing/queue-rights.js';
-import { Budget } from '../../shared/budget.js';
+import { Budget } from '../../../listener/budget.js';
 import {
   DEAD_LETTER_QUEUE,
   type Destination,

@@ -5,9 +5,9 @@
  * that is refused gets an exception. One whose outcome is unknown closes the socket: a `failover:` client then repeats it elsewhere.
  */
 import { type Environment, type Node, type Timer, VarveError } from '../../../main.js';
-import type { QuotaKind } from '../../shared/client-quota.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { QuotaKind } from '../../../listener/client-quota.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Client } from '../jms/client.js';
 import { JmsError, unsupported } from '../jms/errors.js';
 import { logIn, noQuorum, QUORUM_WAIT_MS } from '../jms/login.js';

@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { VarveError } from '../../../main.js';
-import { ByteReader, ByteWriter } from '../../shared/bytes.js';
+import { ByteReader, ByteWriter } from '../../../listener/bytes.js';
 
 const MAX_UTF_BYTES = 0xffff;
 /** ASCII text up to this length is copied without a call into native code. */

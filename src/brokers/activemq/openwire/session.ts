@@ -4,7 +4,7 @@
  * when it settles.
  */
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Client } from '../jms/client.js';
 import type { Consumer } from '../jms/consumer.js';
 import { splitOptions } from '../jms/consumer-options.js';

@@ -6,9 +6,9 @@
  * login, and a frame whose outcome is unknown.
  */
 import { type Node, type Timer, VarveError } from '../../../main.js';
-import type { QuotaKind } from '../../shared/client-quota.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { QuotaKind } from '../../../listener/client-quota.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Client } from '../jms/client.js';
 import { JmsError, unsupported } from '../jms/errors.js';
 import { logIn, QUORUM_WAIT_MS } from '../jms/login.js';

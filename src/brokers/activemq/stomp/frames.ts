@@ -7,7 +7,7 @@
  */
 import { VarveError } from '../../../main.js';
 import { MAX_BODY_BYTES } from '../../../queue/main.js';
-import { UNTIL_NUL } from '../../shared/connection.js';
+import { UNTIL_NUL } from '../../../listener/connection.js';
 
 /** The supported STOMP versions, in ascending order. */
 export const VERSIONS = ['1.0', '1.1', '1.2'] as const;

@@ -1,7 +1,7 @@
 /** What a STOMP client does after its login: sends, subscriptions, acknowledgements and transactions, on one JMS connection. */
 import { VarveError } from '../../../main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Client } from '../jms/client.js';
 import type { Consumer, Dispatch } from '../jms/consumer.js';
 import { consumerOptionsOf, parseBoolean, splitOptions } from '../jms/consumer-options.js';

@@ -6,8 +6,8 @@
  *
  * A message is a method frame, a header frame and as many body frames as the receiver's frame size requires.
  */
-import { EMPTY } from '../../shared/bytes.js';
-import type { FramedBody } from '../../shared/output.js';
+import { EMPTY } from '../../../listener/bytes.js';
+import type { FramedBody } from '../../../listener/output.js';
 import { Reader, Writer } from '../../../exchange/format/bytes.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { type Arguments, type MethodName, writeMethod } from './methods.js';

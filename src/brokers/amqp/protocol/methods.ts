@@ -4,7 +4,7 @@
  *     method frame payload = class:u16 method:u16 arguments          consecutive bits share an octet, lowest bit first
  */
 import { isUtf8 } from 'node:buffer';
-import { EMPTY } from '../../shared/bytes.js';
+import { EMPTY } from '../../../listener/bytes.js';
 import { Reader, type Writer } from '../../../exchange/format/bytes.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { NO_FIELDS, readTable, type Table, writeTable } from '../../../exchange/format/field-table.js';

@@ -1,7 +1,7 @@
 /** Accounts for one connection's use of the node: memory that only its client can release, CPU work, and room in the queues. */
 import { VarveError } from '../../../main.js';
 import type { QueueEngine } from '../../../queue/main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import type { Pace } from '../../../exchange/routing/pacing.js';
 import type { Link } from './link.js';

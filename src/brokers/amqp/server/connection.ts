@@ -14,8 +14,8 @@ import {
   type Timer,
   VarveError,
 } from '../../../main.js';
-import type { ClientQuota, QuotaKind } from '../../shared/client-quota.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import type { ClientQuota, QuotaKind } from '../../../listener/client-quota.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
 import { AmqpError, REPLY_CODES } from '../../../exchange/format/errors.js';
 import {
   decodeFrame,

@@ -1,5 +1,5 @@
 /** Assembles a published message from its header and body frames. */
-import { EMPTY } from '../../shared/bytes.js';
+import { EMPTY } from '../../../listener/bytes.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { decodeContentHeader, type Frame, FrameType } from '../protocol/frames.js';
 import type { Method } from '../protocol/methods.js';

@@ -1,6 +1,6 @@
 /** The AMQP handshake: the broker's server properties, and the checks of a client's login and limits. */
 import { type Node, VarveError } from '../../../main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { Reader, Writer } from '../../../exchange/format/bytes.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { Field, readTable, tableOf } from '../../../exchange/format/field-table.js';

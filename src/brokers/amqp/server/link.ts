@@ -1,6 +1,6 @@
 /** A client's socket as its channels use it: frames are batched per tick, and both directions have backpressure. */
-import type { BrokerConnection } from '../../shared/connection.js';
-import { BODY_BYTES } from '../../shared/output.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import { BODY_BYTES } from '../../../listener/output.js';
 import { FrameWriter, framedBody } from '../protocol/frames.js';
 import type { Arguments, MethodName } from '../protocol/methods.js';
 import { TUNE } from './handshake.js';

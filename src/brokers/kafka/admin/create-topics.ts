@@ -5,7 +5,7 @@
  */
 import { type CreateTopicOptions, type RetryOptions, VarveError } from '../../../main.js';
 import { checkTopicConfigs, defaultConfigsOf, topicOptionsFor } from '../configs/topic-configs.js';
-import { whenLeadersKnown } from '../../shared/view-waits.js';
+import { whenLeadersKnown } from '../../../topic-access/view-waits.js';
 import { checkTopicName, isReserved, mayCreate, topicNamed } from '../data/topics.js';
 import { CreatePartitions, CreateTopics } from '../protocol/apis/admin.js';
 import { Errors, KafkaError } from '../protocol/errors.js';

@@ -12,7 +12,7 @@ import {
   type RetryOptions,
   VarveError,
 } from '../../../main.js';
-import { whenInView } from '../../shared/view-waits.js';
+import { whenInView } from '../../../topic-access/view-waits.js';
 import { catchUp } from '../data/topics.js';
 import { AlterPartitionReassignments, ElectLeaders, ListPartitionReassignments } from '../protocol/apis/admin.js';
 import { Errors, KafkaError } from '../protocol/errors.js';

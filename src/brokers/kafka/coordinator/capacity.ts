@@ -4,7 +4,7 @@
  * command; the state machine applies whatever is in its log. Unusually large additions are refused first and those of
  * existing groups and producers last, so that these survive a flood.
  */
-import { supports } from '../../../features.js';
+import { supports } from '../../../conventions/features.js';
 import type { Node, TopicView } from '../../../main.js';
 import { type ErrorName, KafkaError } from '../protocol/errors.js';
 import { HASHED_LENGTH_MAX } from '../protocol/reader.js';

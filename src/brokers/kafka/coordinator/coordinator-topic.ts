@@ -2,7 +2,7 @@
  * The internal topic of a coordinator. Each of its partitions is a state machine, a key (a group id or a transactional id) belongs
  * to one of them (homes.ts), and that partition's leader is the key's coordinator.
  */
-import { supports } from '../../../features.js';
+import { supports } from '../../../conventions/features.js';
 import {
   type AnyStateMachine,
   ensureInternalTopic,
@@ -14,7 +14,7 @@ import {
   sleep,
   VarveError,
 } from '../../../main.js';
-import { whenLeadersKnown } from '../../shared/view-waits.js';
+import { whenLeadersKnown } from '../../../topic-access/view-waits.js';
 import { isElecting } from '../data/elections.js';
 import { KafkaError } from '../protocol/errors.js';
 import { countFor, countsOf, homeOf, type Locate, MIN_PARTITIONS, type Residence, type Seal } from './homes.js';

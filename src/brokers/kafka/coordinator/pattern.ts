@@ -2,7 +2,7 @@
  * Regular expressions that clients send. Their syntax is RE2's, whose matching takes linear time, so no pattern can backtrack for
  * seconds as a `RegExp` could. Patterns are limited in size.
  */
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { KafkaError } from '../protocol/errors.js';
 
 const PATTERN_MAX = 8192;

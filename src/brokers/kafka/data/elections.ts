@@ -3,7 +3,7 @@
  * missing leader as an outage: they back off, and some discard the whole Metadata response.
  */
 import type { Node, Partition, TopicView } from '../../../main.js';
-import { whenInView } from '../../shared/view-waits.js';
+import { whenInView } from '../../../topic-access/view-waits.js';
 
 const ELECTION_WAIT_MS = 500;
 

@@ -6,7 +6,7 @@
  * A fetch session (KIP-227) belongs to its connection, which has at most one. A client that reconnects is told that its session is
  * gone, and sends a full request.
  */
-import { MAX_REQUEST_BYTES } from '../../shared/request-budget.js';
+import { MAX_REQUEST_BYTES } from '../../../listener/request-budget.js';
 import { Fetch } from '../protocol/apis/data.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { RequestOf, ResponseOf } from '../protocol/schema.js';

@@ -10,7 +10,7 @@ import {
   type PartitionRead,
   withoutRaftBatches,
 } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Fetch } from '../protocol/apis/data.js';
 import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';

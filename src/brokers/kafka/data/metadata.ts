@@ -6,7 +6,7 @@
  */
 import type { NodeView, TopicView } from '../../../main.js';
 import { defaultConfigsOf, topicOptionsFor } from '../configs/topic-configs.js';
-import { whenLeadersKnown } from '../../shared/view-waits.js';
+import { whenLeadersKnown } from '../../../topic-access/view-waits.js';
 import { Metadata } from '../protocol/apis/cluster.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';
 import { type Item, type RequestOf, type ResponseOf, ZERO_UUID } from '../protocol/schema.js';

@@ -1,5 +1,5 @@
 /** KIP-392: a leader sends a consumer that names its rack to a follower in that rack. */
-import { supports } from '../../../features.js';
+import { supports } from '../../../conventions/features.js';
 import type { Node, Partition } from '../../../main.js';
 
 /** The ids of the nodes to which a consumer in this rack may be sent. */

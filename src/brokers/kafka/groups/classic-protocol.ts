@@ -4,7 +4,7 @@
  * JoinGroup 1 adds the rebalance timeout, 4 MEMBER_ID_REQUIRED (KIP-394), 5 static members (KIP-345), and 9 lets a static leader
  * that has restarted skip the assignment (KIP-814). From LeaveGroup 3 a request has many members.
  */
-import { MAX_REQUEST_BYTES } from '../../shared/request-budget.js';
+import { MAX_REQUEST_BYTES } from '../../../listener/request-budget.js';
 import type { Heartbeat, JoinGroup, LeaveGroup, SyncGroup } from '../protocol/apis/groups.js';
 import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { RequestOf, ResponseOf } from '../protocol/schema.js';

@@ -3,7 +3,7 @@ import type { RunningMachine } from '../../../main.js';
 import { groupConfigOf } from '../configs/broker-configs.js';
 import { checkCapacity } from '../coordinator/capacity.js';
 import { CoordinatorTopic, coordinatorError, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
-import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
+import { type StoredTopic, storedTopic } from '../../../topic-access/stored-topic.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
 import { cleanUp } from './clean-up.js';

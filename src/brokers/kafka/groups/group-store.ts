@@ -1,7 +1,7 @@
 /** Kafka's groups for `varve group` and the lag metric. Any node serves these calls, by forwarding them to the coordinators. */
 import { type GroupOffset, type GroupStore, type MachineHandle, type Node, VarveError } from '../../../main.js';
 import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
-import { storedTopic } from '../../shared/stored-topic.js';
+import { storedTopic } from '../../../topic-access/stored-topic.js';
 import { mayBeShortName, shortName } from '../coordinator/short-names.js';
 import { fitsString, MAX_STRING_BYTES } from '../protocol/reader.js';
 import { Errors } from '../protocol/errors.js';

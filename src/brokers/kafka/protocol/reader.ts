@@ -3,7 +3,7 @@
  * allocated, and a frame may hold only so many array elements and so much text, because one byte on the wire can become an object in memory.
  */
 import { VarveError } from '../../../main.js';
-import { ByteReader } from '../../shared/bytes.js';
+import { ByteReader } from '../../../listener/bytes.js';
 
 /** The most elements of one message, counted over all its arrays and tagged fields. */
 export const MAX_ELEMENTS = 250_000;

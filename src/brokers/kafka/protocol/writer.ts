@@ -1,5 +1,5 @@
 /** Writes Kafka's primitive types into a growing buffer. Large byte arrays are not copied: they become parts of their own. */
-import { ByteWriter } from '../../shared/bytes.js';
+import { ByteWriter } from '../../../listener/bytes.js';
 
 /** Byte arrays below this size are copied, which is cheaper than another buffer in a vectored write. */
 const COPY_BELOW_BYTES = 1024;

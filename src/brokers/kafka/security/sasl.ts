@@ -6,7 +6,7 @@
  * that before their next request, which may be after the expiry. Logins by password do not expire.
  */
 import { VarveError } from '../../../main.js';
-import type { SaslExchange } from '../../shared/authenticator.js';
+import type { SaslExchange } from '../../../listener/authenticator.js';
 import { ApiVersions } from '../protocol/apis/cluster.js';
 import { SaslAuthenticate, SaslHandshake } from '../protocol/apis/security.js';
 import { Errors } from '../protocol/errors.js';

@@ -8,9 +8,9 @@
  */
 import { setMaxListeners } from 'node:events';
 import type { Address } from '../../../main.js';
-import type { QuotaKind } from '../../shared/client-quota.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { QuotaKind } from '../../../listener/client-quota.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Produce } from '../protocol/apis/data.js';
 import { KafkaError } from '../protocol/errors.js';
 import { framed, LENGTH_BYTES, readRequestHeader } from '../protocol/frames.js';

@@ -1,6 +1,6 @@
 /** What a handler knows of its request. */
 import type { Node } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { RequestHeader } from '../protocol/frames.js';
 import type { Api } from '../protocol/schema.js';
 import type { KafkaBroker } from './broker.js';

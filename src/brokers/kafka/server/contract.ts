@@ -18,9 +18,9 @@
  * iterates over them with `context.map`, and charges `context.budget` for any work that grows with the stored state.
  */
 import type { Address, BatchHeader, MachineFactory, MachineKind, Node, Partition } from '../../../main.js';
-import type { QuotaKind } from '../../shared/client-quota.js';
-import type { BrokerConnection } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { QuotaKind } from '../../../listener/client-quota.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Api, RequestOf, ResponseOf, VersionRange } from '../protocol/schema.js';
 import type { ResolvedKafkaOptions } from './options.js';
 

@@ -1,6 +1,6 @@
 /** The settings of a Kafka listener. */
-import type { ListenerOptions } from '../../shared/listener.js';
-import { BOOLEAN, check, checkInteger, STRING } from '../../../arguments.js';
+import type { ListenerOptions } from '../../../listener/listener.js';
+import { BOOLEAN, check, checkInteger, STRING } from '../../../errors/arguments.js';
 
 /** Settings of the Kafka protocol. Each names the broker config of Kafka that it corresponds to. */
 export interface KafkaSettings {

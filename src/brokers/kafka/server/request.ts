@@ -4,7 +4,7 @@
  * back is refused, and a long response is written over several turns of the event loop.
  */
 import { VarveError } from '../../../main.js';
-import { MAX_REQUEST_BYTES, type RequestBudget } from '../../shared/request-budget.js';
+import { MAX_REQUEST_BYTES, type RequestBudget } from '../../../listener/request-budget.js';
 import { ApiVersions } from '../protocol/apis/cluster.js';
 import { Errors, errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import {

@@ -1,7 +1,7 @@
 /** The fetching half of one ShareFetch: waits for records in the session's partitions, and acquires as many as the request allows. */
 import { isTransient, type Node, type Partition, type PartitionRead, type ReadLimits, sleep } from '../../../main.js';
 import type { Delivery, Offer, SharedPartition } from '../../../share/main.js';
-import { MAX_REQUEST_BYTES } from '../../shared/request-budget.js';
+import { MAX_REQUEST_BYTES } from '../../../listener/request-budget.js';
 import { checkLeader } from '../data/topics.js';
 import type { ShareFetch } from '../protocol/apis/share.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';

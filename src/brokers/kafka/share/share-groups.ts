@@ -1,5 +1,5 @@
 /** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
-import { FEATURES, supports } from '../../../features.js';
+import { FEATURES, supports } from '../../../conventions/features.js';
 import { type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
 import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';

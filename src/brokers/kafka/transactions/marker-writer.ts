@@ -1,7 +1,7 @@
 /** Carries out the effects of one node's transaction machines: writes markers wherever their partitions are led. */
 import { type EndTransactionOptions, type Node, VarveError } from '../../../main.js';
 import { CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
-import { storedTopic } from '../../shared/stored-topic.js';
+import { storedTopic } from '../../../topic-access/stored-topic.js';
 import {
   type MarkerRound,
   ROUND_TIMEOUT_MS,

@@ -1,7 +1,7 @@
 /** A gRPC call as the transport and the methods see it. */
 import type { FullClientAccess } from '../../../main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Client } from '../server/client.js';
 import { checkName } from '../storage/names.js';
 import type { Name, Wire } from './schema.js';

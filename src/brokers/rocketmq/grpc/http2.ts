@@ -7,8 +7,8 @@
 import { type IncomingHttpHeaders, performServerHandshake, type ServerHttp2Stream } from 'node:http2';
 import { Duplex } from 'node:stream';
 import { invariant, type Timer, VarveError } from '../../../main.js';
-import { EMPTY } from '../../shared/bytes.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { EMPTY } from '../../../listener/bytes.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
 import type { Call, Reply } from './call.js';
 import { acceptTls } from './self-signed.js';
 import type { Service } from './service.js';

@@ -1,6 +1,6 @@
 /** The large message bodies that calls are about to send, or are sending. Each counts once, however many clients get it. */
-import { Budget } from '../../shared/budget.js';
-import { UnsentBodies } from '../../shared/unsent-bodies.js';
+import { Budget } from '../../../listener/budget.js';
+import { UnsentBodies } from '../../../listener/unsent-bodies.js';
 
 const MAX_BYTES = 64 * 2 ** 20;
 

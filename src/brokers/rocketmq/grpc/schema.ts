@@ -1,7 +1,7 @@
 /** The fields of the package apache.rocketmq.v2 that Varve reads or writes, and their codec. Other fields are skipped. */
 import protobuf from 'protobufjs/light.js';
 import { VarveError } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { CallError, Code } from './status.js';
 
 const STATUS = { status: [1, 'Status'] } as const;

@@ -1,7 +1,7 @@
 /** The gRPC methods that send messages and end transactions. As in RocketMQ, the broker chooses the queue. */
 import { crc32, gunzipSync } from 'node:zlib';
 import type { Environment, TopicView } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote } from '../protocol/codes.js';
 import type { Message } from '../protocol/message.js';
 import { MESSAGE_TYPE } from '../server/name-server.js';

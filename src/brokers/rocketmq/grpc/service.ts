@@ -1,7 +1,7 @@
 /** What the gRPC connections of a listener share. */
 import { type Channel, type MemberActivity, type Metric, sleep, VarveError } from '../../../main.js';
 import { Shares } from '../../../share/main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import type { Broker } from '../server/broker.js';
 import type { GroupSettings } from '../storage/group-machine.js';
 import { LargeBodies } from './large-bodies.js';

@@ -1,7 +1,7 @@
 /** The calls of one connection: checks each one's signature, decodes its requests, runs its method, and encodes the answers. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import type { BrokerConnection } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { LARGE_BODY_BYTES } from '../protocol/message.js';
 import { Gate } from '../server/gate.js';
 import { type Call, type CallContext, Caller, type Reply } from './call.js';

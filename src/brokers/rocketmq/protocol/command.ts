@@ -8,10 +8,10 @@
  *   field        i16 length, name | i32 length, value
  */
 import { VarveError } from '../../../main.js';
-import { ByteReader, EMPTY } from '../../shared/bytes.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import { ByteReader, EMPTY } from '../../../listener/bytes.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Status } from './codes.js';
-import { isObject } from '../../../arguments.js';
+import { isObject } from '../../../errors/arguments.js';
 
 export const PREFIX_BYTES = 8;
 export const Flag = { Response: 1, OneWay: 2 } as const;

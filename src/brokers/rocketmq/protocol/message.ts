@@ -10,7 +10,7 @@
 import { isIPv4 } from 'node:net';
 import { crc32 } from 'node:zlib';
 import type { Address } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { RemotingError, Status } from './codes.js';
 
 export const SysFlag = {

@@ -1,7 +1,7 @@
 /** What the connections of a listener share. */
 import type { Address, GroupStore, MemberActivity, Metric, Node, TopicView } from '../../../main.js';
 import { openQueues } from '../../../queue/main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Command, Content } from '../protocol/command.js';
 import { sweepDelayQueues } from '../storage/delay-queues.js';
 import { Groups } from '../storage/groups.js';

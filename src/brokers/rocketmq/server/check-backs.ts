@@ -3,7 +3,7 @@
  * only while one of its producers is connected to it, so checks are counted only when a producer can answer.
  */
 import type { Delivery, QueueConsumer } from '../../../queue/main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { HALF_PREFIX, type HeldMessage, type HeldMessages, unpack } from '../storage/held-messages.js';
 
 const PREFETCH = 64;

@@ -1,7 +1,7 @@
 /** One connection as the request handlers see it: its rights, and the groups that it has registered. */
 import type { FullClientAccess, Operation, Resource } from '../../../main.js';
 import type { Delivery } from '../../../queue/main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
+import type { BrokerConnection } from '../../../listener/connection.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, encodeHead, Flag, type Release } from '../protocol/command.js';
 import { encodeDelivered, encodeHost, messageId } from '../protocol/message.js';

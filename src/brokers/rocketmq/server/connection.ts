@@ -1,9 +1,9 @@
 /** One connection: checks each request's signature, runs its handler, and answers in the order of completion. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { type ErrorCode, VarveError } from '../../../main.js';
-import { FIRST_WAIT_MS } from '../../shared/client-quota.js';
-import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import { FIRST_WAIT_MS } from '../../../listener/client-quota.js';
+import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, decodeCommand, Flag, frameBytes, parsedBytes } from '../protocol/command.js';
 import { queryAssignment } from './assignment.js';

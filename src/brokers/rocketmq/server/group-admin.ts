@@ -4,7 +4,7 @@
  */
 import type { GroupOffset } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
-import { isObject } from '../../../arguments.js';
+import { isObject } from '../../../errors/arguments.js';
 import { type Command, jsonBody } from '../protocol/command.js';
 import type { GroupSettings } from '../storage/group-machine.js';
 import { DEFAULT_SETTINGS } from '../storage/groups.js';

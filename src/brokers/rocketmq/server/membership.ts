@@ -1,8 +1,8 @@
 /** Group requests, by code: heartbeats and members (34, 35, 38, 46), offsets (14, 15) and queue locks (41, 42). */
 import type { Partition } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
-import { isObject } from '../../../arguments.js';
+import { isObject } from '../../../errors/arguments.js';
 import { type Command, jsonBody, MAX_JSON_BYTES } from '../protocol/command.js';
 import { checkName, RETRY_PREFIX } from '../storage/names.js';
 import type { Broker, Handler } from './broker.js';

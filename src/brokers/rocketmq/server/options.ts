@@ -1,6 +1,6 @@
 /** The options of a RocketMQ listener. */
 import { VarveError } from '../../../main.js';
-import type { ListenerOptions } from '../../shared/listener.js';
+import type { ListenerOptions } from '../../../listener/listener.js';
 
 /** Settings of RocketMQ's protocol, which should be the same on every node. */
 export interface RocketmqSettings {

@@ -1,7 +1,7 @@
 /** Requests, by code: sends (10, 310, 320), replies (324, 325), send-backs (36) and ending a transaction (37). */
 import { inflateSync } from 'node:zlib';
 import type { TopicView } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
 import {

@@ -1,6 +1,6 @@
 /** Pulls (request codes 11, 361), offsets by position and time (29 to 32), and messages by physical offset (33). */
 import { type PartitionRead, sleep, type TopicView, withoutRaftBatches } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
 import {

@@ -1,6 +1,6 @@
 /** Reads a page of a queue for a request, within the request's budget. Call these functions through `Client.reads`. */
 import { decodePage, type PartitionRead, VarveError } from '../../../main.js';
-import type { RequestBudget } from '../../shared/request-budget.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { MessageQueue, Page } from '../storage/message-queue.js';
 
 const PAGE_BYTES = 4 * 2 ** 20;

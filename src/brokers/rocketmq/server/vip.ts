@@ -1,8 +1,8 @@
 /** The VIP port, two below a broker's own. It serves the same requests. Clients before 4.5 use it by default. */
 import { type Address, type Node, VarveError } from '../../../main.js';
-import type { Protocol } from '../../shared/connection.js';
-import { BrokerListener, type ListenerOptions } from '../../shared/listener.js';
-import type { RunningListener } from '../../shared/start-listener.js';
+import type { Protocol } from '../../../listener/connection.js';
+import { BrokerListener, type ListenerOptions } from '../../../listener/listener.js';
+import type { RunningListener } from '../../../listener/start-listener.js';
 
 const VIP_DISTANCE = 2;
 

@@ -4,7 +4,7 @@
  */
 import { type Node, Pacer, type Timer } from '../../../main.js';
 import { type Queue, type QueueEngine, timerQueue } from '../../../queue/main.js';
-import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
+import { type StoredTopic, storedTopic } from '../../../topic-access/stored-topic.js';
 import { isUpgraded } from './groups.js';
 import { varveName } from './names.js';
 

@@ -2,7 +2,7 @@
  * A node's client of the group state machine. Commands take effect in call order, and queries see earlier commands,
  * because clients commit without waiting for a response and then unlock, leave or query.
  */
-import { FEATURES, supports } from '../../../features.js';
+import { FEATURES, supports } from '../../../conventions/features.js';
 import {
   type Channel,
   ensureInternalTopic,
@@ -17,7 +17,7 @@ import {
   type TopicView,
   VarveError,
 } from '../../../main.js';
-import { storedTopic } from '../../shared/stored-topic.js';
+import { storedTopic } from '../../../topic-access/stored-topic.js';
 import { RemotingError, Status } from '../protocol/codes.js';
 import type { Committed, GroupCommand, GroupMachine, GroupQuestion, GroupSettings, QueueRef } from './group-machine.js';
 import type { MessageQueue } from './message-queue.js';

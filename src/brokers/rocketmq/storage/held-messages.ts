@@ -13,7 +13,7 @@ import {
   type Queue,
   type QueueEngine,
 } from '../../../queue/main.js';
-import { storedTopic } from '../../shared/stored-topic.js';
+import { storedTopic } from '../../../topic-access/stored-topic.js';
 import { formatProperties, type Message, parseProperties, SysFlag } from '../protocol/message.js';
 import { delayQueue, ROUTER } from './delay-queues.js';
 import { groupOf, RETRY_PREFIX } from './names.js';

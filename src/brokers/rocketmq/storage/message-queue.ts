@@ -9,7 +9,7 @@ import {
   retry,
   type TopicView,
 } from '../../../main.js';
-import { IdempotentAppender } from '../../shared/appender.js';
+import { IdempotentAppender } from '../../../topic-access/appender.js';
 import { LARGE_BODY_BYTES, type Message, type StoredMessage } from '../protocol/message.js';
 import { fromRecord, overheadBytes, toRecord } from './records.js';
 

@@ -6,7 +6,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import type { Header, Record } from '../../../main.js';
-import { EMPTY } from '../../shared/bytes.js';
+import { EMPTY } from '../../../listener/bytes.js';
 import {
   IPV4_HOST_BYTES,
   IPV6_HOST_BYTES,

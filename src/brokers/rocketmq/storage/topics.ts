@@ -8,7 +8,7 @@ import {
   type TopicView,
   VarveError,
 } from '../../../main.js';
-import { whenLeadersKnown } from '../../shared/view-waits.js';
+import { whenLeadersKnown } from '../../../topic-access/view-waits.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { MessageQueue, ReadAhead } from './message-queue.js';
 import { isTopicName, rocketmqName, varveName } from './names.js';

@@ -6,7 +6,7 @@ import { listenKafka } from '../../../../src/exports/kafka.js';
 import { ApiVersions, Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { SaslAuthenticate, SaslHandshake } from '../../../../src/brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
-import { deriveCredential, SCRAM_MECHANISMS } from '../../../../src/brokers/shared/scram.js';
+import { deriveCredential, SCRAM_MECHANISMS } from '../../../../src/listener/scram.js';
 import { formatCredential } from '../../../../src/access/users.js';
 import { Authority } from '../../../security/authority.js';
 import { sharedDirectory } from '../../../temporary-directory.js';

@@ -6,7 +6,7 @@ import { EndTxn, InitProducerId } from '../../../../src/brokers/kafka/protocol/a
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { planRetirement } from '../../../../src/brokers/kafka/transactions/retirement.js';
 import { TransactionMachine } from '../../../../src/brokers/kafka/transactions/transaction-machine.js';
-import { systemEnvironment } from '../../../../src/environment.js';
+import { systemEnvironment } from '../../../../src/system/environment.js';
 import { pack, unpack } from '../../../../src/machine/values.js';
 import { Pacer } from '../../../../src/main.js';
 import { sized } from '../../../size.js';

@@ -1,6 +1,6 @@
 /** Runs amqplib scenarios, several at once, prints their results in order, and exits. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { inParallel } from '../../../../dist/src/in-parallel.js';
+import { inParallel } from '../../../../dist/src/concurrency/in-parallel.js';
 import { Session } from './session.mjs';
 
 const SCENARIOS_AT_ONCE = 8;

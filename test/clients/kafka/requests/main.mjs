@@ -3,7 +3,7 @@
  * each API that Kafka 4.4 serves, and `new` with the newest.
  * To try some by hand: SECTIONS=regex node main.mjs ADDRESS,ADDRESS,ADDRESS PREFIX
  */
-import { inParallel } from '../../../../dist/src/in-parallel.js';
+import { inParallel } from '../../../../dist/src/concurrency/in-parallel.js';
 import * as cluster from './cluster.mjs';
 import * as configs from './configs.mjs';
 import * as consumerGroups from './consumer-groups.mjs';

@@ -1,5 +1,5 @@
 /** Coordinators store topic ids, so that a deleted topic is not confused with a new one of its name. */
-import type { ClusterView, TopicView } from '../../main.js';
+import type { ClusterView, TopicView } from '../main.js';
 
 export interface StoredTopic {
   readonly topic: string;

@@ -1,6 +1,6 @@
 /**
  * Finds what cannot be bundled: Varve's package folder, which holds the addon, and the native compression packages. This
- * file runs from src/, from dist/src/ and from inside a user's bundle, so nothing here may fail at import.
+ * file runs from src/, from dist/ and from inside a user's bundle, so nothing here may fail at import.
  */
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';

@@ -11,7 +11,7 @@
 import type { Socket } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { VarveError } from '../../main.js';
+import { VarveError } from '../main.js';
 import { FairLine } from './fair-line.js';
 
 /** A handshake blocks the event loop for a millisecond or two. */

@@ -1,7 +1,7 @@
 /** The options that every broker's listener has, and the rules that keep a listener from being open by accident. */
-import { type Address, type Node, type ServerTlsOptions, VarveError } from '../../main.js';
+import { type Address, type Node, type ServerTlsOptions, VarveError } from '../main.js';
 import { DEFAULT_TOTAL_BYTES } from './resources.js';
-import { invalid as invalidValue, isInteger, isObject } from '../../arguments.js';
+import { invalid as invalidValue, isInteger, isObject } from '../errors/arguments.js';
 
 /** Where a broker listens, whom it admits, and its limits. */
 export interface ListenerOptions {

@@ -1,8 +1,8 @@
 /** The server's side of SCRAM's exchange (RFC 5802, RFC 7677), without channel binding. */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import { type ScramCredential, type ScramMechanism, VarveError } from '../../main.js';
+import { type ScramCredential, type ScramMechanism, VarveError } from '../main.js';
 
-export { deriveCredential } from '../../main.js';
+export { deriveCredential } from '../main.js';
 
 const HASHES: Readonly<Record<ScramMechanism, string>> = { 'SCRAM-SHA-256': 'sha256', 'SCRAM-SHA-512': 'sha512' };
 export const SCRAM_MECHANISMS = Object.keys(HASHES) as readonly ScramMechanism[];

@@ -1,5 +1,5 @@
 /** The memory and the meters that the listeners of one node share. */
-import { FrameMemory, type Node, VarveError } from '../../main.js';
+import { FrameMemory, type Node, VarveError } from '../main.js';
 import { Budget } from './budget.js';
 import { Meters } from './meters.js';
 import { UnsentBodies } from './unsent-bodies.js';

@@ -2,7 +2,7 @@
  * The memory of a frame that has not arrived whole. It grows with the bytes that arrive, so a declared length reserves next to nothing.
  * To avoid copies, a client that has logged in gets all of the memory in advance, as long as few other clients have done so.
  */
-import type { FrameMemory } from '../../main.js';
+import type { FrameMemory } from '../main.js';
 import type { Budget } from './budget.js';
 
 /** The frame size limit before authentication. Frames up to this size never wait for memory. */

@@ -9,7 +9,7 @@ import {
   readInPlace,
   type ServerTlsOptions,
   type StreamServer,
-} from '../../main.js';
+} from '../main.js';
 
 export type SecureSocket = TLSSocket;
 

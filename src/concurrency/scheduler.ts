@@ -5,7 +5,7 @@
  * - A pacer that has used its time slice queues for another. A turn serves one queued pacer, so a long queue does not delay light clients.
  * - When all pacers together have worked for a heartbeat interval, all wait. Raft is not paced, so its timers and messages run next.
  */
-import type { Environment } from './environment.js';
+import type { Environment } from '../system/environment.js';
 
 const SLICE_STEPS = 10_000;
 const SLICE_MS = 25;

@@ -2,7 +2,7 @@
  * What one request may cost beyond its frame. A handler charges memory before it inflates, multiplies or collects anything, and
  * counts work wherever the client chooses how much there is. The connection gives the memory back when the request is answered.
  */
-import { type Pacer, VarveError } from '../../main.js';
+import { type Pacer, VarveError } from '../main.js';
 import type { Budget } from './budget.js';
 
 export const MAX_REQUEST_BYTES = 64 * 2 ** 20;

@@ -6,7 +6,7 @@ import {
   type FullClientAccess,
   type TokenLogin,
   VarveError,
-} from '../../main.js';
+} from '../main.js';
 import type { Applicant } from './admission.js';
 import { type Authenticator, isAdmitted, type SaslExchange } from './authenticator.js';
 

@@ -12,7 +12,7 @@ import {
   sleep,
   unlessAborted,
   VarveError,
-} from '../../main.js';
+} from '../main.js';
 
 const TIMEOUT_MS = 30_000;
 /** Append calls share a batch up to this size. */

@@ -8,7 +8,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { Duplex } from 'node:stream';
-import { VarveError } from '../../main.js';
+import { VarveError } from '../main.js';
 import { isLoopback } from './options.js';
 
 const MAX_REQUEST_BYTES = 16 * 1024;

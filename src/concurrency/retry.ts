@@ -1,6 +1,6 @@
 /** The retry loop shared by all code on a node, and the classification of errors as transient. */
-import { type Environment, sleep } from './environment.js';
-import { type ErrorCode, VarveError } from './errors.js';
+import { type Environment, sleep } from '../system/environment.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;

@@ -4,7 +4,7 @@
  *
  * A large buffer is a *body*. It counts in full towards its connection's limits, but only once in the budget of all connections.
  */
-import { type Environment, type InPlaceSocket, Pacer } from '../../main.js';
+import { type Environment, type InPlaceSocket, Pacer } from '../main.js';
 import type { Budget } from './budget.js';
 import type { UnsentBodies } from './unsent-bodies.js';
 

@@ -1,6 +1,6 @@
 /** A broker's life cycle on a node: check its state machines, listen, open its state in the background, and close with the node. */
-import { type Address, type Node, retry, sleep, VarveError } from '../../main.js';
-import { checkInteger } from '../../arguments.js';
+import { type Address, type Node, retry, sleep, VarveError } from '../main.js';
+import { checkInteger } from '../errors/arguments.js';
 import type { Protocol } from './connection.js';
 import { BrokerListener, type ListenerOptions } from './listener.js';
 

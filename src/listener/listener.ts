@@ -19,7 +19,7 @@ import {
   type StreamServer,
   type TrafficActivity,
   VarveError,
-} from '../../main.js';
+} from '../main.js';
 import { admission } from './admission.js';
 import { Authenticator } from './authenticator.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';

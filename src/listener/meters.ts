@@ -4,7 +4,7 @@
  * A meter is one number: the time at which the bytes counted so far are paid for at the quota's rate. A client that has to wait is
  * told that time, so the connections that share a meter take turns in the order in which they were counted.
  */
-import { type Environment, invariant, type Node, type QuotaLimits } from '../../main.js';
+import { type Environment, invariant, type Node, type QuotaLimits } from '../main.js';
 
 /** An idle client accumulates a burst allowance of this much time at its quota's rate. */
 const BURST_MS = 1000;

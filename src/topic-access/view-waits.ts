@@ -1,5 +1,5 @@
 /** Waiting for a change in a node's view of the cluster. */
-import type { Node } from '../../main.js';
+import type { Node } from '../main.js';
 
 /** Resolves when the view shows a leader for every partition of a new topic, or the topic is gone, or the time is up. */
 export function whenLeadersKnown(node: Node, name: string, timeoutMs: number): Promise<void> {

@@ -4,7 +4,7 @@
  * A message is counted when it passes, whatever its size, and the next one in that direction waits until the rate has covered it. Nothing else
  * waits, so acknowledgements and heartbeats go on. While the cluster has no quotas, each call returns after one comparison.
  */
-import { type FullClientAccess, type ClientIdentity, type Timer, VarveError } from '../../main.js';
+import { type FullClientAccess, type ClientIdentity, type Timer, VarveError } from '../main.js';
 import type { Meters, Share } from './meters.js';
 
 /** The direction of the bytes that a quota counts. */

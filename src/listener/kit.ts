@@ -1,5 +1,5 @@
 /** The part of `varve/broker` that runs on a node: appends, and a port with TLS, logins, memory limits, metrics and WebSocket. */
-export { type Appender, appenderOf } from './appender.js';
+export { type Appender, appenderOf } from '../topic-access/appender.js';
 export type { SaslExchange } from './authenticator.js';
 export type { ClientQuota, QuotaKind } from './client-quota.js';
 export type { BrokerConnection, FrameHandler, Protocol } from './connection.js';

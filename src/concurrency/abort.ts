@@ -1,6 +1,6 @@
 /** Helpers that let a caller's `AbortSignal` end a wait. */
-import { VarveError } from './errors.js';
-import { shown } from './shown.js';
+import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 
 /** The options of a call that can wait. */
 export interface AbortOptions {

@@ -1,7 +1,7 @@
 /** Checks passwords and tokens, and runs SASL exchanges. Unknown users get the same answers as a wrong password. */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { FullBrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../../main.js';
+import type { FullBrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../main.js';
 import { type Applicant, admission } from './admission.js';
 import { INVALID_TOKEN, OAUTHBEARER, parseOauthBearer } from './oauthbearer.js';
 import { isLoopback } from './options.js';

@@ -14,7 +14,7 @@ import {
   Pacer,
   VarveError,
   type WorkCounters,
-} from '../../main.js';
+} from '../main.js';
 import type { SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
 import { ClientLogin, type LoginHost } from './client-login.js';
