@@ -99,7 +99,7 @@ restore() {
   needs_backup=false
   if [ -f node-1.yaml ] && ! is_founded "$(data_of node-1.yaml)"; then needs_backup=true; fi
   # After a lost disk, the backup would make node 1 a second cluster with the id of the running one.
-  if "$needs_backup" && [ -e "$config/restored" ] && ! is_of_other_cluster; then
+  if "$needs_backup" && grep -qsxF "$cluster" "$config/restored"; then
     fail "this cluster has been restored before. For a new disk, omit --restore. To restore again, write a new folder with \"varve cluster init --from\". Nothing was changed"
   fi
   if "$needs_backup" || is_of_other_cluster; then
