@@ -78,6 +78,8 @@ export class Explorer {
       const limit = isNeeded === lacksClass && reserved > 0 ? enough : enough + extra;
       for await (const state of withBreaks(states)) {
         if (tried.has(state) || !isNeeded(state)) continue;
+        // Beyond the limit, a state only adds to the report of what was left out. Judging each would take minutes on a long trace.
+        if (trials.count >= limit && classesIn(state).every((name) => sites.allowsClass(name))) continue;
         const isOnExt4 = isPossibleOnExt4(state);
         const isWanted = this.#wants(base, isOnExt4);
         const [effects, classes] = isBeyondPromises || !isWanted ? [[], []] : [effectsOf(state), classesIn(state)];

@@ -116,6 +116,10 @@ export class SiteCoverage {
     this.#classes.set(name, this.hasClass(name));
   }
 
+  allowsClass(name: string): boolean {
+    return this.#classes.has(name);
+  }
+
   strikeClass(name: string): void {
     this.#classes.set(name, true);
   }
