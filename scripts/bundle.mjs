@@ -80,7 +80,7 @@ const withoutCommandLine = {
   load: {
     filter: { id: /cli[\\/]own-broker\.js$/ },
     handler: () =>
-      `import { VarveError } from '../errors.js';
+      `import { VarveError } from '../errors/errors.js';
       throw new VarveError('UNSUPPORTED_PLATFORM', 'runBroker needs a process of its own. In a test, call startListener');`,
   },
 };
