@@ -309,7 +309,7 @@ test('a disk counts as stalled until the last sync that began while it was slow 
 
   let syncedAt: number | undefined;
   machine.disk = { ...machine.disk, stall: 1, stallMs: 60_000 };
-  scheduler.complete({ operation: 'sync' } as TwinCall, () => {
+  scheduler.complete({ operation: 'sync', bytes: 0 } as TwinCall, () => {
     syncedAt = loop.now;
   });
   while (toldAt === undefined || syncedAt === undefined) loop.step();
