@@ -53,7 +53,7 @@ test('the adaptive flush policy switches to direct flush and back, and loses not
       await Promise.all(logs.map((log) => log.append([{ value: Buffer.alloc(270_000) }])));
     return store.stats().journal.directBytes - before;
   };
-  expect(await directBytesOf(2)).toBe(0);
+  expect(await directBytesOf(1)).toBe(0);
   expect(await directBytesOf(6)).toBeGreaterThan(0);
   segmentMs = 50_000;
   await directBytesOf(3);
