@@ -8,6 +8,7 @@ import { SHARD_VERSION } from '../../src/queue/shard/shard-commands.js';
 import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
 import { OpenWireClient, textOf, topic } from '../brokers/activemq/openwire-client.js';
 import { RawMqtt } from '../clients/mqtt/raw-mqtt.mjs';
+import { onRequest } from '../requirements.js';
 import { SMALL_STORE } from '../store/small-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
@@ -79,67 +80,63 @@ const PROTOCOLS = {
   },
 };
 
-test.runIf(process.env.UPGRADE)(
-  'queues and sessions work through a rolling upgrade',
-  { timeout: 600_000 },
-  async () => {
-    const [release, folder] = [buildRelease(), temporaryDirectory()];
-    const peers = (await freePorts(3)).map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
-    const nodes = [];
-    const problems = [];
-    const restart = async (nodeId: number, root: string) => {
-      await nodes[nodeId]?.close();
-      const { host, port } = peers[nodeId - 1];
-      const place = { nodeId, peers, listen: { host, port }, dataDirectory: join(folder, `${nodeId}`) };
-      const settings = { clusterId: 'upgrade', formatIfMissing: true, balanceAfterMs: 0, store: SMALL_STORE };
-      nodes[nodeId] = await startNode(root, { ...place, ...settings }, problems);
-    };
-    onTestFinished(() => Promise.all(nodes.map((each) => each.close())));
-    await Promise.all(IDS.map((id) => restart(id, release)));
-    const admin = new (loadPackage(ROOT).Admin)({ brokers: peers.map(({ host, port }) => `${host}:${port}`) });
-    onTestFinished(() => admin.close());
+test('queues and sessions work through a rolling upgrade', { ...onRequest('UPGRADE'), timeout: 600_000 }, async () => {
+  const [release, folder] = [buildRelease(), temporaryDirectory()];
+  const peers = (await freePorts(3)).map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
+  const nodes = [];
+  const problems = [];
+  const restart = async (nodeId: number, root: string) => {
+    await nodes[nodeId]?.close();
+    const { host, port } = peers[nodeId - 1];
+    const place = { nodeId, peers, listen: { host, port }, dataDirectory: join(folder, `${nodeId}`) };
+    const settings = { clusterId: 'upgrade', formatIfMissing: true, balanceAfterMs: 0, store: SMALL_STORE };
+    nodes[nodeId] = await startNode(root, { ...place, ...settings }, problems);
+  };
+  onTestFinished(() => Promise.all(nodes.map((each) => each.close())));
+  await Promise.all(IDS.map((id) => restart(id, release)));
+  const admin = new (loadPackage(ROOT).Admin)({ brokers: peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
 
-    /** Clients on this node get the three messages that the last ones left unacknowledged, and leave three more. */
-    let round = 0;
-    const textsOf = (number: number) => [...'abc'].map((letter) => `${number}${letter}`);
-    const exercise = async (id: number, leader: number) => {
-      await vi.waitFor(() => admin.transferLeadership(SHARD_TOPIC, 0, leader), 60_000);
-      for (const [name, open] of Object.entries(PROTOCOLS)) {
-        const client = await open(nodes[id], round > 0);
-        for (const text of textsOf(round + 1)) await client.send(text);
-        const expected = [...(round > 0 ? textsOf(round) : []), ...textsOf(round + 1)];
-        const taken = [];
-        for (const _ of expected) taken.push(await client.take());
-        expect(
-          taken.map(({ text }) => text),
-          `${name} on node ${id}`,
-        ).toEqual(expected);
-        for (const { acknowledge } of taken.slice(0, -3)) await acknowledge();
-        await client.flush();
-      }
-      await nodes[leader].node.machine(SHARD_TOPIC, 0).local.snapshot();
-      expect(problems).toEqual([]);
-      round++;
-    };
+  /** Clients on this node get the three messages that the last ones left unacknowledged, and leave three more. */
+  let round = 0;
+  const textsOf = (number: number) => [...'abc'].map((letter) => `${number}${letter}`);
+  const exercise = async (id: number, leader: number) => {
+    await vi.waitFor(() => admin.transferLeadership(SHARD_TOPIC, 0, leader), 60_000);
+    for (const [name, open] of Object.entries(PROTOCOLS)) {
+      const client = await open(nodes[id], round > 0);
+      for (const text of textsOf(round + 1)) await client.send(text);
+      const expected = [...(round > 0 ? textsOf(round) : []), ...textsOf(round + 1)];
+      const taken = [];
+      for (const _ of expected) taken.push(await client.take());
+      expect(
+        taken.map(({ text }) => text),
+        `${name} on node ${id}`,
+      ).toEqual(expected);
+      for (const { acknowledge } of taken.slice(0, -3)) await acknowledge();
+      await client.flush();
+    }
+    await nodes[leader].node.machine(SHARD_TOPIC, 0).local.snapshot();
+    expect(problems).toEqual([]);
+    round++;
+  };
 
-    // Each restart ends the connections of the round before it.
-    await exercise(1, 2);
-    await restart(1, ROOT);
-    await exercise(1, 2);
-    await restart(1, ROOT);
-    await exercise(2, 1);
-    await restart(2, ROOT);
-    await exercise(1, 1);
-    // The release restores a snapshot of the new code.
-    await restart(1, release);
-    await exercise(1, 1);
-    await restart(1, ROOT);
-    await exercise(3, 2);
-    await restart(3, ROOT);
-    await exercise(3, 3);
-    await vi.waitUntil(() => nodes[1].node.cluster.view.featureLevel === FEATURE_LEVEL, 60_000);
-    await vi.waitUntil(() => nodes[1].node.machine(SHARD_TOPIC, 0).local.version === SHARD_VERSION, 60_000);
-    await restart(3, ROOT);
-    await exercise(2, 1);
-  },
-);
+  // Each restart ends the connections of the round before it.
+  await exercise(1, 2);
+  await restart(1, ROOT);
+  await exercise(1, 2);
+  await restart(1, ROOT);
+  await exercise(2, 1);
+  await restart(2, ROOT);
+  await exercise(1, 1);
+  // The release restores a snapshot of the new code.
+  await restart(1, release);
+  await exercise(1, 1);
+  await restart(1, ROOT);
+  await exercise(3, 2);
+  await restart(3, ROOT);
+  await exercise(3, 3);
+  await vi.waitUntil(() => nodes[1].node.cluster.view.featureLevel === FEATURE_LEVEL, 60_000);
+  await vi.waitUntil(() => nodes[1].node.machine(SHARD_TOPIC, 0).local.version === SHARD_VERSION, 60_000);
+  await restart(3, ROOT);
+  await exercise(2, 1);
+});

@@ -70,11 +70,14 @@ import {
   ownStatus,
   type ReportedNode,
 } from './node-report.js';
-import type { Node } from './node.js';
-import type { NodeRuntime } from './node-runtime.js';
+import type { MachineContext } from '../machine-factories.js';
+import type { NodeRuntime } from './runtime-types.js';
 import { serveRemedy } from './remedies.js';
 import { Replication } from './replication.js';
 import { inOrder, statusPage } from './status-page.js';
+
+/** The public API over this core, which imports this file. State machines get the same object. */
+type Node = MachineContext['node'];
 
 const CLIENT_IDLE_MS = 10 * 60_000;
 /** The default memory limit of a simulated node, which must not depend on the machine. */

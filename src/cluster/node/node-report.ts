@@ -18,7 +18,7 @@ import type { NodeHealth, NodeStatus } from '../status.js';
 import { VERSION } from '../version.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { MemoryAccount } from './memory-account.js';
-import type { NodeRuntime } from './node-runtime.js';
+import type { NodeRuntime } from './runtime-types.js';
 
 export interface ReportedNode {
   tier(): NodeStatus['tier'];

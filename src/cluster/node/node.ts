@@ -35,7 +35,7 @@ import type { ClusterQuotas } from './cluster-quotas.js';
 import type { MemoryAccount } from './memory-account.js';
 import type { CommittedOffset, NodeFigures } from './node-report.js';
 import type { NodeCore } from './node-core.js';
-import type { NodeRuntime } from './node-runtime.js';
+import type { NodeRuntime } from './runtime-types.js';
 
 // Adds `node` to the machine context here, because the lower layers may not import `Node`.
 declare module '../machine-factories.js' {

@@ -22,7 +22,7 @@ import { HealthMonitor } from '../health/health-monitor.js';
 import { FeatureHold } from '../control/feature-hold.js';
 import { LeaderBalance } from '../control/leader-balance.js';
 import { LogCare } from '../repair/log-care.js';
-import type { NodeRuntime } from './node-runtime.js';
+import type { NodeRuntime } from './runtime-types.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import type { NodeEvents } from './node-events.js';
 import { Partitions } from '../replica/partitions.js';
