@@ -17,8 +17,9 @@ export function requireAddon(): void {
 }
 
 /** Options for a test or suite that is skipped if there is a reason. The run's summary prints that reason (skip-reporter.ts). */
-export function skippedFor(reason: string | undefined): { skip: boolean; meta: object } {
-  return { skip: reason !== undefined, meta: { skipReason: reason } };
+export function skippedFor(reason: string | undefined): { skip?: true; meta?: object } {
+  // A suite's `skip: false` would override the conditions of its tests.
+  return reason === undefined ? {} : { skip: true, meta: { skipReason: reason } };
 }
 
 /** What each environment variable adds to a run. These tests take minutes, or need more than a clone. */
