@@ -22,13 +22,15 @@ export function hurriedClock() {
   const times = { now: () => Date.now() + skippedMs, monotonic, after: schedule(false), every: schedule(true), cancel };
   const environment: Environment = { ...systemEnvironment, ...times };
 
+  function skip(ms: number): void {
+    skippedMs += ms;
+    for (const { dueAt, run } of timers.values()) if (dueAt <= monotonic()) run();
+  }
+
   /** Skips time until `promise` settles, but at most `maxMs`, so that longer timeouts do not expire on a slow machine. */
   async function hurry<T>(maxMs: number, promise: Promise<T>): Promise<T> {
     const settled = Promise.allSettled([promise]);
-    for (let leftMs = maxMs; leftMs > 0 && !(await Promise.race([settled, sleep(4)])); leftMs -= STEP_MS) {
-      skippedMs += STEP_MS;
-      for (const { dueAt, run } of timers.values()) if (dueAt <= monotonic()) run();
-    }
+    for (let leftMs = maxMs; leftMs > 0 && !(await Promise.race([settled, sleep(4)])); leftMs -= STEP_MS) skip(STEP_MS);
     return promise;
   }
 
@@ -37,5 +39,5 @@ export function hurriedClock() {
     const defaults = { topics: [], queueShards: 1, heartbeatMs: 1000, electionMs: 5000 };
     return TestCluster.start(size, { ...defaults, ...options }, () => ({ environment }));
   }
-  return { environment, hurry, start };
+  return { environment, hurry, skip, start };
 }

@@ -1,5 +1,5 @@
-/** RocketMQ on three nodes in this process. */
-import { onTestFinished, test } from 'vitest';
+/** RocketMQ on nodes whose clock the tests advance. */
+import { expect, onTestFinished, test } from 'vitest';
 import { topicChanges } from '../../../src/cli/topic-spec.js';
 import { listenRocketmq, rocketmqMachines } from '../../../src/exports/rocketmq.js';
 import { openQueues } from '../../../src/queue/main.js';
@@ -26,4 +26,23 @@ test('a send needs the in-sync replicas of its topic, unless its replication is 
   await soon('it is accepted', async () => (await send()).code === 0);
   await cluster.stopNode(2);
   await soon('its clients are sent away', async () => (await client.request(105, { topic: 'orders' })).code === -1);
+});
+
+test('a member leaves when no heartbeat has named its group for two minutes, although its connection is in use', async () => {
+  const { start, skip } = hurriedClock();
+  const cluster = await start(1, { machines: rocketmqMachines });
+  onTestFinished(() => cluster.close());
+  const listener = await listenRocketmq(cluster.node(1));
+  onTestFinished(() => listener.close());
+  const client = new TestClient(listener.port);
+  const runFor = async (seconds: number) => {
+    for (let left = seconds; left > 0; left -= 2) {
+      await client.heartbeat('c', 'running');
+      skip(2000);
+    }
+    return [await client.members('stopped'), await client.members('running')];
+  };
+  await client.heartbeat('c', 'stopped');
+  expect(await runFor(60)).toEqual([['c'], ['c']]);
+  expect(await runFor(60)).toEqual([[], ['c']]);
 });

@@ -147,7 +147,7 @@ public class Programs implements Driver.Program {
         return committed(queue);
       }
       case "join" -> join(step.number("member"));
-      case "leave" -> members.remove(step.number("member")).shutdown();
+      case "leave" -> leave(members.remove(step.number("member")));
       case "consumed" -> {
         return awaitConsumed();
       }
@@ -272,6 +272,17 @@ public class Programs implements Driver.Program {
     else consumer.registerMessageListener(concurrently);
     consumer.start();
     members.put(member, consumer);
+  }
+
+  /**
+   * A heartbeat that was prepared before the shutdown can register the member again, which both brokers then keep for two minutes. So the
+   * goodbye is repeated after a later heartbeat.
+   */
+  void leave(DefaultMQPushConsumer consumer) throws Exception {
+    var shared = consumer.getDefaultMQPushConsumerImpl().getmQClientFactory();
+    consumer.shutdown();
+    while (!shared.sendHeartbeatToAllBrokerWithLock()) Thread.sleep(100);
+    shared.unregisterConsumer(name);
   }
 
   boolean handleAlone(MessageExt message) {

@@ -1,5 +1,5 @@
 /** One connection as the request handlers see it: its rights, and the groups that it has registered. */
-import type { FullClientAccess, Operation, Resource } from '../../../main.js';
+import type { FullClientAccess, Operation, Resource, Timer } from '../../../main.js';
 import type { Delivery } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
@@ -35,6 +35,8 @@ export class Client {
   readonly storeHost: Buffer;
   /** The client's memberships, by group. */
   readonly memberships = new Map<string, Membership>();
+  /** The timers that end the memberships, by group. */
+  readonly expiries = new Map<string, Timer>();
   readonly producerGroups = new Set<string>();
   readonly reads = new Gate(CONCURRENT_READS);
   readonly creations = new Gate(1);

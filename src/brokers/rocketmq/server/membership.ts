@@ -18,6 +18,11 @@ const SUBSCRIPTION_BYTES = 100;
 const COMMAND = { bytes: 2048, steps: 20 };
 const QUEUE = { bytes: 512, steps: 4 };
 const MAX_CLIENT_ID_LENGTH = 255;
+/**
+ * As in RocketMQ, a member leaves if no heartbeat names its group for this long. A heartbeat that the client has prepared before a consumer
+ * shuts down can arrive after its goodbye. The connection stays open for the client's other groups, so that member would keep its queues.
+ */
+const MEMBER_TIMEOUT_MS = 120_000;
 const MODE_FIELDS = ['consumeType', 'messageModel', 'consumeFromWhere'];
 /** A queue counts as recent if its first message is younger than this, which is RocketMQ's default retention. */
 export const RECENT_MS = 72 * 3_600_000;
@@ -56,6 +61,7 @@ export const heartbeat: Handler = async (broker, client, request, budget) => {
     if (former !== clientId)
       groups.changeMembers({ type: 'leave', group, client: former, connection: client.id }).catch(() => {});
     client.memberships.set(group, membership);
+    renew(broker, client, group);
     broker.consumers.set(group, (broker.consumers.get(group) ?? new Set()).add(client));
     await groups.changeMembers({ type: 'join', group, client: clientId, connection: client.id });
     const retries = RETRY_PREFIX + group;
@@ -69,6 +75,15 @@ export const heartbeat: Handler = async (broker, client, request, budget) => {
   await Promise.all(joins);
   return {};
 };
+
+function renew(broker: Broker, client: Client, group: string): void {
+  const { environment } = client.transport;
+  // If leaving fails, the node's state machine session has ended, and with it all its group members.
+  const timer = environment.after(MEMBER_TIMEOUT_MS, () => void leave(broker, client, group).catch(() => {}));
+  timer.unref();
+  environment.cancel(client.expiries.get(group));
+  client.expiries.set(group, timer);
+}
 
 function membershipOf(clientId: string, data: Record<string, unknown>): Membership {
   const subscriptions = new Map(
@@ -201,6 +216,8 @@ async function lockRequest(
 function forget({ consumers }: Broker, client: Client, group: string): void {
   client.transport.retained.release(MEMBER_BYTES + client.memberships.get(group)!.bytes);
   client.memberships.delete(group);
+  client.transport.environment.cancel(client.expiries.get(group));
+  client.expiries.delete(group);
   consumers.get(group)?.delete(client);
   if (consumers.get(group)?.size === 0) consumers.delete(group);
 }
