@@ -277,6 +277,7 @@ export class Consumer {
     const { router, dispatcher, ready, onEnd } = this.#setup;
     await Promise.race([ready, new Promise<void>((wake) => (this.#wakeBrowser = wake))]);
     for (const queue of queues) {
+      await router.whenDeadLettered(queue);
       if (this.isClosed) return;
       for await (const queued of router.engine.browse(queue, { zeroCopy: true })) {
         while (this.#isPaused && !this.isClosed) await new Promise<void>((wake) => (this.#wakeBrowser = wake));
@@ -468,7 +469,9 @@ export class Consumer {
     };
     const bytes = size + LETTER_BYTES + (why?.length ?? 0);
     try {
-      return await within(dispatcher.deadLetterBudget, bytes, () => within(router.deadLetterBudget, bytes, move));
+      const moved = within(dispatcher.deadLetterBudget, bytes, () => within(router.deadLetterBudget, bytes, move));
+      router.trackDeadLetter(delivery.queue, moved);
+      return await moved;
     } catch (error) {
       // If the move is refused, fall back on the engine's dead-lettering, which accepts larger annotations, waits for disk space, and sets
       // aside what it cannot store.

@@ -127,6 +127,8 @@ export class Router {
   readonly deadLetterBudget = new Budget(LETTER_BYTES);
   /** Bytes of all connections' sends that wait for disk space. */
   heldBytes = 0;
+  /** By queue id: resolves when the dead letters that this node's consumers are moving have left that queue. */
+  readonly #leaving = new Map<number, Promise<void>>();
   readonly #node: Node;
   /** Spreads the routing of scheduled messages, and the selector checks of dead letters, over event-loop turns. */
   readonly #pacer: Pacer;
@@ -225,6 +227,18 @@ export class Router {
   /** Whether `deadLetter` routes this queue's dead letters. It does not if another protocol gave the queue its own dead-letter settings. */
   decidesFor({ settings: { deadLetter } }: Queue): boolean {
     return deadLetter === undefined || ('router' in deadLetter && deadLetter.router === DEAD_LETTER_ROUTER);
+  }
+
+  trackDeadLetter({ id }: Queue, moved: Promise<unknown>): void {
+    const all: Promise<void> = Promise.allSettled([this.#leaving.get(id), moved]).then(() => {
+      if (this.#leaving.get(id) === all) this.#leaving.delete(id);
+    });
+    this.#leaving.set(id, all);
+  }
+
+  /** A dead letter takes several steps to move, and a browser that starts meanwhile would still show it in its queue. Never rejects. */
+  whenDeadLettered({ id }: Queue): Promise<void> | undefined {
+    return this.#leaving.get(id);
   }
 
   /** Routes a dead letter. As in ActiveMQ, it is dropped if it is non-persistent or from a non-durable subscription. */
