@@ -159,6 +159,10 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     return this.#cancel(['cancel', this.#id, this.#lastSeen, this.#session.supports('shard-version-5')]);
   }
 
+  interrupt(): Promise<void> {
+    return this.#cancel(['cancel', this.#id, this.#lastSeen, false, this.#session.supports('shard-version-5')]);
+  }
+
   #cancel(command: CommandOf<'cancel'>): Promise<void> {
     this.#stop('cancelled');
     this.#cancelling ??= this.#session

@@ -60,6 +60,29 @@ test.each([
   }),
 );
 
+test.each([{ autoDelete: true }, { maxLength: 7 }, { maxBytes: 7 }])(
+  'a consumer that its broker interrupts leaves every message in a queue with %j, whether it has seen it or not',
+  (settings) =>
+    simulate(
+      async (cluster) => {
+        const engine = cluster.engine(1);
+        const { queue } = await engine.declare('jobs', settings);
+        const seen = [];
+        const onDelivery = (delivery) => seen.push(delivery) && consumer.pause();
+        const consumer = await engine.consume(queue, { ...anonymous, prefetch: 3, onDelivery, reconnect: false });
+        await Promise.all(TEN.map((number) => engine.publish([queue], { body: Buffer.from(`${number}`) })));
+        await cluster.until(() => seen.length === 1);
+        await Promise.all([consumer.interrupt(), seen[0].interrupt()]);
+        await cluster.sleep(9000);
+        const again = await drain(cluster, 1, queue, anonymous);
+        expect(numbersOf(again)).toEqual(TEN);
+        expect(again.map(({ redeliveries }) => redeliveries)).toEqual(TEN.map((i) => (i === 0 ? 1 : 0)));
+      },
+      {},
+      1,
+    ),
+);
+
 test('returned messages that exceed the length limit go to the waiting consumer, and are not dropped', () =>
   simulate(async (cluster) => {
     const queue = await holdThree(cluster, { maxLength: 7 }, anonymous);

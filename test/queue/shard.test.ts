@@ -208,7 +208,7 @@ test('random commands have the effect that the model says, also after snapshots'
           ]),
         ],
         [4, run(['flow', consumer(), random.below(4), random.below(99)])],
-        [2, run(['cancel', consumer(), lastSeen, isRemote()])],
+        [2, run(['cancel', consumer(), lastSeen, isRemote(), isRemote()])],
         [4 * Number(isRemote()), run(['takeOver', queue(), client()])],
         [2 * Number(isRemote()), run(['adopt', queue(), owner(), random.below(3)])],
         [2, run(['yield', consumer(), lastSeen])],

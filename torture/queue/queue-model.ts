@@ -193,14 +193,19 @@ export class ModelQueue {
     return message !== undefined;
   }
 
+  /** Lets a message that is about to return exceed the limits. */
+  spare({ bodySize }: ModelMessage): void {
+    this.#spareCount++;
+    this.#spareBytes += bodySize;
+  }
+
   settle(message: ModelMessage, outcome: Outcome, now: number): void {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false, isHandedOver: false });
     this.settledAt = now;
     if (outcome === 'interrupted') {
       message.interruptions++;
-      this.#spareCount++;
-      this.#spareBytes += message.bodySize;
+      this.spare(message);
     } else if (outcome !== 'unseen') message.failures++;
     if (outcome === 'postpone' && !this.settings.tickets) Object.assign(message, { seq: ++this.seq, priority: 0 });
     const backoff =

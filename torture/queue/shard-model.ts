@@ -67,7 +67,11 @@ export class ShardModel {
         if (message.holder!.startsWith(`${session}/`) && !message.isPinned)
           queue.settle(message, message.client === undefined ? 'release' : 'interrupted', this.#now);
       }
-      this.#cancel(id, ({ holder }) => holder.startsWith(`${session}/`), true);
+      this.#cancel(
+        id,
+        ({ holder }) => holder.startsWith(`${session}/`),
+        ({ client }) => client !== undefined,
+      );
       for (const consumer of queue.consumers) consumer.awaited &&= consumer.awaited.filter((each) => each !== session);
       if (queue.ownerSession === session) this.queues.delete(id);
     }
@@ -191,16 +195,23 @@ export class ShardModel {
         for (const { seq, verdicts } of checked) verdicts.set(consumer.holder, command[4].includes(seq));
         continue;
       }
+      const isInterrupted = command[0] === 'cancel' && command[4] === true;
       const unseen = Array.from(engine.holds.values(), ({ number }) => number).filter((number) => number > command[2]);
       for (const { message } of this.#held([['ack', unseen]], session, engine)) {
         if (message.holder !== consumer.holder) continue;
+        if (isInterrupted) queue.spare(message);
         queue.settle(message, 'unseen', now);
         consumer.spent -= 1 + Math.floor(message.size / CREDIT_BYTES);
       }
       if (command[0] === 'cancel' && command[3])
         for (const message of queue.held) if (message.holder === consumer.holder) message.isHandedOver = true;
       if (command[0] === 'yield') consumer.hasYielded = true;
-      else this.#cancel(id, (each) => each === consumer, false);
+      else
+        this.#cancel(
+          id,
+          (each) => each === consumer,
+          () => isInterrupted,
+        );
     }
   }
 
@@ -211,7 +222,7 @@ export class ShardModel {
       client?.id === successor.id && client.connection < successor.connection;
     for (const message of queue.held)
       if (isEarlier(message) && !message.isPinned) queue.settle(message, 'interrupted', this.#now);
-    this.#cancel(id, isEarlier, true);
+    this.#cancel(id, isEarlier, () => true);
   }
 
   #managing(command: ShardCommand, { offset, session }: Entry): void {
@@ -255,14 +266,18 @@ export class ShardModel {
     return queue;
   }
 
-  #cancel(id: number, isCancelled: (consumer: ModelConsumer) => boolean, isLost: boolean): void {
+  #cancel(
+    id: number,
+    isCancelled: (consumer: ModelConsumer) => boolean,
+    mayReturn: (consumer: ModelConsumer) => boolean,
+  ): void {
     const queue = this.queues.get(id)!;
     const cancelled = queue.consumers.filter(isCancelled);
     if (cancelled.length === 0) return;
     queue.consumers = queue.consumers.filter((consumer) => !isCancelled(consumer));
     queue.usedAt = this.#now;
     if (!queue.settings.autoDelete || queue.consumers.length > 0) return;
-    if (isLost && cancelled.some(({ client }) => client !== undefined)) queue.deleteAt = this.#now + 10_000;
+    if (cancelled.some(mayReturn)) queue.deleteAt = this.#now + 10_000;
     else this.queues.delete(id);
   }
 

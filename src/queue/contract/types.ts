@@ -313,6 +313,8 @@ export interface QueueConsumer {
   cancel(): Promise<void>;
   /** Like `cancel`, but the next single active consumer starts without waiting for this one's unsettled messages. @internal */
   handOver?(): Promise<void>;
+  /** Like `cancel`, but the queue treats the client as after a crash. For a broker that closes a connection for reasons of its own. @internal */
+  interrupt?(): Promise<void>;
 }
 
 /** A consumer as `consume` gives it. */

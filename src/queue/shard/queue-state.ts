@@ -133,7 +133,7 @@ export interface QueueCounters {
   deleteAt?: number | undefined;
   /**
    * How far interrupted deliveries have taken a drop-head queue beyond its limits. It drops nothing for that, since they are back only
-   * because a node failed. The excess shrinks as consumers take messages.
+   * because a node failed or stopped. The excess shrinks as consumers take messages.
    */
   excess?: { readonly count: number; readonly bodySize: number } | undefined;
   /** The number of the notice that announced the queue to the topology. */
@@ -327,12 +327,17 @@ export class QueueState implements HeapItem {
     this.counters.deleteAt = now + RECONNECT_MS;
   }
 
-  /** Requeues the consumer's deliveries after `lastSeen`. @returns the credits that they had cost */
-  recall(consumer: Consumer, lastSeen: number, now: number): number {
+  /**
+   * Requeues the consumer's deliveries after `lastSeen`.
+   * @param isInterrupted they may take the queue beyond its limits
+   * @returns the credits that they had cost
+   */
+  recall(consumer: Consumer, lastSeen: number, now: number, isInterrupted = false): number {
     let credits = 0;
     for (const hold of this.holds.values(lastSeen + 1)) {
       if (!isSame(hold, consumer)) continue;
       credits += creditsOf(hold.message);
+      if (isInterrupted) this.#allowExcess(hold.message);
       this.endHold(hold, 'unseen', now);
     }
     return credits;
@@ -432,7 +437,10 @@ export class QueueState implements HeapItem {
     if (consumer !== undefined) consumer.held--;
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
     if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
-    if (outcome === 'interrupted') this.#countInterruption(message);
+    if (outcome === 'interrupted') {
+      message.interruptions++;
+      this.#allowExcess(message);
+    }
     if (detail !== undefined) attachDetail(message, detail);
     if (outcome === 'ack') this.acknowledged++;
     else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
@@ -502,9 +510,8 @@ export class QueueState implements HeapItem {
     return excess === undefined ? this.#exceeds(0, 0) : this.#exceeds(-excess.count, -excess.bodySize);
   }
 
-  #countInterruption(message: MessageRef): void {
+  #allowExcess(message: MessageRef): void {
     const { count = 0, bodySize = 0 } = this.counters.excess ?? {};
-    message.interruptions++;
     this.counters.excess = { count: count + 1, bodySize: bodySize + message.bodySize };
   }
 

@@ -135,9 +135,11 @@ export interface ShardCommands {
   /**
    * Cancels a consumer, and requeues its deliveries after `lastSeen` without counting them as failed.
    * @param handsOver the next single active consumer does not wait for the remaining deliveries
+   * @param isInterrupted the broker has ended its client's connection: as after a crash, a full queue drops nothing for the requeued
+   *   messages, and an auto-delete queue waits for the client
    * @returns the notice number if that deleted the queue, or 0
    */
-  cancel(consumer: number, lastSeen: number, handsOver?: boolean): number;
+  cancel(consumer: number, lastSeen: number, handsOver?: boolean, isInterrupted?: boolean): number;
   /**
    * Pauses a consumer until `resume`, and requeues its deliveries after `lastSeen` without counting them as failed. Both commands return
    * the number of the shard's last delivery.

@@ -212,8 +212,8 @@ export class ShardState implements QueueHost {
       this.#change(queue, (state) => this.#consume(state, session, consumer, settings)),
     takeOver: ([, queue, client]) => this.#change(queue, (state) => void this.#takeOver(state, client)),
     flow: ([, consumer, prefetch, limit], session) => this.#flow(session.consumers.get(consumer), prefetch, limit),
-    cancel: ([, consumer, lastSeen, handsOver = false], session) =>
-      this.#cancel(session, consumer, lastSeen, handsOver),
+    cancel: ([, consumer, lastSeen, handsOver = false, isInterrupted = false], session) =>
+      this.#cancel(session, consumer, lastSeen, handsOver, isInterrupted),
     yield: ([, consumer, lastSeen], session) => this.#yield(session.consumers.get(consumer), lastSeen),
     resume: ([, consumer], session) => this.#resume(session.consumers.get(consumer)),
     select: ([, consumer, priority, checked, matches], session, { offset }) => {
@@ -645,13 +645,13 @@ export class ShardState implements QueueHost {
     this.#changed(state);
   }
 
-  #cancel(session: Session, id: number, lastSeen: number, handsOver: boolean): number {
+  #cancel(session: Session, id: number, lastSeen: number, handsOver: boolean, isInterrupted: boolean): number {
     const consumer = session.consumers.get(id);
     if (consumer === undefined) return 0;
     const state = this.queues.get(consumer.queue)!;
-    state.recall(consumer, lastSeen, this.#now);
+    state.recall(consumer, lastSeen, this.#now, isInterrupted);
     if (handsOver && consumer.held > 0) state.handOver(consumer);
-    this.#removeConsumer(state, consumer, false);
+    this.#removeConsumer(state, consumer, isInterrupted);
     this.#changed(state);
     return this.queues.has(consumer.queue) ? 0 : this.last.notice;
   }

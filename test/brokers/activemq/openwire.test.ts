@@ -231,6 +231,38 @@ test("a virtual topic's dead letter names the consumer's queue, whether it was r
   await broker.engine.purge(broker.engine.topology.queue('ActiveMQ.DLQ'));
 });
 
+test('a browser on any connection does not show a message that is on its way to the dead-letter queue', async () => {
+  const [client, other] = [await connect(), await connect()];
+  await fill(client, 'leaving', 'ab');
+  const consumer = await client.consume(queue('leaving'));
+  const [first] = await consumer.take(2);
+  const commit = broker.engine.commit.bind(broker.engine);
+  let proceed: (() => void) | undefined;
+  const held = vi.spyOn(broker.engine, 'commit').mockImplementationOnce(async (transaction) => {
+    await new Promise<void>((resolve) => (proceed = resolve));
+    return commit(transaction);
+  });
+  onTestFinished(() => held.mockRestore());
+  const poisoned = consumer.ack([first], { ackType: AckType.Poison });
+  await until('the move has begun', () => proceed !== undefined);
+  const browser = await other.consume(queue('leaving'), { browser: true });
+  await stats('leaving');
+  proceed();
+  await poisoned;
+  expect((await browser.take(1)).map(textOf)).toEqual(['b']);
+  await broker.engine.purge(broker.engine.topology.queue('ActiveMQ.DLQ'));
+});
+
+test('a listener that closes leaves an auto-delete queue to its returning client', async () => {
+  await broker.engine.declare('returning', { autoDelete: true });
+  const listener = await listenOpenWire(broker.node);
+  const client = await OpenWireClient.connect(listener.port);
+  await fill(client, 'returning', 'ab');
+  await (await client.consume(queue('returning'))).take(2);
+  await listener.close();
+  expect(await contents('returning')).toEqual(['a', 'b']);
+});
+
 test('a pull that replaces an unanswered one gets the oldest message', async () => {
   const client = await connect();
   await fill(client, 'pulled', 'abcdefgh');

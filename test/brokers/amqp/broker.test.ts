@@ -48,6 +48,18 @@ const stats = async (name) => {
   return engine.stats(engine.topology.queue(name));
 };
 
+test('a listener that closes leaves an auto-delete queue to its returning client', async () => {
+  await until('all features are on', () => node.cluster.view.featureLevel >= 10);
+  const [stopping, other] = [await serve(), await serve()];
+  const channel = await stopping.session.channel();
+  await declare(channel, 'returning', {}, { autoDelete: true });
+  await fill(channel, 'returning', 'a', 'b');
+  await (await subscribe(channel, 'returning')).take(2);
+  await stopping.listener.close();
+  const { take } = await subscribe(await other.session.channel(), 'returning');
+  expect((await take(2)).map(text)).toEqual(['a', 'b']);
+});
+
 test('queues, bindings, messages and delayed messages survive a restart; exclusive queues do not', async () => {
   const own = await startCluster(1, { topics: [], machines: queueMachines(), queueShards: 1 });
   const open = async () => {

@@ -219,7 +219,8 @@ export class Consumer {
   close(lastSeen = Infinity, isInterrupted = false): Promise<void> {
     if (this.#closing !== undefined) return this.#closing;
     this.#endPull();
-    const detach = (): Promise<void>[] => Array.from(this.#sources.values(), (source) => this.#detach(source));
+    const detach = (): Promise<void>[] =>
+      Array.from(this.#sources.values(), (source) => this.#detach(source, isInterrupted));
     // Detach first, or the consumer would be reassigned messages that it returns. An exclusive consumer detaches last,
     // or its successor would get later messages before the returned ones.
     const work: Promise<unknown>[] = this.#setup.options.single ? [] : detach();
@@ -235,7 +236,8 @@ export class Consumer {
       else work.push(mayBeSeen ? delivery.release() : delivery.requeue());
       this.#seen.delete(sequence);
     }
-    for (const delivery of this.#parked.splice(0)) work.push(delivery.requeue());
+    for (const delivery of this.#parked.splice(0))
+      work.push(isInterrupted && delivery.interrupt ? delivery.interrupt() : delivery.requeue());
     work.push(...detach());
     for (const { bytes } of this.#sources.values()) this.#setup.transport.retained.release(bytes);
     this.#unseen = new SequenceMap();
@@ -339,10 +341,10 @@ export class Consumer {
     if (this.#isPaused) link.consumer.pause();
   }
 
-  async #detach(source: Source): Promise<void> {
+  async #detach(source: Source, isInterrupted = false): Promise<void> {
     const consumer = source.link?.consumer;
     source.link = undefined;
-    await consumer?.cancel();
+    await (isInterrupted && consumer?.interrupt ? consumer.interrupt() : consumer?.cancel());
   }
 
   #end({ queue, isOptional, bytes }: Source, reason: 'deleted' | 'lost'): void {

@@ -236,8 +236,12 @@ export class Consumers {
   close(): void {
     this.#closeReply();
     this.#claimPrefetch();
-    for (const tag of this.#consumers.keys()) this.#channel.track(this.#remove(tag)!.subscription.cancel());
-    this.#apply(this.#take(0, true), this.#channel.connection.isInterrupted ? 'interrupt' : 'release');
+    const { isInterrupted } = this.#channel.connection;
+    for (const tag of this.#consumers.keys()) {
+      const { subscription } = this.#remove(tag)!;
+      this.#channel.track(isInterrupted && subscription.interrupt ? subscription.interrupt() : subscription.cancel());
+    }
+    this.#apply(this.#take(0, true), isInterrupted ? 'interrupt' : 'release');
   }
 
   get #isAtLimit(): boolean {
