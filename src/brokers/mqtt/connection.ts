@@ -61,6 +61,8 @@ export class MqttConnection implements FrameHandler, Member {
   #state: 'new' | 'connecting' | 'open' | 'leaving' = 'new';
   #version = 4;
   #isBridge = false;
+  /** Whether the broker has closed the connection through no fault of the client. */
+  #isInterrupted = false;
   #session: Session | undefined;
   /** The CONNECT, SUBSCRIBE or UNSUBSCRIBE being handled. No packet is read meanwhile. Never rejects. */
   #command: Promise<void> | undefined;
@@ -118,6 +120,7 @@ export class MqttConnection implements FrameHandler, Member {
   }
 
   onShutdown(): void {
+    this.#isInterrupted = true;
     this.#sayWhy(new MqttError(Reason.shuttingDown, 'the broker has closed the connection'));
   }
 
@@ -150,7 +153,7 @@ export class MqttConnection implements FrameHandler, Member {
     if (this.#transport.closed) return;
     try {
       if (this.#state === 'open' && hasAccessChanged) this.#session!.client.checkVirtualHost();
-      if (this.#state === 'open') this.#session!.subscriptions.shed(now);
+      if (this.#state === 'open') this.#session!.subscriptions.check(now);
       if (this.#state === 'open' && this.#unanswered > 0) this.#heardAt = Math.max(this.#heardAt, now);
       if (this.#state === 'open' && this.#transport.isThrottled) this.#keepAlive(now);
       if (now - this.#heardAt <= this.#patienceMs) return;
@@ -309,7 +312,7 @@ export class MqttConnection implements FrameHandler, Member {
     await this.#command;
     if (this.#session === undefined) return;
     const { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill, isEmpty } = this.#session;
-    await Promise.all([subscriptions.close(), publisher.answered]);
+    await Promise.all([subscriptions.close(this.#isInterrupted), publisher.answered]);
     await broker.leave(client.key, connected.connection, isEmpty ? 0 : expiryMs, sendsWill && client.mayStillPublish());
   }
 

@@ -24,6 +24,8 @@ export interface RetainedQuery {
   readonly stamp: number;
   /** Where to continue: the `next` value of the previous page. */
   readonly from: string | undefined;
+  /** Asks only for the first message with QoS 1. A leader of an earlier release ignores this, and answers with the whole page. */
+  readonly firstReliable?: boolean;
 }
 
 export interface RetainedPage {
@@ -71,7 +73,7 @@ export class RetainedMessages {
     return this.#expiries.next;
   }
 
-  page({ vhost, filter, stamp, from }: RetainedQuery): RetainedPage {
+  page({ vhost, filter, stamp, from, firstReliable = false }: RetainedQuery): RetainedPage {
     const prefix = `${vhost}\0${prefixOf(filter)}`;
     const isExact = prefixOf(filter) === filter;
     const messages: RetainedMessage[] = [];
@@ -80,6 +82,8 @@ export class RetainedMessages {
       if (!message?.key.startsWith(prefix) || (isExact && scanned > 0)) return { messages, next: undefined };
       if (scanned >= PAGE.scanned || bytes >= PAGE.bytes) return { messages, next: message.key };
       if (message.stamp > stamp || !matches(filter, message.key.slice(vhost.length + 1))) continue;
+      if (firstReliable && isReliable(message)) return { messages: [message], next: undefined };
+      if (firstReliable) continue;
       messages.push(message);
       bytes += sizeOf(message);
     }
@@ -100,6 +104,11 @@ export class RetainedMessages {
     }
     return low;
   }
+}
+
+/** Whether the message has QoS 1, which is in the first byte of its packet. */
+export function isReliable({ packet }: RetainedMessage): boolean {
+  return (packet[0]! & 0b110) !== 0;
 }
 
 function sizeOf({ key, packet }: RetainedMessage): number {

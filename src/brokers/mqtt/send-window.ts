@@ -142,10 +142,17 @@ export class SendWindow {
     });
   }
 
-  /** Gives the unacknowledged messages back to the queue. Never rejects. */
-  async close(): Promise<void> {
-    const cancelled = this.#consumer?.cancel();
-    await Promise.all([cancelled, ...Array.from(this.#inFlight.values(), (delivery) => delivery?.release())]);
+  /**
+   * Gives the unacknowledged messages back to the queue. Never rejects.
+   * @param isInterrupted the broker has ended the connection, so the deliveries have not failed
+   */
+  async close(isInterrupted: boolean): Promise<void> {
+    const consumer = this.#consumer;
+    const cancelled = isInterrupted && consumer?.interrupt ? consumer.interrupt() : consumer?.cancel();
+    const returned = Array.from(this.#inFlight.values(), (delivery) =>
+      isInterrupted && delivery?.interrupt ? delivery.interrupt() : delivery?.release(),
+    );
+    await Promise.all([cancelled, ...returned]);
   }
 
   get #hasRoom(): boolean {

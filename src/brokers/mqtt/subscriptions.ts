@@ -13,7 +13,8 @@ import type { Connected } from './machine.js';
 import { FilterIndex } from './filter-index.js';
 import { type DirectMessage, MAX_BACKLOG_BYTES, Mailbox } from './mailbox.js';
 import { fromAmqp, type MqttMessage, type Sending, publisherOf, unpack } from './messages.js';
-import { storeOwed, takeOwed } from './owed-retained.js';
+import { OwedRetained } from './owed-retained.js';
+import { isReliable } from './retained.js';
 import { SendWindow } from './send-window.js';
 import { Reason, MqttError } from './packets.js';
 import { directNodeOf } from './session-queues.js';
@@ -29,6 +30,8 @@ const BINDINGS = { steps: 50, atOnce: 500 };
 const SEND_STEPS = 16;
 /** How often the queue of a client that cannot keep up is checked, and the number of messages at which it is purged. */
 const SHED = { intervalMs: 5000, messages: 50_000 };
+/** How many filters of a SUBSCRIBE are looked up in the retained messages at once. */
+const LOOKUPS_AT_ONCE = 16;
 /** Retain Handling (§3.8.3.1). */
 const [ALWAYS, IF_NEW] = [0, 1];
 
@@ -56,6 +59,8 @@ export class Subscriptions {
   readonly #all = new FilterIndex<Subscription>();
   /** How many subscriptions have QoS 1. */
   #reliableCount = 0;
+  /** Whether a subscription with QoS 1 has ended or was lowered during this connection. */
+  #hasLoweredQos = false;
   #mailbox: Mailbox | undefined;
   #isDraining = false;
   #isSubscribing = false;
@@ -63,8 +68,8 @@ export class Subscriptions {
   /** The subscriptions with retained messages still to send, and a promise for the end of the sending. */
   readonly #backlog = new Set<Subscription>();
   #retainedSent: Promise<void> | undefined;
-  /** A subscription to the topic of each retained message that is in flight. */
-  readonly #unacknowledged = new Set<Subscription>();
+  /** Undefined unless the session has a queue that outlives the connection. */
+  #owed: OwedRetained<Subscription> | undefined;
 
   constructor(broker: Broker, client: Client, { connection, evicted }: Connected) {
     // A session's queue has one client, so the connection's number is all that tells its consumers apart.
@@ -77,9 +82,8 @@ export class Subscriptions {
 
   /** @returns a function to call after the CONNACK, which sends the retained messages that the session is owed */
   async attach(queue: Queue): Promise<() => void> {
-    this.#load(queue);
-    const owed = await takeOwed<Subscription>(this.#broker.engine.topology, queue);
-    for (const subscription of owed) this.#backlog.add(subscription);
+    const reliable = this.#load(queue).filter(({ options }) => options.qos !== 0);
+    const owed = this.#owed?.resume(reliable) ?? [];
     const release = this.outbox.hold();
     const stamp = owed.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
     if (this.#isSuccessor) await this.#broker.engine.takeOver?.(queue, this.#remote);
@@ -87,33 +91,41 @@ export class Subscriptions {
     return () => this.#startRetained(owed, stamp, release, true);
   }
 
-  #load(queue: Queue): void {
-    const { exchanges, direct } = this.#broker;
+  /** @returns the subscriptions that the queue has */
+  #load(queue: Queue): Subscription[] {
+    const { engine, exchanges, direct } = this.#broker;
     this.#queue = queue;
+    if (queue.owner === undefined) this.#owed = new OwedRetained(engine.topology, queue.id, this.#remote.connection);
+    const subscriptions: Subscription[] = [];
     for (const { exchange, routingKey, arguments: options } of exchanges.bindings(queue))
-      if (exchange === EXCHANGE) this.#count({ filter: topicOf(routingKey), options }, 1);
+      if (exchange === EXCHANGE) subscriptions.push({ filter: topicOf(routingKey), options });
+    for (const subscription of subscriptions) this.#count(subscription, 1);
     void this.#client.transport.pace(5 * this.#all.size);
     if (this.#isDirect) direct.receivers.set(queue.id, (message) => this.#receive(message));
+    return subscriptions;
   }
 
   #consume(): Promise<void> {
     return this.outbox.consume(this.#queue!, this.#remote, (delivery) => this.#deliver(delivery), this.#client.fail);
   }
 
-  /** Gives the unacknowledged messages back to the queue. Never rejects. */
-  async close(): Promise<void> {
+  /** Gives the unacknowledged messages back to the queue. Never rejects. @param isInterrupted as for `SendWindow.close` */
+  async close(isInterrupted: boolean): Promise<void> {
     if (this.#isDirect) this.#broker.direct.receivers.delete(this.#queue!.id);
     this.#broker.counts.subscriptions -= this.#all.size;
     this.#mailbox?.clear();
-    const owed = [...this.#unacknowledged, ...this.#backlog].filter(({ options }) => options.qos !== 0);
-    await Promise.all([this.outbox.close(), this.#queue && storeOwed(this.#broker.engine.topology, this.#queue, owed)]);
+    // Only a failed delivery tells the next connection that a message was in flight with a higher QoS than its subscription now has.
+    await Promise.all([this.outbox.close(isInterrupted && !this.#hasLoweredQos), this.#owed?.save()]);
   }
 
-  /**
-   * Purges the queue of a client that cannot keep up; call it about once a second. Even a client with direct delivery
-   * has a queue, for messages from other protocols.
-   */
-  shed(now: number): void {
+  /** Call it about once a second. */
+  check(now: number): void {
+    void this.#owed?.save();
+    this.#shed(now);
+  }
+
+  /** Purges the queue of a client that cannot keep up. Even a client with direct delivery has a queue, for messages from other protocols. */
+  #shed(now: number): void {
     const isLossy = (): boolean =>
       this.#isDirect && this.#reliableCount === 0 && !this.#isSubscribing && !this.outbox.isOpen;
     if (now - this.#shedAt < SHED.intervalMs || !isLossy()) return;
@@ -172,16 +184,44 @@ export class Subscriptions {
     this.#isSubscribing = false;
     // Send only the messages retained up to this sequence number. Later ones arrive through the queue, since retaining precedes routing.
     const stamp = wantRetained.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
+    if (stamp > 0) await this.#owed?.add(await this.#withReliableRetained(wantRetained, stamp));
     answer(codes);
     // The queue keeps messages from now on, so the SUBACK need not wait for the consumer's fsync.
     if (isFirst) await this.#consume();
     this.#startRetained(wantRetained, stamp, release, false);
   }
 
+  /** The subscriptions that will be sent a retained message with QoS 1. */
+  async #withReliableRetained(subscriptions: readonly Subscription[], stamp: number): Promise<Subscription[]> {
+    const { transport, vhost } = this.#client;
+    const hasOne = async ({ filter }: Subscription): Promise<boolean> => {
+      for (let from: string | undefined; !transport.closed; ) {
+        const { messages, next } = await this.#broker.ask('retained', {
+          vhost,
+          filter,
+          stamp,
+          from,
+          firstReliable: true,
+        });
+        if (messages.some(isReliable)) return true;
+        if (next === undefined) break;
+        from = next;
+      }
+      return false;
+    };
+    const found: Subscription[] = [];
+    for (const left = subscriptions.filter(({ options }) => options.qos !== 0); left.length > 0; ) {
+      const some = left.splice(0, LOOKUPS_AT_ONCE);
+      const answers = await Promise.all(some.map(hasOne));
+      found.push(...some.filter((_, i) => answers[i]));
+    }
+    return found;
+  }
+
   /** Sends the retained messages of these subscriptions in the background, and then calls `release`. */
   #startRetained(subscriptions: readonly Subscription[], stamp: number, release: () => void, dup: boolean): void {
     if (stamp === 0) {
-      for (const subscription of subscriptions) this.#backlog.delete(subscription);
+      for (const subscription of subscriptions) this.#owed?.onAllSent(subscription);
       release();
       return;
     }
@@ -190,7 +230,8 @@ export class Subscriptions {
       .then(async () => {
         for (const subscription of subscriptions) {
           await this.#sendRetained(subscription, stamp, dup);
-          if (!this.#client.transport.closed) this.#backlog.delete(subscription);
+          this.#backlog.delete(subscription);
+          if (!this.#client.transport.closed) this.#owed?.onAllSent(subscription);
         }
         release();
       })
@@ -258,6 +299,7 @@ export class Subscriptions {
     if (change === 1) this.#all.add(subscription);
     else this.#all.delete(subscription);
     if (subscription.options.qos !== 0) this.#reliableCount += change;
+    if (subscription.options.qos !== 0 && change === -1) this.#hasLoweredQos = true;
     this.#broker.counts.subscriptions += change;
   }
 
@@ -344,7 +386,9 @@ export class Subscriptions {
     return { qos, retain, dup, ageMs: this.#broker.node.environment.now() - storedAt, subscriptionIds: idsOf(wanting) };
   }
 
-  async #sendRetained({ filter, options }: Subscription, stamp: number, dup: boolean): Promise<void> {
+  /** @param dup an earlier connection may have been sent the messages, so those with QoS 0 are left out */
+  async #sendRetained(subscription: Subscription, stamp: number, dup: boolean): Promise<void> {
+    const { filter, options } = subscription;
     const { transport, vhost } = this.#client;
     for (let from: string | undefined; !transport.closed; ) {
       await this.outbox.whenRoom();
@@ -357,16 +401,11 @@ export class Subscriptions {
         if (transport.closed || expiresAt <= now) continue;
         this.#client.requireDelivery();
         const qos = options.qos === 0 ? 0 : message.qos;
-        const sending = {
-          qos,
-          retain: true,
-          dup: dup && qos === 1,
-          ageMs: now - storedAt,
-          subscriptionIds: idsOf([options]),
-        };
-        const owed = { filter: message.topic, options };
-        this.#unacknowledged.add(owed);
-        this.outbox.send(message, sending, undefined, () => this.#unacknowledged.delete(owed));
+        if (dup && qos === 0) continue;
+        const sending = { qos, retain: true, dup, ageMs: now - storedAt, subscriptionIds: idsOf([options]) };
+        const onAcknowledged =
+          qos === 1 ? this.#owed?.onSent({ filter: message.topic, options }, subscription) : undefined;
+        this.outbox.send(message, sending, undefined, onAcknowledged);
       }
       transport.retained.release(bytes);
       if (next === undefined) return;

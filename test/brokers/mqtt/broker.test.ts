@@ -1,5 +1,6 @@
 import amqplib from 'amqplib';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { OwedRetained } from '../../../src/brokers/mqtt/owed-retained.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { ExchangeAccess } from '../../../src/exchange/exchange-access.js';
 import { type AmqpListener, listenAmqp } from '../../../src/exports/amqp.js';
@@ -28,6 +29,18 @@ async function subscriber(filter: string, fields: object = {}): Promise<RawMqtt>
   const client = await open(fields);
   expect(await client.subscribe(filter)).toBe(1);
   return client;
+}
+
+/** Ends a connection as a crash would: its node does not get to store which retained messages it is owed. */
+async function lose(client: RawMqtt): Promise<void> {
+  const save = vi.spyOn(OwedRetained.prototype, 'save').mockResolvedValue();
+  await client.disconnect();
+  save.mockRestore();
+}
+
+async function owedEntries(): Promise<unknown[]> {
+  const { topology } = await openQueues(broker.node);
+  return [...topology.entries()].flatMap(({ key, value }) => (key.startsWith('mqtt/owed/') ? [value] : []));
 }
 
 const payloads = (messages: { payload: string }[]): string[] => messages.map(({ payload }) => payload);
@@ -151,6 +164,78 @@ describe('sessions', () => {
     await publisher.publish('owed/b', 'last');
     expect(await (await open({ clientId: 'owed', ...KEPT })).receiveUntil('last')).toEqual([]);
     for (const topic of ['owed/a', 'owed/b']) await publisher.publish(topic, '', { retain: true });
+  });
+
+  test('a retained message with QoS 1 comes again after each crash until it is acknowledged, and one with QoS 0 does not', async () => {
+    const publisher = await open();
+    const topics = ['crash/0', 'crash/a', 'crash/b'];
+    for (const topic of topics) await publisher.publish(topic, topic, { retain: true });
+    publisher.send({ cmd: 'publish', topic: 'crash/0', payload: 'once', qos: 0, retain: true });
+    await publisher.publish('crash', 'stored');
+    const fields = { clientId: 'crash', ...KEPT };
+    await lose(await subscriber('crash/+', fields));
+
+    const second = await open(fields);
+    expect(await second.receive()).toMatchObject({ payload: 'crash/a', retain: true, dup: true });
+    await expect.poll(owedEntries, { timeout: 10_000 }).toMatchObject([{ subscriptions: [{ filter: 'crash/b' }] }]);
+    await lose(second);
+
+    const third = await open(fields);
+    await publisher.publish('crash/b', 'later');
+    expect(await third.receiveUntil('later')).toMatchObject([{ payload: 'crash/b', retain: true, dup: true }]);
+    await expect.poll(owedEntries, { timeout: 10_000 }).toEqual([]);
+    for (const topic of topics) await publisher.publish(topic, '', { retain: true });
+  });
+
+  test('a session that is owed the retained messages of too many filters to list gets them all after a crash', async () => {
+    const publisher = await open();
+    const filters = Array.from({ length: 501 }, (_, i) => `many/${i}`);
+    const retainAll = (payload: string) =>
+      Promise.all(filters.map((topic) => publisher.publish(topic, payload, { retain: true })));
+    await retainAll('x');
+    const fields = { clientId: 'many', ...KEPT };
+    const first = await open(fields);
+    await first.ask({ cmd: 'subscribe', subscriptions: filters.map((topic) => ({ topic, qos: 1 })) });
+    await lose(first);
+    const second = await open(fields);
+    await publisher.publish('many/0', 'later');
+    expect((await second.receiveUntil('later')).map(({ topic }) => topic).sort()).toEqual(filters.toSorted());
+    await (await open({ clientId: 'many', clean: true })).disconnect();
+    await retainAll('');
+  });
+
+  test('a SUBSCRIBE stores nothing for retained messages unless a persistent session gets one with QoS 1', async () => {
+    const publisher = await open();
+    publisher.send({ cmd: 'publish', topic: 'free/0', payload: 'x', qos: 0, retain: true });
+    await publisher.publish('free/1', 'x', { retain: true });
+    await subscriber('free/1');
+    const client = await subscriber('free/0', { clientId: 'free', ...KEPT });
+    await client.subscribe('free/none');
+    await client.subscribe('free/1', { qos: 0 });
+    await client.subscribe('free/+', { rh: 2 });
+    expect(await owedEntries()).toEqual([]);
+    await client.subscribe('free/1');
+    expect(await owedEntries()).toMatchObject([{ subscriptions: [{ filter: 'free/1' }] }]);
+    await (await open({ clientId: 'free', clean: true })).disconnect();
+    for (const topic of ['free/0', 'free/1']) await publisher.publish(topic, '', { retain: true });
+  });
+
+  test.each([
+    ['keeps its QoS', false, 0],
+    ['has lowered its QoS', true, 1],
+  ])('a listener that closes returns the message in flight to a client that %s', async (_, lowers, failures) => {
+    const [listener, engine] = [await listenMqtt(broker.node), await openQueues(broker.node)];
+    const topic = `stopped-${lowers}`;
+    const client = await open({ clientId: topic, ...KEPT }, `127.0.0.1:${listener.port}`);
+    await client.subscribe(topic);
+    await client.publish(topic, 'held');
+    await client.next('publish');
+    if (lowers) await client.subscribe(topic, { qos: 0 });
+    await listener.close();
+    const { delivery } = await engine.get(engine.topology.queue(`mqtt-subscription-${topic}qos1`));
+    expect(delivery).toMatchObject({ redeliveries: 1, failures });
+    await delivery.requeue();
+    expect(await (await open({ clientId: topic, ...KEPT })).receive()).toMatchObject({ qos: 1, dup: true });
   });
 
   test('an unacknowledged message comes again with QoS 1 after its subscription was lowered to 0', async () => {

@@ -79,7 +79,7 @@ describe('QoS 0 for a session that ends with its connection', () => {
   test('is dropped for a client that has stopped reading, whichever protocol publishes it', async () => {
     const { open, subscriber, warnings, exchanges } = await setUp();
     const purge = vi.spyOn(exchanges.engine, 'purge');
-    const shed = vi.spyOn(Subscriptions.prototype, 'shed');
+    const check = vi.spyOn(Subscriptions.prototype, 'check');
     const [stalled, publisher] = [await subscriber('a', 0, { clientId: 's' }), await open()];
     const ready = async () =>
       (await exchanges.engine.stats(exchanges.engine.topology.queue('mqtt-subscription-sqos1'))).ready;
@@ -93,9 +93,9 @@ describe('QoS 0 for a session that ends with its connection', () => {
     await Promise.all(Array.from({ length: 30 }, () => exchanges.engine.publish(queues, message)));
     await hurry(
       1000,
-      until('the listener checks its clients', () => shed.mock.calls.length > 0),
+      until('the listener checks its clients', () => check.mock.calls.length > 0),
     );
-    for (const each of new Set(shed.mock.contexts)) each.shed(Number.MAX_SAFE_INTEGER);
+    for (const each of new Set(check.mock.contexts)) each.check(Number.MAX_SAFE_INTEGER);
     await expect.poll(ready).toBeLessThan(17);
     expect(purge).toHaveBeenCalled();
     stalled.socket.resume();

@@ -1,5 +1,8 @@
 /** All that Varve may do differently from RabbitMQ's MQTT plugin and from Mosquitto. ../README.md describes the entries. */
 
+/** A topic to which a program publishes only once, so that its value is always the current one. */
+export const LONE_TOPIC = 'lone';
+
 /** Whether some topic matches both filters. */
 function overlap(a, b) {
   const [[x, ...restOfA], [y, ...restOfB]] = [a, b];
@@ -93,10 +96,14 @@ export default [
   {
     difference: 'A retained message that was not acknowledged comes again with its current value',
     notice:
-      "It comes before the session's other messages. After a crash of the client's node, it takes a new SUBSCRIBE",
+      "It comes before the session's other messages. A crash can repeat those that the client has acknowledged in the second before, or while others of their filter were still unsent",
     /** Lets a client acknowledge what a subscription brings at once. */
     avoid: (steps) =>
-      steps.flatMap((step) => (step.op === 'subscribe' ? [step, { op: 'acknowledge', client: step.client }] : step)),
+      steps.flatMap((step) =>
+        step.op === 'subscribe' && step.topic !== LONE_TOPIC
+          ? [step, { op: 'acknowledge', client: step.client }]
+          : step,
+      ),
   },
   {
     difference: 'Dots and asterisks in topics are ordinary characters',
@@ -112,8 +119,7 @@ export default [
   },
   {
     difference: 'Invalid topics and filters are refused',
-    notice:
-      'So are control characters, `$share/` and topics above 255 bytes. An AMQP message with such a routing key is [dead-lettered](#mqtt-and-amqp) instead of delivered',
+    notice: 'So are control characters, `$share/` and topics above 255 bytes',
   },
   { difference: 'Pages of other sites cannot connect by default', notice: 'Their [WebSocket](#websocket) is refused' },
 ];

@@ -7,7 +7,7 @@ import { startServer } from '../../../dist/bench/peers/server.js';
 import { freePorts } from '../../../dist/harness/free-ports.js';
 import { pickWeighted } from '../programs/execution.mjs';
 import { restartable } from '../programs/varve.mjs';
-import differences from './differences.mjs';
+import differences, { LONE_TOPIC } from './differences.mjs';
 import { ProgramSession } from './program-session.mjs';
 
 const MOSQUITTO = condaPackage('mosquitto', '2.0.20', 'mosquitto');
@@ -64,11 +64,22 @@ function generate(random, hasKill) {
       [1, () => connect(state)],
     ]);
   }
+  /** A client gets a retained message whose topic has no other message, and does not acknowledge it. */
+  function holdRetained(state) {
+    const { client } = state;
+    return [
+      { ...connect(state, false), acknowledges: false },
+      { op: 'publish', client, ...message(), topic: LONE_TOPIC, qos: 1, retain: true },
+      { op: 'subscribe', client, topic: LONE_TOPIC, qos: 1 },
+    ];
+  }
   const some = (count) => Array.from({ length: count }, next);
 
   const steps = [...clients.map((state) => connect(state)), ...clients.slice(1).map(subscribe), ...some(30)];
-  if (hasKill)
-    steps.push({ op: 'kill', isHurried: true }, ...clients.map((state) => connect(state, false)), ...some(10));
+  if (hasKill) {
+    steps.push(...holdRetained(random.pick(clients)), { op: 'kill', isHurried: true });
+    steps.push(...clients.map((state) => connect(state, false)), ...some(10));
+  }
   return [...steps, ...clients.map((state) => connect(state, false))];
 }
 
