@@ -95,11 +95,7 @@ export const BROKERS: readonly BrokerRow[] = [
       ['groupMaxSessionTimeoutMs', 'duration', 'longest session timeout of a classic member (default: 30m)'],
       ['consumerSessionTimeoutMs', 'duration', 'session timeout of a KIP-848 member (default: 45s)'],
       ['consumerHeartbeatIntervalMs', 'duration', 'heartbeat interval of a KIP-848 member (default: 5s)'],
-      [
-        'offsetsRetentionMs',
-        'duration',
-        'how long committed offsets and share groups are kept once unused (default: 7d)',
-      ],
+      ['offsetsRetentionMs', 'duration', 'how long committed offsets are kept once unused (default: 7d)'],
       ['offsetsRetentionCheckMs', 'duration', 'how often expired offsets are removed (default: 10m)'],
       [
         'coordinatorMaxBytes',
