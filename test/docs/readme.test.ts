@@ -83,7 +83,7 @@ test.each([
   ['the example of docs/reference/machines.md', 'machines'],
   ['the example of docs/reference/host-process.md', 'host'],
   ['the example of docs/reference/tables.md', 'tables'],
-  ['the idempotent consumer of docs/reference/queues.md', 'queues'],
+  ['the example of docs/reference/queues.md', 'queues'],
   ['the program of docs/guides/testing.md', 'testing'],
   ['the program of docs/guides/tuning.md', 'tuning'],
   ...library,

@@ -186,8 +186,7 @@ const SECTIONS = {
     },
     {
       difference: '`group.initial.rebalance.delay.ms`',
-      notice:
-        '0 by default, not 3 s. It is a [listener setting](configuration.md#broker-listeners), like the session timeouts and the retention of offsets',
+      notice: '0 by default, not 3 s. It is a [listener setting](configuration.md#broker-listeners)',
     },
     {
       difference: '`group.consumer.migration.policy`',
@@ -258,7 +257,7 @@ const SECTIONS = {
     {
       difference: 'SASL',
       notice:
-        'PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and [OAUTHBEARER](tokens.md). Only logins by token expire and re-authenticate. Users are in [a file](../guides/security.md#users) or [stored](access.md#kafkas-tools)',
+        'PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and [OAUTHBEARER](tokens.md). Only logins by token expire and re-authenticate',
     },
     {
       difference: 'ACLs',
@@ -272,8 +271,7 @@ const SECTIONS = {
     },
     {
       difference: '[Quotas](quotas.md)',
-      notice:
-        'Byte rates by user and client id. A burst lasts one second, only Produce and fetches wait, and an empty client id gets the default. Other keys and `ip` are refused',
+      notice: 'Byte rates only. Only Produce and fetches wait, and an empty client id gets the default',
     },
     {
       difference: '`DescribeQuorum`',

@@ -7,7 +7,8 @@ export default [
   },
   {
     difference: 'A follower may serve a pull',
-    notice: 'Its `maxOffset` can lag for a moment. To read a queue to its end, pull until `NO_NEW_MSG`',
+    notice:
+      'It can miss the newest messages for a moment, also in its `maxOffset`. To read a queue to its end, pull until `NO_NEW_MSG`',
   },
   {
     difference: 'Messages are kept until you set a retention',
