@@ -117,7 +117,10 @@ public class Programs implements Driver.Program {
       case "start" -> {
         isOrderly = step.text("style").equals("orderly");
         queues = step.number("queues");
-        api.createTopic(brokerAddress(), "TBW102", new TopicConfig(name, queues, queues, 6), TIMEOUT_MS);
+        // Varve creates one topic at a time for a connection. A request that timed out in that line would close it for all programs.
+        synchronized (Programs.class) {
+          api.createTopic(brokerAddress(), "TBW102", new TopicConfig(name, queues, queues, 6), TIMEOUT_MS);
+        }
         var group = new SubscriptionGroupConfig();
         group.setGroupName(name);
         api.createSubscriptionGroup(brokerAddress(), group, TIMEOUT_MS);
