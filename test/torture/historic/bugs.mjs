@@ -1,11 +1,14 @@
 // Crash bugs that published stores have had and fixed, each with a version from before and after the fix. `promises` are those that the
 // fixed version makes under the setting. `finding` matches the names of the findings that are this bug.
+// The comments give the causes of the findings that both versions have.
 const SURVIVES_KILLS = { flush: 'none' };
 const FILE_PER_KEY = { flush: 'none', ordered: false };
 const BUNTDB = { language: 'go', library: 'github.com/tidwall/buntdb' };
 const TURSO = { language: 'python', library: 'pyturso' };
 
 export const BUGS = {
+  // loss:creation-N.log: the directory is not synced after a new log is created. Not on ext4.
+  // fail-fsync:loss:no-write: the write after a failed fsync reuses its sequence number, and recovery drops it.
   'goleveldb-351': {
     language: 'go',
     library: 'github.com/syndtr/goleveldb',
@@ -13,8 +16,12 @@ export const BUGS = {
     fixed: 'v1.0.1-0.20210819022825-2ae1ddf74ef7',
     finding: /^crash-states:\w+:write-MANIFEST-N:after-creation/,
   },
+  // loss:torn-write-db: without checksums, it serves a value with a page of zeros. Not on ext4.
+  // fail-fsync:loss and fail-fsync:crash: it ignores the result of fsync.
   'buntdb-71': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^crash-states:crash:torn-write-db:/ },
   'buntdb-72': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^fail-write:\w+:no-write:write-db:/ },
+  // loss:write-db:after-creation-db: a new database's first page is not synced before the first commit.
+  // fail-fsync:loss and fail-fsync:crash: the same, and it carries on after a checkpoint's fsync has failed.
   'turso-4652': {
     ...TURSO,
     buggy: '0.4.3',
@@ -29,6 +36,8 @@ export const BUGS = {
     promises: SURVIVES_KILLS,
     finding: /^crash-states:\w+:(torn-write-db\+|torn-)?write-db-wal:/,
   },
+  // Missed. Only 1.1.3 has fail-write:crash:no-write:write-db.wal, which is not confirmed to be the bug.
+  // 1.2.0 has five findings of unknown causes.
   'duckdb-14785': {
     language: 'python',
     library: 'duckdb',
@@ -51,6 +60,8 @@ export const BUGS = {
     finding: /^crash-states:loss:(torn-)?write-keyN.N:/,
     promises: FILE_PER_KEY,
   },
+  // loss:torn-write-db: it skips a damaged line and keeps later ones. Not on ext4. The check demands a prefix of the appends, which
+  // NeDB does not promise.
   nedb: {
     language: 'javascript',
     library: 'nedb',
@@ -75,6 +86,7 @@ export const BUGS = {
     finding: /^crash-states:loss:(no-write|(torn-)?write-keyN)(:|$)/,
     promises: FILE_PER_KEY,
   },
+  // crash:torn-write-db.json, then crash:torn-write-.db.json.tmp: it never calls fsync, so a power cut can leave a file that does not parse.
   lowdb: {
     language: 'javascript',
     library: 'lowdb',

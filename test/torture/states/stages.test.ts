@@ -102,10 +102,7 @@ test.concurrent.for([
   expect(targetText(report)).toMatch(text);
 });
 
-test.for([
-  ['crash-states', BUGS],
-  ['replication-faults', REPLICATION_BUGS],
-] as const)('the guide %s has the number of planted bugs', ([page, bugs]) => {
-  const guide = readFileSync(join(import.meta.dirname, `../../../docs/guides/${page}.md`), 'utf8');
-  expect(guide).toContain(` ${Object.keys(bugs).length} bugs `);
+test('the guide has the numbers of planted bugs', () => {
+  const guide = readFileSync(join(import.meta.dirname, '../../../docs/guides/crash-states.md'), 'utf8');
+  for (const bugs of [BUGS, REPLICATION_BUGS]) expect(guide).toContain(` ${Object.keys(bugs).length} bugs `);
 });
