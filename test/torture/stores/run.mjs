@@ -108,7 +108,7 @@ execFileSync(
 );
 const program = join(installVarve('varve'), 'dist/src/cli/main.js');
 const writeback = join(installVarve('mutant'), 'dist/src/log/segments/segment-writeback.js');
-replace(writeback, writeback, /await segment\.file\.sync\(\);/, ';');
+replace(writeback, writeback, /await segment\.file\.sync\(\w*\);/, ';');
 replace(join(cwd, 'varve-log.mjs'), join(cwd, 'mutant.mjs'), /'varve'/, "'mutant'");
 const asNobody = { uid: 65534, gid: 65534, cwd };
 const user = spawnSync(process.execPath, [program, 'torture', '--help'], asNobody).status === 0 ? asNobody : { cwd };
