@@ -1,6 +1,7 @@
 /** The stage `crash-states`: power cuts while idle, under load, during recoveries and during the first start. */
 import { WINDOW_MS_MAX } from '../../harness/target/striker.js';
 import type { TracedDisk } from '../trace/traced-disk.js';
+import type { BrokerSubject } from './broker-subject.js';
 import { unseenShare, worstOnExt4 } from './choice.js';
 import { lossesOf, pendingAt } from './crash-state.js';
 import { Explorer } from './explorer.js';
@@ -156,12 +157,19 @@ async function recover(
   disks?: TracedDisk[],
 ): Promise<Omit<Trial, 'state'> | undefined> {
   const injection = isMapped(after.recording) ? run.hold : undefined;
-  const recording = await run.record('a recovery', {
-    records: 2,
-    ...(disks ? { scene: { ...sceneOf(after), hasRebooted: false }, disks } : { scene: sceneOf(after) }),
-    injection,
-    idleMs: run.idleMs(),
-  });
+  const record = (majority?: readonly number[]): Promise<Recording> => {
+    const scene = { ...sceneOf(after), majority, ...(disks && { hasRebooted: false }) };
+    return run.record('a recovery', { records: 2, scene, ...(disks && { disks }), injection, idleMs: run.idleMs() });
+  };
+  let majorities = majoritiesAround(run, after);
+  let recording = await record(majorities?.first);
+  // No target promises that a majority works without the other nodes.
+  if (majorities && recording.error) {
+    if (recording.error.kind === 'liveness') (run.subject as BrokerSubject).whyNoMajority = recording.error.message;
+    run.report.notTried.push(`a recovery of a majority without the other nodes: ${recording.error.message}`);
+    majorities = undefined;
+    recording = await record();
+  }
   const { error, whyIncomplete } = recording;
   if (error !== undefined) {
     // A restart without strace tells whether the image is to blame.
@@ -179,9 +187,23 @@ async function recover(
   const beforeClose =
     recording.isStore && recording.ledger.acknowledged.length > 0 ? [recording.ledger.lastAcknowledgedMs] : [];
   for (const cutMs of [...beforeClose, recording.endMs]) {
-    await run.trials.run({ ...trial, state: second.isKill ? { cutMs, losses: [] } : worstOnExt4(recording, cutMs) });
+    const state = second.isKill ? { cutMs, losses: [] } : worstOnExt4(recording, cutMs);
+    await run.trials.run({ ...trial, state, majority: majorities?.second });
   }
   return trial;
+}
+
+/**
+ * Two majorities that both need the node which a crash has harmed. The first runs during its recovery, and the second starts first after
+ * the next crash. If all nodes ran, the others would replace whatever a faulty recovery makes that node lose.
+ */
+function majoritiesAround({ subject }: StagesRun, { state }: Trial): { first: number[]; second: number[] } | undefined {
+  const { plan, whyNoMajority } = subject as BrokerSubject;
+  const harmed = state.losses[0]?.from.disk.node;
+  if (harmed === undefined || plan.nodes < 3 || graceOf(plan)['power-cut'] > 0 || whyNoMajority) return undefined;
+  const others = Array.from({ length: plan.nodes }, (_, i) => i + 1).filter((id) => id !== harmed);
+  const count = plan.nodes >> 1;
+  return { first: [harmed, ...others.slice(0, count)], second: [harmed, ...others.slice(-count)] };
 }
 
 /** Kills the program in place of a power cut, and cuts the power after its recovery, which must sync whatever it relies on. */

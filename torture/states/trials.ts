@@ -70,18 +70,23 @@ function nameOf(trial: Trial, { kind, isLoss }: Symptom, losses: readonly Loss[]
   ].join(':');
 }
 
+function restartLine({ script }: Recording): string {
+  const running = script.scene?.majority;
+  return running ? `restart  of nodes ${running.join(', ')} alone` : 'restart';
+}
+
 function evidenceOf(trial: Trial, symptom: Symptom, isSmallest: boolean): Evidence {
   const { fault, recording, state, after, error, isKill, majority } = trial;
   const played = recording.played?.steps.filter(({ atMs }) => atMs <= state.cutMs) ?? [];
   const scene = sceneOf(trial);
   const story = [
-    `fault    ${fault}${recording.played && majority ? `, and nodes ${majority.join(', ')} start first` : ''}`,
+    `fault    ${fault}${(recording.played || after) && majority ? `, and nodes ${majority.join(', ')} start first` : ''}`,
     ...(played.length > 0 ? ['schedule', ...stepLines(played).slice(-STEPS_MAX)] : []),
     ...(error ? [`error    in the ${error.write.text}`, ...stackLines(error.write)] : []),
   ];
   // The recording of a real kill has only what the program left.
   if (isKill && lastChangeOf(recording, state.cutMs) === undefined) return { scene, symptom, story };
-  if (after) story.push(...describeState(after.recording, after.state), 'restart');
+  if (after) story.push(...describeState(after.recording, after.state), restartLine(recording));
   story.push(...describeState(recording, state));
   if (!isSmallest) story.push('         a smaller loss may suffice');
   story.push(
