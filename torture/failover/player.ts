@@ -1,7 +1,8 @@
 /**
- * Plays a schedule on a running target. It needs no root: a node is cut off by pausing or killing the others, and a killed node loses the
- * messages that had reached its sockets. The load rests meanwhile, so that the schedule decides which node gets which records.
+ * Plays a schedule on a running target. Only partitions need root. Otherwise a node is left alone by pausing or killing the others, and a killed
+ * node loses the messages that had reached its sockets. The load rests meanwhile, so that the schedule decides which node gets which records.
  */
+import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { hasAnyRecord, isListening } from '../../harness/target/proofs.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
@@ -32,6 +33,8 @@ export interface Controls {
   kill(ids: readonly number[], away: readonly number[], begin: number): Promise<void>;
   stop(ids: readonly number[]): Promise<void>;
   pause(id: number): Promise<void>;
+  /** Partitions a node from all others. @returns what ends the partition */
+  cutOff?(id: number): () => void;
   onPauseEnd?(id: number, begin: number): void;
   onPhase?(id: number, phase: Phase | undefined): void;
   /** Asked after each round's writes. */
@@ -84,6 +87,8 @@ export class Player implements Played {
   readonly #down = new Set<number>();
   /** When each paused node was paused. */
   readonly #paused = new Map<number, number>();
+  /** What ends the partition of each node that is cut off. */
+  readonly #heals = new Map<number, () => void>();
   readonly #due = new Map<number, Phase>();
   /** The sends that the last round did not wait for. */
   #unanswered: Promise<unknown> = Promise.resolve();
@@ -114,8 +119,8 @@ export class Player implements Played {
       if (hasLeader) await this.#within(this.#aloneMs, this.#unanswered);
       if (round.records === 0) await this.#wait(`let ${named(ids)} elect a leader`);
       else if (!(await this.#works(ids))) break;
-      // A pause may permit a loss, and enters the history only at its end.
-      else if (this.#paused.size === 0 && (await this.#controls.hasFailed?.())) break;
+      // A pause or partition may permit a loss, and enters the history only at its end.
+      else if (this.#paused.size + this.#heals.size === 0 && (await this.#controls.hasFailed?.())) break;
       await this.#finish(round, ids);
     }
     this.#bringBack(nodeIds);
@@ -123,7 +128,7 @@ export class Player implements Played {
   }
 
   get #running(): number[] {
-    return this.#target.nodeIds.filter((id) => !this.#down.has(id) && !this.#paused.has(id));
+    return this.#target.nodeIds.filter((id) => !this.#down.has(id) && !this.#paused.has(id) && !this.#heals.has(id));
   }
 
   async #assemble(ids: readonly number[], headStart: Round['headStart']): Promise<void> {
@@ -157,6 +162,7 @@ export class Player implements Played {
     }
     const leaveEarly = ending.moment === 'tail' || ending.isLong;
     if (leaveEarly) await this.#leave({ [ending.followers === 'vanish' ? 'pause' : ending.followers]: followers });
+    if (leaderExit === 'cut off') this.#cutOff(leader);
     if (unanswered > 0) {
       this.#note(`send ${counted(unanswered)} to node ${leader}, and do not wait`);
       const sends = this.#send(leader, unanswered);
@@ -167,7 +173,7 @@ export class Player implements Played {
     if (ending.isLong) await this.#wait(`let node ${leader} run alone`);
     const followersExit = ending.followers === 'vanish' ? 'kill' : leaveEarly ? 'stay' : ending.followers;
     const exits: Partial<Record<Exit, number[]>> = { [followersExit]: followers };
-    exits[leaderExit] = [leader, ...(exits[leaderExit] ?? [])];
+    if (leaderExit !== 'cut off') exits[leaderExit] = [leader, ...(exits[leaderExit] ?? [])];
     await this.#leave(exits);
   }
 
@@ -270,6 +276,17 @@ export class Player implements Played {
     }
     this.#controls.start(down);
     this.#resume(paused);
+    for (const id of ids.filter((one) => this.#heals.has(one))) {
+      this.#note(`reconnect node ${id}`);
+      this.#heals.get(id)!();
+      this.#heals.delete(id);
+    }
+  }
+
+  #cutOff(id: number): void {
+    assert(this.#controls.cutOff, 'a schedule with partitions needs a network');
+    this.#note(`cut node ${id} off from the others`);
+    this.#heals.set(id, this.#controls.cutOff(id));
   }
 
   /** Takes the nodes away in the same instant. */

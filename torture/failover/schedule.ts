@@ -8,12 +8,13 @@
  */
 import { Prng } from '../../harness/prng.js';
 
-export type Exit = 'stay' | 'kill' | 'pause' | 'stop';
+/** A node that is cut off keeps running and keeps its clients. What it sends to the other nodes arrives when it returns. */
+export type Exit = 'stay' | 'kill' | 'pause' | 'stop' | 'cut off';
 
 export interface Ending {
   /**
    * When the followers leave: in the instant of an acknowledgement, with sends in flight, or before the leader gets its last sends, which
-   * then remain its unreplicated tail.
+   * then remain its unreplicated tail. If they stay, the leader is cut off before that tail.
    */
   readonly moment: 'acknowledged' | 'in-flight' | 'tail';
   /** Followers that vanish are paused, and killed after the tail. As in a partition, their connections stay open but deliver nothing. */
@@ -66,6 +67,7 @@ const NEEDED_WEIGHT = 1000;
 
 const QUIET: Ending = { moment: 'acknowledged', followers: 'stay' };
 const VANISHING: Ending = { moment: 'tail', followers: 'vanish' };
+const CUT_OFF: Ending = { moment: 'tail', followers: 'stay' };
 const KILLS: readonly Ending[] = [
   { moment: 'acknowledged', followers: 'kill' },
   { moment: 'in-flight', followers: 'kill' },
@@ -76,6 +78,13 @@ const STOPS: readonly Ending[] = [
 ];
 
 export const AIMS = {
+  'deposed-leader': {
+    rounds: 7,
+    needs: ['a tail arrives late, and the next leader is away', 'a tail arrives late, and the next leader is present'],
+    endings: [QUIET, CUT_OFF],
+    leaderExits: ['stay', 'kill', 'cut off'],
+    records: [1, 20],
+  },
   'lone-leader': {
     rounds: 13,
     needs: [
@@ -161,6 +170,14 @@ function standingOf({ missed, tail, isRival }: Replica): string {
 const waitsOf = ({ headStart, ending, records }: Round): number =>
   [headStart !== 'none', ending.isLong, records === 0].filter(Boolean).length;
 
+/** How the leader must leave, if the rest of its round decides that. */
+function forcedExitOf(ending: Ending, records: number): Exit | undefined {
+  // A node that stops gracefully may wait for the others, so all stop at once.
+  if (ending.followers === 'stop') return 'stop';
+  if (ending === CUT_OFF) return 'cut off';
+  return records === 0 ? 'kill' : undefined;
+}
+
 type Situation = readonly [name: string, weight: number];
 
 /** The expected state of a cluster between two rounds. */
@@ -207,8 +224,7 @@ class Forecast {
     const leader = this.#hasLeader ? (this.#last?.leader ?? 0) : this.#fittestOf(members);
     const ending = records === 0 ? VANISHING : random.pick(aim.endings);
     const unanswered = { acknowledged: 0, 'in-flight': IN_FLIGHT, tail: random.pick(TAILS) }[ending.moment];
-    // A node that stops gracefully may wait for the others, so all stop at once.
-    const leaderExit = ending.followers === 'stop' ? 'stop' : records === 0 ? 'kill' : random.pick(aim.leaderExits);
+    const leaderExit = forcedExitOf(ending, records) ?? random.pick(aim.leaderExits);
     return { members, headStart, leader, records, ending, unanswered, leaderExit };
   }
 
@@ -243,6 +259,8 @@ class Forecast {
         found.push([`${standing} wakes while its clients wait`, 3]);
       if (replica.exit === 'kill' && replica.waits === 0 && headStart === 'none' && absent.length > 0)
         found.push([`${standing} restarts while its clients wait`, 3]);
+      if (replica.exit === 'cut off' && replica.tail > 0 && replica.roundsAway === 1)
+        found.push([`a tail arrives late, and the next leader is ${fate === 'is replaced' ? 'away' : 'present'}`, 8]);
       if (!this.#hasLeader || absent.length === 0) continue;
       found.push([`the leader needs a node that is ${standing}`, 4]);
       if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
@@ -271,7 +289,7 @@ class Forecast {
       if (members.includes(role)) {
         const exit = role === leader ? leaderExit : followersExit;
         // A paused follower gets the tail when it wakes.
-        const tail = role === leader && ending.moment === 'tail' && followersExit === 'kill' ? unanswered : 0;
+        const tail = role === leader && ending.moment === 'tail' && followersExit !== 'pause' ? unanswered : 0;
         this.#replicas[role] = { exit, roundsAway: 0, waits: ending.isLong ? 1 : 0, missed: 0, tail, isRival: false };
         continue;
       }

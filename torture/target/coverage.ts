@@ -15,6 +15,7 @@ const WITHOUT_ROOT: Partial<Record<TargetFault, TargetFault>> = {
   split: 'kill-leader',
   'one-way': 'kill-leader',
   bridge: 'kill-leader',
+  'deposed-leader': 'lone-leader',
 };
 
 /**

@@ -1,6 +1,7 @@
 /** Plays a generated schedule (torture/failover) as one fault of a run, and enters what it does in the run's history. */
 import { Player } from '../failover/player.js';
 import { faulted } from '../processes/arena.js';
+import { bothWays, others } from '../processes/network-nemeses.js';
 import type { Strike } from '../processes/plan.js';
 import type { TargetArena } from './faults.js';
 
@@ -38,6 +39,15 @@ export async function failover(arena: TargetArena, { forMs }: Strike): Promise<v
           .node(id)
           .freeze()
           .catch(() => {}),
+      cutOff(id) {
+        const begin = performance.now();
+        const heal = cluster.network.impose(bothWays([id], others(target.nodeIds, [id])), { isCut: true });
+        count('partitions');
+        return () => {
+          heal();
+          history.add({ op: 'fault', fault: 'network', nodes: [id], begin });
+        };
+      },
       onPauseEnd: (id, begin) => history.add({ op: 'fault', fault: 'pause', nodes: [id], begin }),
       hasFailed: arena.hasFailed,
     },
@@ -47,7 +57,7 @@ export async function failover(arena: TargetArena, { forMs }: Strike): Promise<v
   await player.play(schedule);
   count('failover rounds', player.rounds.length);
   for (const what of player.notTried) notTried(what);
-  if (schedule.some(({ ending }) => ending.moment === 'tail'))
+  if (schedule.some(({ ending }) => ending.moment === 'tail' && ending.isLong))
     notTried(`a leader that takes more than ${forMs / 1000} s to give up on its followers: raise --outage`);
   if (player.whyNoMajority !== undefined)
     striker.warnings.add(`a majority did not work without the other nodes: ${player.whyNoMajority}`);

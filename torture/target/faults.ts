@@ -60,6 +60,16 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
       }
     },
   },
+  'deposed-leader': {
+    ...PROCESS_NEMESES['kill-all'],
+    about: 'a generated schedule in which leaders are partitioned, so that their messages arrive after an election',
+    crash: 'kill',
+    cutsLinks: true,
+    strike: async (arena, strike) => {
+      if (!(await dropsPackets(arena, () => failover(arena, strike))))
+        arena.notTried('a deposed leader: no packet was dropped');
+    },
+  },
   'lone-leader': {
     ...PROCESS_NEMESES['kill-all'],
     about: 'a generated schedule in which leaders leave unreplicated records, and are replaced or return',
@@ -139,21 +149,24 @@ export const aboutFault = (fault: TargetFault): string => KINDS[fault].about;
 export const isLive = (fault: TargetFault): fault is LiveFault => fault in TARGET_NEMESES;
 
 export const isFailover = (fault: TargetFault) =>
-  fault === 'lone-leader' || fault === 'stale-node' || fault === 'stop-all';
+  fault === 'deposed-leader' || fault === 'lone-leader' || fault === 'stale-node' || fault === 'stop-all';
 
 function partition(name: 'split' | 'one-way' | 'bridge'): TargetNemesis {
   return {
     ...NETWORK_NEMESES[name],
     strike: async (arena, strike) => {
-      const network = arena.target.network!;
-      const { dropped } = network;
-      await NETWORK_NEMESES[name].strike(arena, strike);
-      if (network.dropped > dropped) return;
+      if (await dropsPackets(arena, () => NETWORK_NEMESES[name].strike(arena, strike))) return;
       // A bridge may cut only the link between two followers, which many protocols do not use.
       if (name === 'bridge') arena.notTried('a bridge that cuts a link in use: no packet was dropped');
       else arena.notApplied('no packet was dropped: the nodes must reach each other at node.host, within the outage');
     },
   };
+}
+
+async function dropsPackets({ target }: TargetArena, strike: () => Promise<unknown>): Promise<boolean> {
+  const { dropped } = target.network!;
+  await strike();
+  return target.network!.dropped > dropped;
 }
 
 async function killForAWhile(arena: TargetArena, strike: Strike): Promise<void> {

@@ -10,6 +10,7 @@ export type TargetFault =
   | 'kill'
   | 'kill-all'
   | 'kill-leader'
+  | 'deposed-leader'
   | 'lone-leader'
   | 'stale-node'
   | 'stop-all'

@@ -53,7 +53,7 @@ export async function runTarget(
     }
   };
   const isSaved = await replacing(savedIn, async () => {
-    // Failovers find the most for their time. Their cluster needs neither disks nor a network of its own.
+    // Failovers find the most for their time. Their cluster needs no disks of its own.
     const light = {
       stages: [],
       faults: faults.filter(isFailover),

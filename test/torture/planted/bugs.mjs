@@ -46,5 +46,7 @@ export const REPLICATION_BUGS = {
   'trusts-page-cache': 'A restarted node continues in a new file, without an fsync of the old one.',
   'catch-up-not-synced': 'A follower does not fsync the large batches with which it catches up.',
   'commits-old-terms': 'A new leader commits the entries of earlier terms by counting their copies.',
+  'obeys-old-leader': 'A follower accepts entries from the leader of an earlier term.',
+  'appends-after-tear': 'Recovery stops at a torn entry but leaves it, so the next recovery drops all later ones.',
   'truncates-at-damage': 'Recovery takes a damaged entry for a torn tail, and drops all entries after it.',
 };

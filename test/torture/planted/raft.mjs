@@ -28,7 +28,7 @@ function replay(file) {
   let [size, known] = [0, 0];
   for (const line of fs.readFileSync(file, 'latin1').split('\n').slice(0, -1)) {
     if (checksum(line.slice(8)) !== line.slice(0, 8)) {
-      if (line.includes('\0') || bug === 'truncates-at-damage') break;
+      if (line.includes('\0') || bug === 'truncates-at-damage' || bug === 'appends-after-tear') break;
       throw new Error(`the log is damaged at ${size}`);
     }
     const record = JSON.parse(line.slice(8));
@@ -43,7 +43,8 @@ function replay(file) {
 
 function recover() {
   for (const name of earlier) replay(`${me.data}/${name}`);
-  fs.ftruncateSync(fd, replay(fd));
+  const size = replay(fd);
+  if (bug !== 'appends-after-tear') fs.ftruncateSync(fd, size);
   if (bug === 'forgets-vote') [term, vote] = [log.at(-1).term, 0];
   fs.fsyncSync(fd);
   fs.fsyncSync(fs.openSync(me.data));
@@ -194,7 +195,8 @@ function onPeer(message) {
   peer.isGone = false;
   if (message.term > term) enter(message.term, 0);
 
-  if (message.term === term) handlers[message.type](peer, message);
+  const isObeyed = bug === 'obeys-old-leader' && message.type === 'append' && leader !== me.id;
+  if (message.term === term || isObeyed) handlers[message.type](peer, message);
   else send(peer, 'outdated');
 }
 

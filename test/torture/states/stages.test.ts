@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
+import { whyNoPackets } from '../../../harness/cluster/packet-network.js';
 import { findProgram } from '../../../harness/programs.js';
 import { tortureTarget } from '../../../torture/main.js';
 import { Clients } from '../../../torture/states/clients.js';
@@ -95,8 +96,11 @@ test.concurrent.for([
   ],
   ['raft', ['lone-leader'], /, 0 lost.*passed/s],
   ['raft', ['stale-node'], /, 0 lost.*passed/s],
+  ['raft', ['deposed-leader'], /, 0 lost.*partitions \d.*passed/s],
 ] as const)('the replicated broker "%s" under %s', { timeout: 600_000 }, async ([setting, only, text], { skip }) => {
   skip(reason !== undefined, reason);
+  const whyNoPartition = only[0] === 'deposed-leader' ? whyNoPackets() : undefined;
+  skip(whyNoPartition !== undefined, whyNoPartition);
   const options = { setting, only, seed: 1, outageMs: 1, records: 100, out };
   const report = await tortureTarget(join(PLANTED, 'raft-target.mjs'), options).catch((error) => error.report);
   expect(targetText(report)).toMatch(text);
