@@ -74,8 +74,13 @@ const SECTIONS = {
     {
       difference: '`ListOffsets` for the highest timestamp',
       notice:
-        'With `read_committed`, finds it before the last stable offset. Kafka finds nothing if a later record has it',
+        'With `read_committed`, finds it before the last stable offset. Kafka finds nothing if a later record has it, and can answer with a record that was deleted',
       avoid: (steps) => steps.map((step) => (step.what === 'max' ? { ...step, isolation: 'read_uncommitted' } : step)),
+      mask(line, { step, earlier, earlierLines, expected }) {
+        const starts = earlier.flatMap(({ op }, at) => (op === 'delete records' ? Number(earlierLines[at]) : []));
+        const offset = Number.parseInt(expected, 10);
+        return step.what === 'max' && offset >= 0 && starts.some((start) => offset < start) ? expected : line;
+      },
     },
     {
       difference: 'Malformed batches',
