@@ -61,7 +61,10 @@ public class Programs implements Driver.Program {
       case "start" -> {
         var topic = new NewTopic(name, Optional.of(1), Optional.empty());
         if (step.text("config") != null) topic.configs(Map.of(step.text("config").split(":")[0], step.text("config").split(":")[1]));
-        admin.createTopics(List.of(topic)).all().get();
+        // The shared admin client sends one request at a time to a node, and counts the wait for its turn towards the timeout.
+        synchronized (Programs.class) {
+          admin.createTopics(List.of(topic)).all().get();
+        }
         awaitLeader();
       }
       case "kill" -> awaitLeader();
