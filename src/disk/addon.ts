@@ -110,6 +110,7 @@ interface Addon {
   prepareSegment(segment: NativeSegmentHandle, bytes: number): void;
   markSegmentStandby(segment: NativeSegmentHandle): void;
   releaseSegmentTail(segment: NativeSegmentHandle): Promise<void>;
+  releaseSegmentTailSync(segment: NativeSegmentHandle): void;
   touchSegment(segment: NativeSegmentHandle, position: number, length: number, isExact?: 0 | 1): Promise<void>;
   syncSegment(segment: NativeSegmentHandle, isUrgent: 0 | 1): Promise<void>;
   closeSegment(segment: NativeSegmentHandle): void;
@@ -144,7 +145,8 @@ interface Addon {
     minFileBytes?: number,
   ): void;
   journalResize(store: NativeStoreHandle, fileBytes: number): void;
-  journalTrim(store: NativeStoreHandle, keptSpares: number): string[];
+  journalTrim(store: NativeStoreHandle): void;
+  journalTakeSpares(store: NativeStoreHandle, keptSpares: number): string[];
   journalRetry(store: NativeStoreHandle): void;
   registerLog(store: NativeStoreHandle, topicId: Uint8Array, partition: number, awaitsMarks: 0 | 1): number;
   journalAppendStored(

@@ -218,6 +218,8 @@ export interface SegmentFile {
    * that was opened read-only or with `keepTail`.
    */
   releaseTail(): Promise<void>;
+  /** Like `releaseTail`, for a write that needs the space now. */
+  releaseTailSync(): void;
   /**
    * Makes what was stored before this call durable, off the event loop. Syncs take turns, and leave half of the disk's time to the journal.
    * @param isUrgent the sync runs beside others, without pauses
@@ -349,9 +351,13 @@ export interface Journal {
   /**
    * Takes one step towards a journal without oversized files: it shortens the next file, or else moves on to it. Appends never wait
    * for that.
-   * @returns the names of recycled files beyond `keptSpares`, which the journal has given up and the caller must delete
    */
-  trim(keptSpares: number): string[];
+  trim(): void;
+  /**
+   * Gives up the recycled files beyond `keptSpares`, but never the one that the next file is made of.
+   * @returns their names; the caller must delete them
+   */
+  takeSpares(keptSpares: number): string[];
   /** Makes a journal that lacks space try again now, before another program takes what was freed for it. */
   retry(): void;
   /**

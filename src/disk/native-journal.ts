@@ -145,9 +145,14 @@ export class NativeJournal implements Journal {
     this.#native.journalResize(this.#store, fileBytes);
   }
 
-  trim(keptSpares: number): string[] {
+  trim(): void {
     this.#waiters.refuseClosed();
-    return this.#native.journalTrim(this.#store, keptSpares);
+    this.#native.journalTrim(this.#store);
+  }
+
+  takeSpares(keptSpares: number): string[] {
+    this.#waiters.refuseClosed();
+    return this.#native.journalTakeSpares(this.#store, keptSpares);
   }
 
   retry(): void {

@@ -140,6 +140,10 @@ export class NativeSegment implements SegmentFile {
     if (!this.#closed) await this.#native.releaseSegmentTail(this.#handle);
   }
 
+  releaseTailSync(): void {
+    if (!this.#closed) this.#native.releaseSegmentTailSync(this.#handle);
+  }
+
   async sync(isUrgent = false): Promise<void> {
     await this.#native.syncSegment(this.#handle, isUrgent ? 1 : 0);
   }

@@ -154,12 +154,15 @@ export class PortableJournal implements Journal {
     this.#writer.files.resize(fileBytes);
   }
 
-  trim(keptSpares: number): string[] {
+  trim(): void {
+    this.#waiters.refuseClosed();
+    this.#writer.requestTrim();
+  }
+
+  takeSpares(keptSpares: number): string[] {
     this.#waiters.refuseClosed();
     checkArgument(isNatural(keptSpares), 'keptSpares must be a whole number');
-    const names = this.#writer.files.takeSpares(this.#writer.currentFileNumber, keptSpares);
-    this.#writer.requestTrim();
-    return names;
+    return this.#writer.files.takeSpares(this.#writer.currentFileNumber, keptSpares);
   }
 
   retry(): void {

@@ -149,6 +149,10 @@ export class PortableSegment implements SegmentFile, JournalSegment {
   prepare(): void {}
 
   async releaseTail(): Promise<void> {
+    this.releaseTailSync();
+  }
+
+  releaseTailSync(): void {
     this.#isSealed = true;
   }
 

@@ -125,6 +125,7 @@ export class Segment implements SegmentName, Evictable {
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
   #file: SegmentFile | undefined;
+  #isTailReleased = false;
   #indexes: SegmentIndexes | undefined;
   /** True if an index entry did not match its batch, so the indexes must be rebuilt. */
   #indexesAreWrong = false;
@@ -262,6 +263,14 @@ export class Segment implements SegmentName, Evictable {
   /** Frees the preallocated space of a finished segment, if its writable mapping is still open. */
   async releaseTail(): Promise<void> {
     if (!this.isActive) await this.#file?.releaseTail();
+  }
+
+  /** Like `releaseTail`, for a write that needs the space now. @returns false if there can be no tail to free */
+  releaseTailSync(): boolean {
+    if (this.isActive || this.sealed || this.#isTailReleased || this.#file === undefined) return false;
+    this.#isTailReleased = true;
+    this.#file.releaseTailSync();
+    return true;
   }
 
   evict(): boolean {

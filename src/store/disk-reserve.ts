@@ -12,6 +12,8 @@
  *   upkeep      the reserve without its last part, then half of the headroom
  *   deletion    the reserve without its last part, the headroom, then the last part
  *
+ * Before any of these, the store frees what it holds without needing it (`releaseUnused`).
+ *
  * Appends from producers and leaders are accepted while the reserve is whole and the journal has space for its next
  * file; otherwise they fail with DISK_FULL. Free space is checked twice a second, and after each deletion.
  *
@@ -60,6 +62,8 @@ export interface DiskReserveParts {
   readonly isResizable: boolean;
   /** The space that a stalled journal needs for its next write. */
   readonly journalNeeds: () => number;
+  /** @see LogHost.releaseUnused */
+  readonly releaseUnused: () => boolean;
   /** Frees up to `bytes` of the headroom. @returns the bytes that it has freed */
   readonly releaseHeadroom: (claim: SpaceClaim, bytes: number) => number;
   /** Called when space was released for the journal. */
@@ -198,6 +202,7 @@ export class DiskReserve {
 
   /** Releases a slice of up to `bytes`. @returns true if that freed space, so a retry may succeed */
   release(claim: SpaceClaim, bytes: number): boolean {
+    if (this.#parts.releaseUnused()) return true;
     const file = this.#file;
     let freedBytes = claim === 'headroom' ? 0 : file.release(bytes, lastPartOf(this.#wholeBytes));
     if (freedBytes < bytes) freedBytes += this.#parts.releaseHeadroom(claim, bytes - freedBytes);

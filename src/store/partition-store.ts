@@ -114,6 +114,8 @@ export class Store {
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
   /** `#watchJournal` is due when the commit queue's `journalledBytes` reach this. */
   #watchAtBytes = 0;
+  /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
+  #watchedPlanBytes = 0;
   /** Set while the store waits for the journal's first file. */
   #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
 
@@ -144,11 +146,15 @@ export class Store {
           bounds.journalFileBytes.min,
           Math.min(this.#journal.stats().pendingBytes, options.journalGroupMaxBytes),
         ),
+      releaseUnused: () => this.#releaseUnused(),
       releaseHeadroom: (claim, bytes) => this.#headroom.release(claim, bytes),
       onJournalRoom: () => this.#journal.retry(),
       onFailure: (error) => this.#fail(error),
-      // A checkpoint may free old journal files.
-      onLack: () => this.#queueCheckpoint(),
+      onLack: () => {
+        if (this.#releaseUnused()) this.#journal.retry();
+        // A checkpoint may free old journal files.
+        this.#queueCheckpoint();
+      },
     });
     const logs = () => this.#registry.logs.values();
     const storesOnDisk = (): number => this.storesOnDisk;
@@ -200,6 +206,7 @@ export class Store {
       reserve: this.#reserve,
       logs,
       storesOnDisk,
+      uncoveredBytes: () => this.#checkpointer.uncoveredBytes,
     });
     this.#compactor = new Compactor({
       environment,
@@ -456,6 +463,30 @@ export class Store {
     });
   }
 
+  /**
+   * Frees the spare journal files and the preallocated tails of rolled segments. They only save time, so no write is refused for them.
+   * @returns whether there were any
+   */
+  #releaseUnused(): boolean {
+    if (this.#refusal !== undefined) return false;
+    try {
+      const spares = this.#plan.takeSpares(0);
+      for (const path of spares) this.#runtime.disk.dropFile(path);
+      let hasFreed = spares.length > 0;
+      for (const log of this.#registry.logs.values()) hasFreed = log.segments.releaseTails() || hasFreed;
+      return hasFreed;
+    } catch (error) {
+      this.#fail(error);
+      return false;
+    }
+  }
+
+  /** Notes that an append found no space. The checkpoint turns the journal's old files into spare ones, which are then freed. */
+  #noteFull(): void {
+    this.#reserve.noteLack();
+    if (this.#checkpointer.holdsOldFiles) this.#queueCheckpoint();
+  }
+
   /** @returns whether a checkpoint has something to do even if nothing was appended */
   #rollOldSegments(): boolean {
     let hasWork = false;
@@ -469,9 +500,8 @@ export class Store {
 
   #onJournalAlarm(): void {
     const { journalledBytes } = this.#queue;
-    const { checkpointAtBytes } = this.#plan;
     if (journalledBytes >= this.#plan.growAtBytes) this.#plan.grow();
-    if (journalledBytes >= this.#watchAtBytes || this.#plan.checkpointAtBytes < checkpointAtBytes / 2)
+    if (journalledBytes >= this.#watchAtBytes || this.#plan.checkpointAtBytes < this.#watchedPlanBytes / 2)
       this.#watchJournal();
     else this.#setAlarm();
   }
@@ -479,9 +509,13 @@ export class Store {
   /** Partial checkpoints are written while the journal is half full, or larger than planned. When it is full, appends wait. */
   #watchJournal(): void {
     const queue = this.#queue;
-    const due = Math.min(this.#headroom.journalMaxBytes / 2, this.#plan.checkpointAtBytes);
+    const { journalMaxBytes } = this.#headroom;
+    const { checkpointAtBytes, waitAtBytes } = this.#plan;
+    this.#watchedPlanBytes = Math.min(journalMaxBytes, checkpointAtBytes);
+    const due = Math.min(journalMaxBytes / 2, checkpointAtBytes);
+    const planned = this.keepsJournalSmall ? 2 * due : Math.min(journalMaxBytes, Math.max(due, waitAtBytes));
     // On a full disk checkpoints may fail, and deletions must not wait for them.
-    const max = this.keepsJournalSmall && !this.#reserve.isFull ? 2 * due : this.#headroom.journalMaxBytes;
+    const max = this.#reserve.isFull ? journalMaxBytes : planned;
     const uncovered = this.#checkpointer.uncoveredBytes;
     const covered = queue.journalledBytes - uncovered;
     this.#watchAtBytes = uncovered < due ? covered + due : uncovered < max ? covered + max : Infinity;
@@ -505,6 +539,7 @@ export class Store {
       else this.#queue.journalFull = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
       return;
     }
+    if (this.#reserve.shortage === 'space' || this.#headroom.refusal !== undefined) this.#releaseUnused();
     this.#mapped.trim();
     this.#reclaimer.check();
     this.#watchJournal();
@@ -530,12 +565,13 @@ export class Store {
       coverAppend: (topic, bytes) => this.#coverAppend(topic, bytes),
       usesHeadroom: (topic) => this.#headroom.isFor(topic),
       isDiskLow: () => this.#headroom.level !== 'ample',
+      releaseUnused: () => this.#releaseUnused(),
       releaseSpace: (claim, bytes) => this.#reserve.release(claim, bytes),
       spaceFreed: () => {
         this.#reclaimer.check();
         this.#reserve.noteFreed();
       },
-      noteFull: () => this.#reserve.noteLack(),
+      noteFull: () => this.#noteFull(),
       fail: (error) => this.#fail(error),
       exclusive: (run) => this.#turns.run(run),
       shared: (run) => this.#turns.share(run),
@@ -547,11 +583,13 @@ export class Store {
   #coverAppend(topic: string, bytes: number): VarveError | undefined {
     try {
       // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.
-      if (this.#plan.cover(bytes) !== 'space' || this.#headroom.standsIn(topic)) return undefined;
+      let shortage = this.#plan.cover(bytes);
+      if (shortage === 'space' && this.#releaseUnused()) shortage = this.#plan.cover(bytes);
+      if (shortage !== 'space' || this.#headroom.standsIn(topic)) return undefined;
     } catch (error) {
       throw this.#fail(error);
     }
-    this.#reserve.noteLack();
+    this.#noteFull();
     return new VarveError(
       'DISK_FULL',
       `${this.#runtime.path}: ${SHORTAGE_TEXT.space}: the journal would have no room for ${bytes} more bytes. Nothing was appended, and nothing is lost; free some space (delete records, or other files), and appends resume`,

@@ -3,7 +3,8 @@
  *
  * - A journal file holds about what was journalled in the last ten seconds. It grows as soon as the writes arrive, and shrinks after
  *   a quiet window. Spare files that such a window would not have used are deleted.
- * - Checkpoints keep the journal in proportion to the data. They only free files: appends still wait at `journalMaxBytes` alone.
+ * - Checkpoints keep the journal in proportion to the data.
+ * - Whatever the options, the journal takes only a share of the free space, or it would fill the disk before the records do.
  * - The reserve covers the recent peak of pending bytes, and a checkpoint of the open logs.
  *
  * Invariant: the reserve can take all accepted appends into the journal, up to its largest size. Otherwise a full disk would stall the
@@ -28,6 +29,8 @@ const CHECKPOINT = {
   shareOfDisk: 1 / 32,
   shareOfFree: 1 / 8,
 };
+/** Appends wait for a checkpoint when the journal has this many times its share of the free space. */
+const WAIT_AT_SHARES = 2;
 /** `shareOfData` covers the indexes of segments that are not sealed yet. */
 const RESERVE = { bytes: MIB, bytesPerLog: 32 * KIB, shareOfData: 1 / 64, shareOfDisk: 1 / 16, shareOfFree: 1 / 8 };
 /** What the journal may need besides the pending bytes: the rest of its current file, and the end of its next one. */
@@ -70,6 +73,8 @@ export interface SpacePlanParts {
   readonly reserve: DiskReserve;
   readonly logs: () => Iterable<{ readonly sizeBytes: number }>;
   readonly storesOnDisk: () => number;
+  /** The journal bytes that no checkpoint covers. */
+  readonly uncoveredBytes: () => number;
 }
 
 /** The journal's use in one window of time. */
@@ -84,7 +89,7 @@ export class SpacePlan {
   /** A checkpoint is due when this many journal bytes are not covered by one. */
   checkpointAtBytes = Number.POSITIVE_INFINITY;
   /** `grow` is due when the commit queue's `journalledBytes` reach this. */
-  growAtBytes = Number.POSITIVE_INFINITY;
+  growAtBytes = 0;
   readonly #parts: SpacePlanParts;
   #window: Use = { journalledBytes: 0, peakPendingBytes: 0 };
   #lastWindow: Use = { journalledBytes: 0, peakPendingBytes: 0 };
@@ -99,17 +104,25 @@ export class SpacePlan {
     this.journalFileBytes = parts.bounds.journalFileBytes.min;
     this.reserveBytes = parts.bounds.reserveBytes.min;
     this.#windowBegan = { atMs: parts.environment.monotonic(), atBytes: 0 };
-    if (this.isAdaptive) this.growAtBytes = 0;
   }
 
   get isAdaptive(): boolean {
     return !isFixed(this.#parts.bounds.journalFileBytes);
   }
 
+  /** Appends wait when this many journal bytes are not covered by a checkpoint. */
+  get waitAtBytes(): number {
+    return WAIT_AT_SHARES * this.#shareOfFreeBytes;
+  }
+
+  get #shareOfFreeBytes(): number {
+    return Math.max(MIB, CHECKPOINT.shareOfFree * this.#freeBytes);
+  }
+
   /** @param hasSpare whether an earlier run has left a file that the journal does not use yet, and that may be large */
   async start(hasSpare: boolean): Promise<void> {
     if (!this.isAdaptive) return;
-    if (hasSpare) this.#parts.journal.trim(1);
+    if (hasSpare) this.#parts.journal.trim();
     await this.#measure();
   }
 
@@ -128,7 +141,7 @@ export class SpacePlan {
 
   /** Follows a rise in use. */
   grow(): void {
-    const { journal, queue, reserve } = this.#parts;
+    const { journal, queue, reserve, uncoveredBytes } = this.#parts;
     const { journalFileBytes, reserveBytes } = this.#wanted();
     if (journalFileBytes > this.journalFileBytes) {
       this.journalFileBytes = journalFileBytes;
@@ -138,8 +151,9 @@ export class SpacePlan {
       this.reserveBytes = reserveBytes;
       reserve.resize(reserveBytes);
     }
-    this.growAtBytes = queue.journalledBytes + this.journalFileBytes / 8;
-    void this.#measure();
+    this.growAtBytes = queue.journalledBytes + Math.max(this.journalFileBytes, MIN_JOURNAL_FILE_BYTES) / 8;
+    // Fixed sizes need the free space only for the journal's share, which is never less than this.
+    if (this.isAdaptive || uncoveredBytes() >= MIB) void this.#measure();
   }
 
   /**
@@ -166,7 +180,14 @@ export class SpacePlan {
       reserve.resize(reserveBytes);
     }
     const neededBytes = Math.min(this.#recent('journalledBytes'), 2 * this.checkpointAtBytes);
-    return journal.trim(Math.floor(neededBytes / this.journalFileBytes)).map((name) => `${JOURNAL_DIRECTORY}/${name}`);
+    const surplus = this.takeSpares(Math.floor(neededBytes / this.journalFileBytes));
+    journal.trim();
+    return surplus;
+  }
+
+  /** @returns the recycled journal files beyond `kept`, which the caller must delete */
+  takeSpares(kept: number): string[] {
+    return this.#parts.journal.takeSpares(kept).map((name) => `${JOURNAL_DIRECTORY}/${name}`);
   }
 
   /** Reads the disk's size and free space. Never rejects. */
@@ -202,10 +223,11 @@ export class SpacePlan {
       count++;
       dataBytes += sizeBytes;
     }
-    this.checkpointAtBytes = Math.min(
+    const plannedBytes = Math.min(
       CHECKPOINT.bytes + CHECKPOINT.bytesPerFurtherLog * Math.max(0, count - 1) + CHECKPOINT.shareOfData * dataBytes,
-      Math.max(MIB, Math.min(CHECKPOINT.shareOfDisk * this.#diskBytes, CHECKPOINT.shareOfFree * this.#freeBytes)),
+      Math.max(MIB, CHECKPOINT.shareOfDisk * this.#diskBytes),
     );
+    this.checkpointAtBytes = Math.min(this.isAdaptive ? plannedBytes : Infinity, this.#shareOfFreeBytes);
     const fileBytes = Math.min(4 * this.#recent('journalledBytes'), this.checkpointAtBytes / 2);
     const journalFileBytes = within(bounds.journalFileBytes, 2 ** Math.floor(Math.log2(Math.max(1, fileBytes))));
     const needed = this.#recent('peakPendingBytes') + RESERVE.bytesPerLog * count + RESERVE.shareOfData * dataBytes;

@@ -22,8 +22,8 @@ export const storeMutants = [
     file: 'src/store/space-plan.ts',
     changes: [
       [
-        'return journal.trim(',
-        "return [String(journal.currentFileNumber - 1).padStart(20, '0') + '.wal'].map((name) => 'journal/' + name) ?? journal.trim(",
+        '    journal.trim();\n    return surplus;',
+        "return [String(journal.currentFileNumber - 1).padStart(20, '0') + '.wal'].map((name) => 'journal/' + name);",
       ],
     ],
     killer: images('resize', 150),

@@ -38,6 +38,7 @@ function reserveOn(disk: ReturnType<typeof smallDisk>): DiskReserve {
     },
     onLack: () => {},
     journalNeeds: () => RESERVE_BYTES,
+    releaseUnused: () => false,
     releaseHeadroom: () => 0,
     onJournalRoom: () => {},
   });

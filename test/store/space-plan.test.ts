@@ -112,6 +112,52 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
     await Promise.all(appends);
   });
 
+  test.skipIf(noSmallDisk).each([[{}], [{ journalFileBytes: MIB }]])(
+    'with %o, no append is refused while spare or old journal files or the tails of rolled segments take its space',
+    async (options) => {
+      const root = await smallDisk(48 * MIB);
+      // The clock stands still, so no checkpoint comes from the timer.
+      const { path, store, log, write } = await open(options, join(root, 'store'));
+      await write(4 * MIB);
+      await store.checkpoint();
+      await log.delete();
+      const rolling = await store.openLog('rolling', 0, { segmentBytes: MIB });
+      const fillUp = async () => {
+        for (;;) await rolling.append([{ value }]);
+      };
+      await expect(fillUp()).rejects.toMatchObject({ code: 'DISK_FULL' });
+      expect(sum(journalSizes(path))).toBeLessThanOrEqual(4 * MIB);
+      expect(rolling.sizeBytes + sum(journalSizes(path)) + sizeOf(join(path, 'reserve'))).toBeGreaterThan(45 * MIB);
+    },
+  );
+
+  test.skipIf(noSmallDisk)(
+    'an append takes what the store does not need when another program has filled the disk',
+    async () => {
+      const root = await smallDisk(256 * MIB);
+      const { path, store, log, write } = await open({ journalFileBytes: MIB }, join(root, 'store'));
+      await write(8 * MIB);
+      await store.checkpoint();
+      const other = await store.openLog('other', 0);
+      await leave(root, 0);
+      for (let i = 0; i < 8; i++) await other.append([{ value }]);
+      expect([log.durable, store.stats().full, sizeOf(join(path, 'reserve'))]).toEqual([64, false, 3 * MIB]);
+    },
+  );
+
+  test.skipIf(noSmallDisk)('a roll on a low disk frees the preallocated tail at once', async () => {
+    const root = await smallDisk(128 * MIB);
+    const { path, store, log, write } = await open({ journalFileBytes: 16 * MIB }, join(root, 'store'));
+    await write(4.5 * MIB);
+    await store.keepHeadroom(['t']);
+    await leave(root, 8 * MIB);
+    expect((await store.keepHeadroom(['t'])).level).toBe('low');
+    const { path: segment, length } = log.segments.list.active;
+    const appending = log.append([{ value: 'x' }]);
+    expect(512 * statSync(join(path, segment)).blocks).toBeLessThan(length + 64 * KIB);
+    await appending;
+  });
+
   test.skipIf(noSmallDisk)('a burst that fills the disk is stored or refused, and never left waiting', async () => {
     const root = await smallDisk(64 * MIB);
     await leave(root, 12 * MIB);

@@ -146,6 +146,12 @@ export class TwinSegment implements SegmentFile {
     await this.#process.call('touch', this.path, 0, () => this.#releaseTail()).catch(() => {});
   }
 
+  releaseTailSync(): void {
+    if (this.#closed) return;
+    this.#ended = true;
+    if (!this.#process.isDead) this.#releaseTail();
+  }
+
   async sync(): Promise<void> {
     if (this.#closed) throw new VarveError('CLOSED', `${this.path} is closed`);
     this.#refuseClosedDisk();

@@ -170,12 +170,16 @@ Napi::Value resize(Call& call, Store&, Journal& journal) {
   return {};
 }
 
-// journalTrim(store, keptSpares) → the names of the other spare files
-Napi::Value trim(Call& call, Store&, Journal& journal) {
+Napi::Value trim(Call&, Store&, Journal& journal) {
+  journal.request_trim();
+  return {};
+}
+
+// journalTakeSpares(store, keptSpares) → the names of the other spare files
+Napi::Value take_spares(Call& call, Store&, Journal& journal) {
   const uint32_t kept = call.u32("keptSpares");
   if (call.failed()) return {};
   const std::vector<std::string> names = journal.take_spares(kept);
-  journal.request_trim();
   const auto result = Napi::Array::New(call.env, names.size());
   for (uint32_t i = 0; i < names.size(); i++) result.Set(i, names[i]);
   return result;
@@ -238,6 +242,7 @@ void export_journal(Napi::Object exports) {
       {"journalRecycle", with_journal<recycle>},
       {"journalResize", with_journal<resize>},
       {"journalTrim", with_journal<trim>},
+      {"journalTakeSpares", with_journal<take_spares>},
       {"journalRetry", with_journal<retry>},
       {"journalCurrentFileNumber", with_journal<current_file_number>},
       {"journalStats", with_journal<stats>},

@@ -199,6 +199,15 @@ Napi::Value release_segment_tail(Call& call) {
   });
 }
 
+// releaseSegmentTailSync(segment)
+Napi::Value release_segment_tail_sync(Call& call) {
+  auto* handle = open_segment_argument(call);
+  if (call.failed()) return {};
+  handle->segment->end();
+  handle->segment->release_tail(handle->segment->size());
+  return {};
+}
+
 // touchSegment(segment, position, length, isExact?) → promise
 Napi::Value touch_segment(Call& call) {
   auto* handle = open_segment_argument(call);
@@ -297,6 +306,7 @@ void export_segment(Napi::Object exports) {
       {"prepareSegment", prepare_segment},
       {"markSegmentStandby", mark_segment_standby},
       {"releaseSegmentTail", release_segment_tail},
+      {"releaseSegmentTailSync", release_segment_tail_sync},
       {"touchSegment", touch_segment},
       {"syncSegment", sync_segment},
       {"closeSegment", close_segment},

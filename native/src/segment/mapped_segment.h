@@ -134,7 +134,7 @@ class MappedSegment {
   // ignored, since the append will meet them again.
   void prepare(uint64_t from);
 
-  // Declares that nothing more is appended. `release_tail` may follow, on the background thread.
+  // Declares that nothing more is appended. `release_tail` may follow, on any thread.
   void end() { ended_.store(true, std::memory_order_release); }
   // Frees the unused blocks after `stored_bytes`. The file keeps its length, and the range still reads as zeros. Best effort.
   void release_tail(uint64_t stored_bytes);

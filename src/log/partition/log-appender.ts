@@ -296,6 +296,8 @@ export class LogAppender {
     if (!isLarge || !this.#host.isDiskLow() || !this.#gate.usesHeadroom) return;
     try {
       withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation), 'headroom');
+      // The tail can take no more appends, and would count as used until the next checkpoint.
+      this.#segments.releaseTails();
     } catch (error) {
       // The append may still fit into the active segment.
       if (!isDiskFull(error)) throw error;
@@ -341,7 +343,9 @@ export class LogAppender {
       return { segment, position: segment.file.append(bytes, start, end) };
     } catch (error) {
       if (!isDiskFull(error)) throw this.#host.fail(error);
-      if (shortageOf(error) === 'space') this.#host.noteFull();
+      if (shortageOf(error) !== 'space') throw error;
+      if (this.#host.releaseUnused()) return this.#append(bytes, start, end, endOffset);
+      this.#host.noteFull();
       throw error;
     }
   }

@@ -39,6 +39,8 @@ export interface LogHost {
   usesHeadroom(topic: string): boolean;
   /** Whether the last check of the headroom has found the disk nearly full, or worse. */
   isDiskLow(): boolean;
+  /** Frees the space that the store holds without needing it. Returns false if there was none. */
+  releaseUnused(): boolean;
   /** Frees up to `bytes` of the space that is reserved for a full disk. Returns false if this claim has none left. */
   releaseSpace(claim: SpaceClaim, bytes: number): boolean;
   spaceFreed(): void;

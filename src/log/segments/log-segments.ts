@@ -259,6 +259,14 @@ export class LogSegments {
     if (this.list.active.length > 0) this.#roll(generation);
   }
 
+  /** Frees the preallocated space of the segments that were rolled since the last checkpoint. @returns whether there were any */
+  releaseTails(): boolean {
+    const { all } = this.list;
+    let at = all.length - 2;
+    while (at >= 0 && all[at]!.releaseTailSync()) at--;
+    return at < all.length - 2;
+  }
+
   /** Reserves the first unused file name for a compacted or repaired copy of the segment. */
   takeName(segment: SegmentName, next: (name: SegmentName) => SegmentName): SegmentName {
     let name = next(segment);
