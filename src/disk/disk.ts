@@ -297,8 +297,8 @@ export interface JournalOptions {
 
 /**
  * Whether there is space for the journal's next file. `lacking`: preallocation failed, and is retried several times a second.
- * `waiting`: the journal is stalled; what is pending becomes durable when there is space. `no-descriptor`: either of these,
- * because the file cannot be opened.
+ * `waiting`: the journal is stalled; what is pending becomes durable when there is space. `no-descriptor`: the file cannot be
+ * opened, so the journal lengthens its current one meanwhile.
  */
 export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
 

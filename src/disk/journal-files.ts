@@ -11,6 +11,8 @@ import type { JournalHandle, JournalHost } from './journal-host.js';
 const RETRY_FULL_EVERY_MS = 100;
 /** A resizable journal that is waiting for a file takes it at this length. Shorter files would spend too much on their fsyncs. */
 const URGENT_FILE_BYTES = 8 * 1024 * 1024;
+/** A recycled file of a fixed size keeps an excess up to this, which the next oversized group would need again. */
+const KEPT_EXCESS_BYTES = 8 * 1024 * 1024;
 
 export interface JournalFile {
   readonly number: number;
@@ -73,24 +75,25 @@ export class JournalFiles {
     this.#preparing = this.#prepare(number);
   }
 
-  /** Waits for the journal file with this number, retrying while the disk is full. */
-  async take(number: number): Promise<JournalFile> {
+  /** Waits for the journal file with this number, retrying while the disk is full, and with `awaitsDescriptor` while it cannot be opened. */
+  async take(number: number, awaitsDescriptor = true): Promise<JournalFile> {
+    const givesUp = (): boolean => !awaitsDescriptor && this.#lacksSpace && isOutOfFiles(this.#failure);
     for (;;) {
       this.request(number);
       this.#taking = true;
       if (this.#lacksSpace) this.#onChange();
-      while (this.#state === 'preparing') await this.#changed();
+      while (this.#state === 'preparing' && !givesUp()) await this.#changed();
       this.#taking = false;
       if (this.#state === 'ready' && this.#number === number) {
         this.#state = 'idle';
         return this.#ready!;
       }
       if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
-      if (this.#state === 'failed') throw this.#failure!;
+      if (this.#state === 'failed' || givesUp()) throw this.#failure!;
     }
   }
 
-  /** Grows a journal file to `bytes`, for a group (one journal write) larger than the normal file size. Retries while the disk is full. */
+  /** Grows a journal file to `bytes`, for a group (one journal write) that does not fit. Retries while the disk is full. */
   async lengthen({ path, file }: JournalFile, bytes: number): Promise<void> {
     for (;;) {
       this.#host.health.check();
@@ -202,7 +205,8 @@ export class JournalFiles {
     const recycled = await this.#openSpare(name, path);
     const file = recycled ?? (await this.#create(path));
     try {
-      if (this.isOversized({ bytes: file.size })) await file.truncate(this.#wantedBytes);
+      const keptExcess = this.#minBytes < this.#maxBytes ? 0 : KEPT_EXCESS_BYTES;
+      if (file.size > this.#wantedBytes + keptExcess) await file.truncate(this.#wantedBytes);
       const present = file.size;
       if (present < leastBytes) await this.#writeZeros(file, leastBytes);
       // If a spare file's first sync failed, its length is only in memory, and no sync stores it without a new write at the end.

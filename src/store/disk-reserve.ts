@@ -85,7 +85,9 @@ export class DiskReserve {
   #borrowers = 0;
   /** The slices that the journal was given since it stalled. */
   #journalSlices = 0;
-  #space: JournalSpace = 'enough';
+  #space: Exclude<JournalSpace, 'no-descriptor'> = 'enough';
+  /** The journal goes on without a descriptor for its next file, so this is reported but refuses nothing. */
+  #journalLacksDescriptor = false;
   #refusal: VarveError | undefined;
   /** Free bytes when a segment last failed to grow. */
   #lackedAt: number | undefined;
@@ -144,12 +146,12 @@ export class DiskReserve {
 
   get shortage(): Shortage | undefined {
     if (this.#refusal !== undefined) return this.#refusedFor;
-    return this.#lackedAt === undefined ? this.#passing?.shortage : 'space';
+    if (this.#lackedAt !== undefined) return 'space';
+    return this.#journalLacksDescriptor ? 'descriptors' : this.#passing?.shortage;
   }
 
   get #refusedFor(): Shortage {
-    if (this.#space === 'enough') return this.#reserveLacks;
-    return this.#space === 'no-descriptor' ? 'descriptors' : 'space';
+    return this.#space === 'enough' ? this.#reserveLacks : 'space';
   }
 
   /** Records that a call ran out of file descriptors or address space. */
@@ -192,11 +194,12 @@ export class DiskReserve {
   }
 
   set journalSpace(space: JournalSpace) {
-    this.#space = space;
+    this.#journalLacksDescriptor = space === 'no-descriptor';
+    this.#space = space === 'no-descriptor' ? 'enough' : space;
     this.#judge();
     this.#journalSlices = 0;
     if (space === 'waiting') this.#releaseToJournal('upkeep');
-    if (space === 'enough') void this.restore();
+    if (this.#space === 'enough') void this.restore();
     else this.#parts.onLack();
   }
 
@@ -308,7 +311,7 @@ export class DiskReserve {
     const message =
       this.#refusedFor === 'space'
         ? `${path}: ${SHORTAGE_TEXT.space}: ${what}. Nothing was appended, and nothing is lost; free some space (delete records, or other files), and appends resume`
-        : `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing was appended, and nothing is lost; close some connections or raise the limit (ulimit -n), and appends resume`;
+        : outOfDescriptors(path);
     if (this.#refusal?.message !== message) this.#refusal = new VarveError('DISK_FULL', message);
   }
 
@@ -326,6 +329,10 @@ export class DiskReserve {
     // The timer keeps the process alive only while there are waiters.
     if (this.#waiters.length === 0) this.#timer.unref();
   }
+}
+
+export function outOfDescriptors(path: string): string {
+  return `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing was appended, and nothing is lost; close some connections or raise the limit (ulimit -n), and appends resume`;
 }
 
 function lastPartOf(reserveBytes: number): number {

@@ -80,7 +80,7 @@ export class Headroom {
     const { reserve } = this.#parts;
     const refusal = reserve.refusal ?? this.refusal;
     if (refusal === undefined || !this.isFor(topic)) return refusal;
-    return this.standsIn(topic) && reserve.shortage === 'space' ? undefined : reserve.refusal;
+    return this.standsIn(topic) ? undefined : reserve.refusal;
   }
 
   /** Whether the headroom can provide for this topic's appends, and so they need nothing of the reserve. */

@@ -22,7 +22,7 @@ import { Checkpointer } from './checkpointer.js';
 import { CommitQueue } from '../log/partition/commit-queue.js';
 import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
-import { DiskReserve } from './disk-reserve.js';
+import { DiskReserve, outOfDescriptors } from './disk-reserve.js';
 import type { Log } from '../log/log.js';
 import { checkAccepting, type LogHost } from '../log/partition/log-host.js';
 import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
@@ -116,6 +116,11 @@ export class Store {
   #watchAtBytes = 0;
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
+  /**
+   * While the journal has no descriptor for its next file: the `journalledBytes` at which its current one has grown by the largest size.
+   * From there on, only the logs that shrink by being written to may lengthen it.
+   */
+  #lengthenToBytes = Infinity;
   /** Set while the store waits for the journal's first file. */
   #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
 
@@ -172,6 +177,8 @@ export class Store {
     disk.onShortage = (shortage) => {
       this.#reserve.noteShortage(shortage);
       if (shortage === 'address-space') this.#reclaimer.needAddressSpace();
+      // This may run waiting appends, and the call that has failed may itself be an append.
+      if (this.#queue.journalFull) environment.nextTurn(() => this.#stopAwaitingCheckpoint());
     };
     this.sideFiles = new SideFiles(disk, this.#turns, this.#reserve, (error) => this.#fail(error));
     this.#journal = disk.openJournal({
@@ -195,6 +202,9 @@ export class Store {
       onSpace: (space) => {
         if (this.#noSpaceToStart !== undefined && space !== 'enough') this.#noSpaceToStart(space);
         else this.#reserve.journalSpace = space;
+        if (space === 'enough') this.#lengthenToBytes = Infinity;
+        else if (space === 'no-descriptor' && this.#lengthenToBytes === Infinity)
+          this.#lengthenToBytes = this.#queue.journalledBytes + bounds.journalFileBytes.max;
       },
     });
     this.#plan = new SpacePlan({
@@ -524,6 +534,11 @@ export class Store {
     queue.journalFull = uncovered >= max;
   }
 
+  /** A checkpoint cannot end during a shortage, and deletions must not wait for it unless the journal is at its limit. */
+  #stopAwaitingCheckpoint(): void {
+    this.#queue.journalFull = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
+  }
+
   #setAlarm(): void {
     this.#queue.alarmAtBytes = Math.min(this.#watchAtBytes, this.#plan.growAtBytes);
   }
@@ -536,7 +551,7 @@ export class Store {
     } catch (error) {
       // On a full disk the old checkpoint stays valid, and the timer retries.
       if (!isDiskFull(error)) this.#fail(error);
-      else this.#queue.journalFull = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
+      else this.#stopAwaitingCheckpoint();
       return;
     }
     if (this.#reserve.shortage === 'space' || this.#headroom.refusal !== undefined) this.#releaseUnused();
@@ -581,6 +596,8 @@ export class Store {
   }
 
   #coverAppend(topic: string, bytes: number): VarveError | undefined {
+    if (this.#queue.journalledBytes >= this.#lengthenToBytes && !this.#headroom.isFor(topic))
+      return new VarveError('DISK_FULL', outOfDescriptors(this.#runtime.path));
     try {
       // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.
       let shortage = this.#plan.cover(bytes);

@@ -1,6 +1,6 @@
 // The store reports each kind of resource shortage correctly, and recovers from it automatically.
 import { execFile } from 'node:child_process';
-import { existsSync, statfsSync } from 'node:fs';
+import { existsSync, readdirSync, statfsSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import timers from 'node:timers/promises';
@@ -9,6 +9,8 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Trace } from '../../src/disk/trace.js';
 import { openStore } from '../../src/store/store.js';
+import { Table } from '../../src/table/main.js';
+import { copyFiles } from '../log/crash-image.js';
 import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { requireAddon } from '../requirements.js';
@@ -67,21 +69,65 @@ test('a journal that lacks a file descriptor reports that shortage, and does not
   const path = temporaryDirectory({ onDisk: false });
   const { store, log } = await openFilled(path, trace);
   trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'], path: '.wal' });
-  const appends: Promise<unknown>[] = [];
-  const append = () => {
-    appends.push(log.append([{ value: value.subarray(0, 100_000) }]).catch(() => {}));
-    return store.stats().shortage;
+  const fillUp = async () => {
+    for (let i = 0; i < 100; i++) await log.append([{ value: value.subarray(0, 100_000) }]);
   };
-  await expect.poll(append, { ...WAIT, interval: 10 }).toBe('descriptors');
-  await expect(log.append([{ value }])).rejects.toMatchObject({
+  await expect(fillUp()).rejects.toMatchObject({
     code: 'DISK_FULL',
     message: expect.stringContaining('out of file descriptors'),
   });
-  expect(existsSync(join(path, 'reserve'))).toBe(true);
+  expect([store.stats().shortage, existsSync(join(path, 'reserve'))]).toEqual(['descriptors', true]);
   trace.heal();
-  await Promise.all(appends);
   await store.whenSpace();
   await log.append([{ value }]);
+});
+
+test.each(['native', 'portable'])(
+  'a %s journal lengthens its file while it has no descriptor, and each length is synced before a group needs it',
+  async (disk) => {
+    if (disk === 'native') requireAddon();
+    const trace = new Trace();
+    const path = temporaryDirectory({ onDisk: false });
+    const store = await openStore(path, { create: true, disk, directFlushBytes: 0, trace });
+    onTestFinished(() => store.close());
+    const log = await store.openLog('t', 0);
+    trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'], path: '.wal' });
+    trace.take();
+    for (let i = 0; i < 20; i++) await log.append([{ value: value.subarray(0, 100_000) }]);
+    const events = trace.take();
+    expect(readdirSync(join(path, 'journal'))).toHaveLength(1);
+    let [writtenTo, syncedTo] = [256 * 1024, 256 * 1024];
+    const groupEnds = [];
+    for (const { kind, position, length, bytes } of events.filter((event) => event.path?.endsWith('.wal'))) {
+      if (kind === 'sync-end') syncedTo = writtenTo;
+      if (kind !== 'write') continue;
+      writtenTo = Math.max(writtenTo, position + length);
+      if (bytes?.some((byte) => byte !== 0)) groupEnds.push(position + length < syncedTo);
+    }
+    expect(groupEnds).toEqual(Array(20).fill(true));
+    await using recovered = await openStore(copyFiles(path));
+    expect((await recovered.openLog('t', 0)).end).toBe(20);
+    trace.heal();
+  },
+);
+
+test('a local table takes puts and deletions while no file can be opened', async () => {
+  requireAddon();
+  const trace = new Trace();
+  const table = new Table({
+    directory: temporaryDirectory({ onDisk: false }),
+    valueEncoding: 'buffer',
+    store: { trace },
+  });
+  onTestFinished(() => table.close());
+  await table.put('first', value);
+  trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'] });
+  // Small values go through the journal. These are more than a growing segment holds, and than the journal's planned size.
+  for (let i = 0; i < 400; i++) await table.put(`${i}`, value.subarray(0, 30_000));
+  await table.del('first');
+  await table.clear();
+  expect(await table.keys().all()).toEqual([]);
+  trace.heal();
 });
 
 test.skipIf(noSmallDisk)(

@@ -515,9 +515,26 @@ bool Journal::sync_is_due(bool group_asks) const {
 
 // Rolls to the next file if the group does not fit. A group larger than a whole file extends the new file.
 std::optional<Failure> Journal::make_room() {
-  const bool fits = file_position_ + group_.padded_bytes() + kJournalBlockBytes <= file_.bytes;
-  if (fits || file_position_ == kJournalBlockBytes) return std::nullopt;
-  return roll();
+  const uint64_t needed = file_position_ + group_.padded_bytes() + kJournalBlockBytes;
+  if (needed <= file_.bytes || file_position_ == kJournalBlockBytes) return std::nullopt;
+  const auto failure = roll();
+  return failure && is_out_of_files(*failure) ? lengthen_durably(needed) : failure;
+}
+
+// The new length is synced before a group is written there. Recovery takes a file that ends in or right after any group but its first
+// for one that has lost data.
+std::optional<Failure> Journal::lengthen_durably(uint64_t bytes) {
+  VARVE_ASSERT(bytes > file_.bytes && durable_lsn_ == lsn_);
+  if (auto failure = files_.lengthen(file_, bytes)) return failure;
+  uint8_t* const last_block = block_.reserve(kJournalBlockBytes);
+  std::fill_n(last_block, kJournalBlockBytes, uint8_t{0});
+  if (const int error = write_blocks(file_.file, last_block, kJournalBlockBytes, bytes - kJournalBlockBytes); error != 0) {
+    return final_failure("write", file_.path, error);
+  }
+  if (!health_->may_sync()) return health_->failure();
+  if (const int failed = sync_data(file_.file); failed != 0) return final_failure("fdatasync", file_.path, failed);
+  file_.bytes = bytes;
+  return std::nullopt;
 }
 
 std::optional<Failure> Journal::roll() {
@@ -526,7 +543,7 @@ std::optional<Failure> Journal::roll() {
     if (auto failure = sync()) return failure;
   }
   JournalFile next;
-  if (auto failure = files_.take(file_.number + 1, next)) return failure;
+  if (auto failure = files_.take(file_.number + 1, next, false)) return failure;
   JournalFileEnd end;
   end.lsn = lsn_;
   end.file_number = file_.number;

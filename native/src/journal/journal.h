@@ -14,7 +14,8 @@
 // marks or other logs of the run need the journal, and otherwise within `direct_mark_max_ms`.
 //
 // Files. A file that is full is synced before the next one is begun, and gets an end block (JournalFileEnd) when groups of the
-// next one are on disk, before those count as durable. So recovery can detect a missing file with acknowledged records.
+// next one are on disk, before those count as durable. So recovery can detect a missing file with acknowledged records. While there is
+// no descriptor for the next file, the current one is lengthened instead.
 //
 // Failure. The first failed write or sync is final: nothing is durable afterwards, nothing is retried.
 #pragma once
@@ -156,6 +157,7 @@ class Journal {
   std::optional<Failure> write_group(bool marks_are_due);
   std::optional<Failure> make_room();
   std::optional<Failure> roll();
+  std::optional<Failure> lengthen_durably(uint64_t bytes);
   std::optional<Failure> trim();
   std::optional<Failure> write_sealed();
   std::optional<Failure> sync();

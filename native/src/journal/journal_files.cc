@@ -28,6 +28,8 @@ constexpr uint64_t kUrgentFileBytes = uint64_t{8} << 20;
 constexpr uint64_t kLargeGroupBytes = uint64_t{512} << 10;
 // A file grows by at most this much without zeros, so that the load which caused it also uses it up. Small groups would sync slowly there.
 constexpr uint64_t kUnwrittenMaxBytes = uint64_t{16} << 20;
+// A recycled file of a fixed size keeps an excess up to this, which the next oversized group would need again.
+constexpr uint64_t kKeptExcessBytes = uint64_t{8} << 20;
 // Ends the filling of a file early. No errno value is negative.
 constexpr int kLongEnough = -1;
 
@@ -37,6 +39,8 @@ bool is_regular(const std::string& path) {
 }
 
 }  // namespace
+
+bool is_out_of_files(const Failure& failure) { return failure.error_number == EMFILE || failure.error_number == ENFILE; }
 
 JournalFiles::JournalFiles(std::string directory, uint64_t file_bytes, const std::vector<std::string>& spares,
                            Background& background, std::shared_ptr<Health> health, std::function<void()> changed,
@@ -66,13 +70,14 @@ void JournalFiles::request(uint64_t number) {
   background_.post([this, number] { prepare(number); });
 }
 
-std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out) {
+std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out, bool awaits_descriptor) {
   for (;;) {
     request(number);
     if (set_taking(true)) on_change_();
     std::unique_lock lock(mutex_);
-    changed_.wait(lock, [this] {
-      return state_ != State::preparing || (stop_waiting_ && background_.stopping());
+    const auto gives_up = [&] { return !awaits_descriptor && lacks_space_ && is_out_of_files(failure_); };
+    changed_.wait(lock, [&] {
+      return state_ != State::preparing || gives_up() || (stop_waiting_ && background_.stopping());
     });
     taking_ = false;
     urgent_.store(false, std::memory_order_relaxed);
@@ -81,7 +86,7 @@ std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out) {
       state_ = State::idle;
       return std::nullopt;
     }
-    if (state_ == State::failed) return failure_;
+    if (state_ == State::failed || gives_up()) return failure_;
     if (state_ == State::preparing) return Failure{FailureCode::closed, directory_ + " was closed"};
   }
 }
@@ -158,7 +163,7 @@ JournalSpace JournalFiles::space() const {
   const std::lock_guard lock(mutex_);
   if (lengthening_) return JournalSpace::waiting;
   if (!lacks_space_) return JournalSpace::enough;
-  if (failure_.error_number == EMFILE || failure_.error_number == ENFILE) return JournalSpace::no_descriptor;
+  if (is_out_of_files(failure_)) return JournalSpace::no_descriptor;
   return taking_ ? JournalSpace::waiting : JournalSpace::lacking;
 }
 
@@ -279,7 +284,8 @@ std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileD
 std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created, uint64_t least_bytes) {
   uint64_t present = 0;
   int error = file_size(file.file, present);
-  if (const uint64_t wanted = wanted_bytes_.load(); error == 0 && min_bytes_ < max_bytes_ && present > wanted) {
+  const uint64_t wanted = wanted_bytes_.load();
+  if (error == 0 && present > wanted + (min_bytes_ < max_bytes_ ? 0 : kKeptExcessBytes)) {
     error = truncate_file(file.file, wanted);
     if (error == 0) present = wanted;
   }

@@ -30,8 +30,10 @@ enum class JournalSpace : uint32_t {
   enough,
   lacking,  // no space for the next file yet; retrying
   waiting,  // no disk space for the next file, and the journal is blocked
-  no_descriptor,  // the next file cannot be opened; retrying
+  no_descriptor,  // the next file cannot be opened; retrying, while the journal lengthens its current file
 };
+
+bool is_out_of_files(const Failure& failure);
 
 struct JournalFile {
   FileDescriptor file;
@@ -53,9 +55,10 @@ class JournalFiles {
 
   // Starts preparing the journal file with this number. One file is prepared at a time; repeated calls are harmless.
   void request(uint64_t number);
-  // Waits for the journal file with this number, requesting it if necessary. Blocks while the disk is full.
-  std::optional<Failure> take(uint64_t number, JournalFile& out);
-  // Extends the allocation of a file from `take` to `bytes`, for an oversized group. Blocks while the disk is full.
+  // Waits for the journal file with this number, requesting it if necessary. Blocks while the disk is full, and with
+  // `awaits_descriptor` also while the file cannot be opened.
+  std::optional<Failure> take(uint64_t number, JournalFile& out, bool awaits_descriptor = true);
+  // Extends the allocation of a file from `take` to `bytes`, for a group that does not fit. Blocks while the disk is full.
   std::optional<Failure> lengthen(const JournalFile& file, uint64_t bytes);
   // Makes current and future calls of `take` and `lengthen` fail instead of waiting for disk space.
   void stop_waiting();

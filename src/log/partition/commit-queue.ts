@@ -255,6 +255,10 @@ export class CommitQueue {
     for (const waiters of Object.values(this.#waiting)) for (const { reject } of waiters.splice(0)) reject(error);
   }
 
+  get journalFull(): boolean {
+    return this.#journalFull;
+  }
+
   set journalFull(full: boolean) {
     const released = this.#journalFull && !full;
     if (full && !this.#journalFull) this.#journalFullAt = this.#now();

@@ -54,6 +54,9 @@ import type { LogParts } from './log-parts.js';
 const DELETION_BYTES = 64 * 1024;
 const LOW_DISK_SEGMENT_BYTES = 4 * 1024 * 1024;
 
+/** Where a run comes from: a producer, the partition's leader, or Raft. A run that includes a control batch counts as Raft's. */
+type Origin = 'producer' | 'leader' | 'control';
+
 interface Stored {
   readonly segment: Segment;
   readonly position: number;
@@ -181,7 +184,7 @@ export class LogAppender {
       this.#storeControl(bytes, start, end, endOffset);
     } else {
       this.#gate.checkSpace(end - start);
-      this.#store(bytes, start, end, endOffset, this.#flush);
+      this.#store(bytes, start, end, endOffset, this.#flush, 'leader');
       const { list } = this.#segments;
       // A reader may still be in an earlier segment, and each replica of a compacted log reads its own copy.
       if (this.#parts.options.cleanup === 'delete' && !list.hasReader) list.active.file.markStandby?.();
@@ -274,7 +277,7 @@ export class LogAppender {
     const hasStamp = hidden.check(bytes, start, end, this.#name);
     if (isConfiguration || hasStamp)
       this.#journal.submit(RecordType.LogStart, encodeLogStart(startSubmitted), () => {});
-    this.#store(bytes, start, end, endOffset, 'sync', true);
+    this.#store(bytes, start, end, endOffset, 'sync', 'control');
     if (isConfiguration) configurations.noteBatches(bytes, start, end);
   }
 
@@ -311,12 +314,12 @@ export class LogAppender {
     end: number,
     endOffset: number,
     mode: FlushMode,
-    usesReserve = this.#gate.usesReserve,
+    origin: Origin = 'producer',
   ): void {
     const baseOffset = baseOffsetAt(bytes, start);
     this.#beginAt(baseOffset);
     this.#rollIfDiskIsLow();
-    const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, usesReserve);
+    const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, origin);
     invariant(position === segment.length, () => `${segment.path}: stored at ${position}, expected ${segment.length}`);
     this.#index(segment, bytes, start, end);
     segment.end = endOffset;
@@ -326,25 +329,29 @@ export class LogAppender {
   }
 
   /** @throws VarveError DISK_FULL (nothing changed) */
-  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, usesReserve: boolean): Stored {
+  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin): Stored {
+    const length = end - start;
+    const usesReserve = origin === 'control' || this.#gate.usesReserve;
+    const mayFreeSpace = usesReserve || this.#gate.usesHeadroom;
+    // A follower must also store the long runs that its leader has put before a deletion.
+    const mayOverflow = mayFreeSpace && (origin !== 'producer' || length <= DELETION_BYTES);
     try {
-      return this.#append(bytes, start, end, endOffset);
+      return this.#append(bytes, start, end, endOffset, mayOverflow);
     } catch (error) {
-      if (shortageOf(error) !== 'space' || !(usesReserve || this.#gate.usesHeadroom)) throw error;
-      const length = end - start;
+      if (shortageOf(error) !== 'space' || !mayFreeSpace) throw error;
       const claim = !usesReserve ? 'headroom' : length > DELETION_BYTES ? 'upkeep' : 'deletion';
-      return withReserve(this.#host, () => this.#append(bytes, start, end, endOffset), claim, length);
+      return withReserve(this.#host, () => this.#append(bytes, start, end, endOffset, mayOverflow), claim, length);
     }
   }
 
-  #append(bytes: Buffer, start: number, end: number, endOffset: number): Stored {
+  #append(bytes: Buffer, start: number, end: number, endOffset: number, mayOverflow: boolean): Stored {
     try {
-      const segment = this.#segments.roomFor(end - start, endOffset, this.#cursors.generation);
+      const segment = this.#segments.roomFor(end - start, endOffset, this.#cursors.generation, mayOverflow);
       return { segment, position: segment.file.append(bytes, start, end) };
     } catch (error) {
       if (!isDiskFull(error)) throw this.#host.fail(error);
       if (shortageOf(error) !== 'space') throw error;
-      if (this.#host.releaseUnused()) return this.#append(bytes, start, end, endOffset);
+      if (this.#host.releaseUnused()) return this.#append(bytes, start, end, endOffset, mayOverflow);
       this.#host.noteFull();
       throw error;
     }

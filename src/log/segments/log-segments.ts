@@ -11,6 +11,7 @@
 import { crashPoint } from '../../diagnostics/crash-points.js';
 import type { Environment } from '../../system/environment.js';
 import type { DirectoryEntry, Disk, SegmentFile } from '../../disk/disk.js';
+import { shortageOf } from '../../disk/disk-errors.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import type { Truncation } from '../../journal/journal-records.js';
@@ -170,15 +171,24 @@ export class LogSegments {
     this.#files.onFault = listener;
   }
 
-  /** Returns the segment for the next `length` bytes, which end at offset `endOffset`, rolling if necessary. */
-  roomFor(length: number, endOffset: number, generation: number): Segment {
+  /**
+   * Returns the segment for the next `length` bytes, which end at offset `endOffset`, rolling if necessary.
+   * @param mayOverflow whether the active segment may outgrow `segmentBytes` if there is no descriptor for a new one
+   */
+  roomFor(length: number, endOffset: number, generation: number, mayOverflow = false): Segment {
     let active = this.list.active;
     const maxBytes = this.#options.segmentBytes;
     const segmentBytes = this.limitBytes === undefined ? maxBytes : Math.min(maxBytes, this.limitBytes());
     const isFull =
       active.length > 0 && (active.length + length > segmentBytes || endOffset - active.base > MAX_SEGMENT_OFFSETS);
     const reading = this.#clock.read();
-    if (isFull || this.#isDueToRoll(active, reading.now)) active = this.#roll(generation);
+    try {
+      if (isFull || this.#isDueToRoll(active, reading.now)) active = this.#roll(generation);
+    } catch (error) {
+      const mostBytes = maxBytes + (mayOverflow ? MAX_STORED_BATCH_BYTES : 0);
+      const fits = active.length + length <= mostBytes && endOffset - active.base <= MAX_SEGMENT_OFFSETS;
+      if (!fits || shortageOf(error) !== 'descriptors') throw error;
+    }
     this.dates.noteAppend(active, reading);
     this.#preallocation.beforeAppend(active, length, segmentBytes, this.#files.mapped.count);
     return active;

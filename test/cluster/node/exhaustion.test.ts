@@ -158,9 +158,8 @@ async function run(cluster, { subject, remedy, resource, hasElection }) {
   }
 
   const operator = await subject.open(cluster);
-  // Deleting keys or messages frees no descriptor, and is an append. So the operator follows the error's advice first.
-  const deletesFiles = subject === SUBJECTS.topic || (subject === SUBJECTS.table && remedy === 'deleting it');
-  cluster.isRemedied = resource !== 'descriptors' || !deletesFiles;
+  // No remedy frees a descriptor, but each must work before the limit is raised.
+  cluster.isRemedied = resource !== 'descriptors';
   if (resource === 'descriptors') await cluster.sleep(1000);
   await subject.remedies[remedy](operator);
   cluster.isRemedied = true;
