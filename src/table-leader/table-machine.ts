@@ -129,6 +129,7 @@ export class TableMachine extends TableState {
     entry.effect(this.#reclaim);
     this.#checkDisk();
     this.pins.checkIfGrown();
+    if (command[0] === 'calls') this.#watches.noteCommand(entry.body!.length);
     return super.apply(command, entry);
   }
 

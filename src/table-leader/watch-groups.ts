@@ -26,7 +26,7 @@ import { WORK } from '../table-state/table-reads.js';
 import type { TableState } from '../table-state/table-state.js';
 
 /** A poll without changes is answered after any of these, so that what its handle knows stays within the next leader's history. */
-const POLL = { ms: 2000, revisions: 1024, changes: 16_384 };
+const POLL = { ms: 2000, revisions: 1024, changes: 16_384, shareOfHistory: 1 / 4 };
 /** A group is dropped this long after its last poll began. */
 const GROUP_IDLE_MS = 15_000;
 /** The memory of a group, or of a watch besides its prefix, and the share of the limit that all may take. */
@@ -71,8 +71,8 @@ export class WatchGroups {
   readonly #host: WatchHost;
   readonly #groups = new Map<number, WatchGroup>();
   readonly #idle = new PrefixMap<Set<Watch>>();
-  /** The revision at which all polls were last made due, and the changes since. */
-  #reported = { revision: 0, changes: 0 };
+  /** The revision at which all polls were last made due, and the changes and the bytes of commands since. */
+  #reported = { revision: 0, changes: 0, bytes: 0 };
   /** The last group of `pollAlone`. Those of handles have no negative ids. */
   #loneGroup = 0;
 
@@ -130,9 +130,16 @@ export class WatchGroups {
     }
     const { revision } = this.#state;
     this.#reported.changes += changes.length;
-    if (revision - this.#reported.revision < POLL.revisions && this.#reported.changes < POLL.changes) return;
-    this.#reported = { revision, changes: 0 };
-    for (const id of this.#groups.keys()) this.interrupt(id);
+    if (revision - this.#reported.revision >= POLL.revisions || this.#reported.changes >= POLL.changes) this.#report();
+  }
+
+  /** Counts a command. The pieces of a large value push changes out of the history before they make one. */
+  noteCommand(bytes: number): void {
+    if (this.#groups.size === 0) return;
+    const { revision, historyBytes } = this.#state;
+    this.#reported.bytes += bytes;
+    if (revision > this.#reported.revision && this.#reported.bytes >= POLL.shareOfHistory * historyBytes)
+      this.#report();
   }
 
   dropIdle(): void {
@@ -142,6 +149,11 @@ export class WatchGroups {
 
   clear(): void {
     for (const group of this.#groups.values()) this.#drop(group);
+  }
+
+  #report(): void {
+    this.#reported = { revision: this.#state.revision, changes: 0, bytes: 0 };
+    for (const id of this.#groups.keys()) this.interrupt(id);
   }
 
   get #isFull(): boolean {

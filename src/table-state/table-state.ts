@@ -110,6 +110,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     return this.index.memoryBytes + this.history.memoryBytes + this.staged.memoryBytes + this.#heldBytes;
   }
 
+  /** The bytes of commands after which a change leaves the history. */
+  get historyBytes(): number {
+    return HISTORY.segments * this.#limits.segmentBytes;
+  }
+
   /** Whether a command that states this segment size would shorten the history, which no command has done so far. */
   historyExceeds(segmentBytes: number): boolean {
     return (
@@ -402,10 +407,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   }
 
   #trimHistory(time: number): void {
-    const { memoryBytes, segmentBytes } = this.#limits;
+    const { memoryBytes } = this.#limits;
     if (time >= this.#bulkUntil) this.#bulkUntil = 0;
     const maxBytes = this.#bulkUntil > 0 ? BULK_HISTORY.memoryShare * memoryBytes : this.#usualHistoryBytes;
-    this.history.trim(time, this.#input - HISTORY.segments * segmentBytes, maxBytes);
+    this.history.trim(time, this.#input - this.historyBytes, maxBytes);
   }
 
   #recordSlice(offset: number, time: number): void {

@@ -65,6 +65,17 @@ test('an idle watch that is older than the history continues on the next leader'
   expect((await quiet).value).toEqual({ revision: 5, changes: [put('quiet')] });
 });
 
+test('an idle watch continues on the next leader right after a value that is larger than the history', async () => {
+  const { cluster, table } = await simulateTable(3);
+  const quiet = table.watch({ prefix: 'quiet' }).next();
+  await sleep(100);
+  await table.put('a', 'a');
+  await table.put('large', 'x'.repeat(4 * MIB));
+  await cluster.stopNode(await cluster.leader('kv'));
+  await table.put('quiet', 'quiet');
+  expect((await quiet).value).toEqual({ revision: 3, changes: [put('quiet')] });
+});
+
 test("watches past the leader's memory fail alone, and all give it back", async () => {
   const { cluster, table } = await simulateTable(1, { memoryLimitBytes: MIB });
   const watches = keysOf(300).map((prefix) => codeOf(table.watch({ prefix }).next()));
