@@ -1,6 +1,7 @@
 // The release begins a migration, and the build in dist/ finishes it. Opt-in, as rolling-upgrade.test.ts.
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
@@ -47,7 +48,12 @@ async function startTarget(firstRoot: string) {
   };
   onTestFinished(() => Promise.all(IDS.map(stop)));
   await Promise.all(IDS.map((id) => restart(id, firstRoot)));
-  return { brokers: peers.map(({ port }) => `${host}:${port}`), restart, problems, node: () => running.get(1).node };
+  return {
+    brokers: peers.map(({ port }) => `${host}:${port}`),
+    restart,
+    problems,
+    node: (id = 1) => running.get(id).node,
+  };
 }
 
 async function committedRecords(node, topic: string): Promise<string[]> {
@@ -88,12 +94,13 @@ describe('a migration that the release has begun', onRequest('UPGRADE'), () => {
     await eventually(async () => expect(await level()).toBeGreaterThanOrEqual(8));
     await migrate(release, 'copy', '--once');
     await migrate(release, 'switch', 'switched', '--quiet-period', '0');
-    const interrupted = migrate(release, 'switch', 'switching', '--quiet-period', '10m');
-    await eventually(() =>
-      expect(node().cluster.view.topic('switching').properties['varve.migration']).toMatch(/^switch/),
-    );
+    const interrupted = migrate(release, 'switch', 'switching', '--quiet-period', '0');
+    const stateOn = (id: number) => node(id).cluster.view.topic('switching').properties['varve.migration'];
+    // After it has taken the copy over, the command needs many more answers from this process, and each takes a turn.
+    while (interrupted.child.exitCode === null && !IDS.some((id) => /^switch/.test(stateOn(id)))) await nextTurn();
     interrupted.child.kill('SIGKILL');
     await expect(interrupted).rejects.toMatchObject({ signal: 'SIGKILL' });
+    await eventually(() => expect(stateOn(1)).toMatch(/^switch/));
     await append('switching', 'late');
 
     // Each build's command copies to a leader of the other build.

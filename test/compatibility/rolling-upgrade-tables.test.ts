@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { askReaders } from '../../src/cli/known-readers.js';
 import { SMALL_STORE } from '../store/small-store.js';
-import { codeOf, keysOf, MIB, put } from '../table/tables.js';
+import { keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
 import { onRequest } from '../requirements.js';
@@ -41,45 +41,53 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   await Promise.all([old.open(), current.open()]);
   const watches = [old, current].map((table) => table.watch({ prefix: 'last', after: 0 }));
   const keys = keysOf(5000);
-  const LARGE = 'x'.repeat(5 * MIB);
 
-  /** @returns what becomes of a snapshot and of a large value */
+  /** Both watches wait during `write`, whose last step puts the key `last`. */
+  const watched = async (table, write) => {
+    const next = Promise.all(watches.map((watch) => watch.next()));
+    const [updates] = await Promise.all([next, write()]);
+    const { revision } = await table.getEntry('last');
+    for (const { value } of updates) expect(value).toEqual({ revision, changes: [put('last')] });
+  };
+
   const exercise = async (leader: number) => {
     await vi.waitFor(() => admin.transferLeadership('kv', 0, leader), 60_000);
-    for (const table of [old, current]) {
-      const next = watches.map((watch) => watch.next());
-      await table.clear({ lt: 'l' });
-      const [, values, scanned] = await Promise.all([
-        table.batch([...keys, 'last'].map((key) => put(key))),
-        table.getMany(keys),
-        table.values({ lt: 'l' }).all(),
-      ]);
-      expect([values, scanned]).toEqual([keys, keys]);
-      await Promise.all([table.put('mixed', ''), table.keys({ limit: 1 }).all()]);
-      const { revision } = await table.getEntry('last');
-      for (const update of next) expect((await update).value).toEqual({ revision, changes: [put('last')] });
+    for (const [table, other] of [
+      [old, current],
+      [current, old],
+    ]) {
+      // The value is larger than the history. A watch that is not waiting meanwhile must therefore have seen the latest revision.
+      await watched(table, async () => {
+        const large = `${leader}${table === old}`.padEnd(5 * MIB, 'x');
+        await table.put('large', large);
+        expect((await other.get('large')) === large).toBe(true);
+        await table.put('last', 'last');
+      });
+      await watched(table, async () => {
+        await table.clear({ lt: 'l' });
+        await Promise.all([table.put('mixed', ''), table.keys({ limit: 1 }).all()]);
+        await using snapshot = table.snapshot();
+        const [, values, scanned] = await Promise.all([
+          table.batch([...keys, 'last'].map((key) => put(key))),
+          table.getMany(keys),
+          table.values({ lt: 'l' }).all(),
+        ]);
+        expect([values, scanned]).toEqual([keys, keys]);
+        expect(await table.get(keys[0], { snapshot })).toBeUndefined();
+      });
     }
     // This compares the replicas' answers first.
     await nodes[leader].machine('kv', 0).local.snapshot();
-    return [
-      await codeOf(current.get('last', { snapshot: current.snapshot() })),
-      await codeOf(current.put('large', LARGE)),
-    ];
+    expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: true, hasOlderNode: false });
   };
 
-  expect(await exercise(1)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
+  await exercise(1);
   await restart(2, ROOT);
-  expect(await exercise(2)).toEqual(['ok', 'BATCH_TOO_LARGE']);
-  expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: false, hasOlderNode: true });
+  await exercise(2);
   // The release restores a snapshot of the new code.
   await restart(3, release);
-  expect(await exercise(3)).toEqual(['UNSUPPORTED_VERSION', 'BATCH_TOO_LARGE']);
+  await exercise(3);
   for (const id of [1, 3]) await restart(id, ROOT);
-  expect(await exercise(1)).toEqual(['ok', 'ok']);
-  expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: true, hasOlderNode: false });
-  expect([(await current.get('large')) === LARGE, await codeOf(old.get('large'))]).toEqual([
-    true,
-    'UNSUPPORTED_VERSION',
-  ]);
+  await exercise(1);
   expect(problems).toEqual([]);
 });
