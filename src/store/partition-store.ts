@@ -41,6 +41,8 @@ import { SerialQueue } from '../concurrency/serial-queue.js';
 import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { CompactionStats } from '../log/compaction-report.js';
 
+const OWN_SPACE = { pollMs: 10, maxMs: 500 };
+
 /** Counters of a store since it was opened. */
 export interface StoreStats {
   readonly journal: JournalStats;
@@ -114,6 +116,8 @@ export class Store {
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
   /** `#watchJournal` is due when the commit queue's `journalledBytes` reach this. */
   #watchAtBytes = 0;
+  /** The journal file during which appends last waited for the store to free space, and whether they still do. */
+  #ownSpace = { file: -1, isAwaited: false };
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
   /**
@@ -156,7 +160,9 @@ export class Store {
       onJournalRoom: () => this.#journal.retry(),
       onFailure: (error) => this.#fail(error),
       onLack: () => {
-        if (this.#releaseUnused()) this.#journal.retry();
+        const hasFreed = this.#releaseUnused();
+        if (hasFreed) this.#journal.retry();
+        if (hasFreed || this.#checkpointer.holdsOldFiles) this.#awaitOwnSpace();
         // A checkpoint may free old journal files.
         this.#queueCheckpoint();
       },
@@ -491,10 +497,31 @@ export class Store {
     }
   }
 
-  /** Notes that an append found no space. The checkpoint turns the journal's old files into spare ones, which are then freed. */
+  /** Notes that an append found no space. */
   #noteFull(): void {
     this.#reserve.noteLack();
-    if (this.#checkpointer.holdsOldFiles) this.#queueCheckpoint();
+    if (this.#checkpointer.holdsOldFiles) this.#awaitOwnSpace();
+  }
+
+  /**
+   * Throttles appends for a moment, in which a checkpoint frees the journal's old files and the journal finds that space. Otherwise all
+   * that are waiting would be refused. It happens once for each journal file, so a disk that stays full delays nothing.
+   */
+  #awaitOwnSpace(): void {
+    const file = this.#journal.currentFileNumber;
+    if (this.#ownSpace.isAwaited || this.#ownSpace.file === file) return;
+    this.#ownSpace = { file, isAwaited: true };
+    this.#queue.journalFull = true;
+    this.#queueCheckpoint();
+    const poll = (waitedMs: number): void => {
+      if (waitedMs < OWN_SPACE.maxMs && this.#reserve.isFull && this.#refusal === undefined) {
+        this.#runtime.environment.after(OWN_SPACE.pollMs, () => poll(waitedMs + OWN_SPACE.pollMs));
+      } else {
+        this.#ownSpace.isAwaited = false;
+        this.#stopAwaitingCheckpoint();
+      }
+    };
+    this.#runtime.environment.nextTurn(() => poll(0));
   }
 
   /** @returns whether a checkpoint has something to do even if nothing was appended */
@@ -511,7 +538,7 @@ export class Store {
   #onJournalAlarm(): void {
     const { journalledBytes } = this.#queue;
     if (journalledBytes >= this.#plan.growAtBytes) this.#plan.grow();
-    if (journalledBytes >= this.#watchAtBytes || this.#plan.checkpointAtBytes < this.#watchedPlanBytes / 2)
+    if (journalledBytes >= this.#watchAtBytes || this.#plan.checkpointAtBytes < (3 / 4) * this.#watchedPlanBytes)
       this.#watchJournal();
     else this.#setAlarm();
   }
@@ -531,12 +558,13 @@ export class Store {
     this.#watchAtBytes = uncovered < due ? covered + due : uncovered < max ? covered + max : Infinity;
     this.#setAlarm();
     if (uncovered >= due) this.#queueCheckpoint('in part');
-    queue.journalFull = uncovered >= max;
+    queue.journalFull = uncovered >= max || this.#ownSpace.isAwaited;
   }
 
   /** A checkpoint cannot end during a shortage, and deletions must not wait for it unless the journal is at its limit. */
   #stopAwaitingCheckpoint(): void {
-    this.#queue.journalFull = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
+    const isAtLimit = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
+    this.#queue.journalFull = isAtLimit || this.#ownSpace.isAwaited;
   }
 
   #setAlarm(): void {

@@ -23,7 +23,8 @@ import { requireAddon } from '../requirements.js';
 // SIGTERM.
 describe('close on a full disk', () => {
   const KIB = 1024;
-  const DISK_BYTES = 6144 * KIB;
+  /** Large enough that no checkpoint comes early, and leaves spare journal files. */
+  const DISK_BYTES = 24_576 * KIB;
   /** No reserve, which would provide space, and no direct flush, which would not need journal space. */
   const JOURNAL = { journalFileBytes: 64 * KIB, reserveBytes: 0, directFlushBytes: 0 };
   const OPTIONS = { ...JOURNAL, create: true, checkpointIntervalMs: 3_600_000 };

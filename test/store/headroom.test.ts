@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -7,9 +8,9 @@ import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
 const KIB = 1024;
 
 test.skipIf(noSmallDisk)(
-  'a journal that has outgrown a small disk shrinks at the next opening, and loses nothing',
+  'a journal that is too large for its disk shrinks at the next opening, and loses nothing',
   async () => {
-    const path = await smallDisk(16_384 * KIB);
+    const path = await smallDisk(131_072 * KIB);
     const options = { create: true, journalFileBytes: 256 * KIB, checkpointIntervalMs: 3_600_000 };
     const files = () => readdirSync(join(path, 'journal')).length;
     for (let round = 1; round <= 3; round++) {
@@ -20,6 +21,7 @@ test.skipIf(noSmallDisk)(
       while (log.end < 80) await log.append([{ value: 'x'.repeat(50 * KIB) }]);
       if (round === 1) expect(files()).toBeGreaterThan(14);
       await store.close();
+      execFileSync('mount', ['-o', 'remount,size=16m', path]);
     }
   },
 );

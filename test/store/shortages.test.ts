@@ -111,7 +111,7 @@ test.each(['native', 'portable'])(
   },
 );
 
-test('a local table takes puts and deletions while no file can be opened', async () => {
+test('a local table takes puts and deletions while no file can be created', async () => {
   requireAddon();
   const trace = new Trace();
   const table = new Table({
@@ -121,13 +121,14 @@ test('a local table takes puts and deletions while no file can be opened', async
   });
   onTestFinished(() => table.close());
   await table.put('first', value);
-  trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'] });
+  // A segment can always be opened again, with the descriptor that it has just given up.
+  trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create'] });
+  onTestFinished(() => trace.heal());
   // Small values go through the journal. These are more than a growing segment holds, and than the journal's planned size.
-  for (let i = 0; i < 400; i++) await table.put(`${i}`, value.subarray(0, 30_000));
+  for (let i = 0; i < 200; i++) await table.put(`${i}`, value.subarray(0, 50_000));
   await table.del('first');
   await table.clear();
   expect(await table.keys().all()).toEqual([]);
-  trace.heal();
 });
 
 test.skipIf(noSmallDisk)(

@@ -126,7 +126,8 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
         for (;;) await rolling.append([{ value }]);
       };
       await expect(fillUp()).rejects.toMatchObject({ code: 'DISK_FULL' });
-      expect(sum(journalSizes(path))).toBeLessThanOrEqual(4 * MIB);
+      // Appends wait at 2 MiB of journal, which touch up to four files. The fifth is the next one.
+      expect(sum(journalSizes(path))).toBeLessThanOrEqual(5 * MIB);
       expect(rolling.sizeBytes + sum(journalSizes(path)) + sizeOf(join(path, 'reserve'))).toBeGreaterThan(45 * MIB);
     },
   );
