@@ -42,6 +42,11 @@ import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { CompactionStats } from '../log/compaction-report.js';
 
 const OWN_SPACE = { pollMs: 10, maxMs: 500 };
+/**
+ * No checkpoint ends without descriptors, and a journal at `journalMaxBytes` makes even elections wait. So appends are refused at these
+ * shares of it.
+ */
+const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
 
 /** Counters of a store since it was opened. */
 export interface StoreStats {
@@ -120,10 +125,7 @@ export class Store {
   #ownSpace = { file: -1, isAwaited: false };
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
-  /**
-   * While the journal has no descriptor for its next file: the `journalledBytes` at which its current one has grown by the largest size.
-   * From there on, only the logs that shrink by being written to may lengthen it.
-   */
+  /** While the journal has no descriptor for its next file: the `journalledBytes` at which it has grown by a file of the largest size. */
   #lengthenToBytes = Infinity;
   /** Set while the store waits for the journal's first file. */
   #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
@@ -605,7 +607,7 @@ export class Store {
       clock: this.clock,
       whyRefusing: () => this.#refusal,
       whyFull: (topic) => this.#headroom.refusalFor(topic),
-      coverAppend: (topic, bytes) => this.#coverAppend(topic, bytes),
+      coverAppend: (topic, bytes, mayDelete) => this.#coverAppend(topic, bytes, mayDelete),
       usesHeadroom: (topic) => this.#headroom.isFor(topic),
       isDiskLow: () => this.#headroom.level !== 'ample',
       releaseUnused: () => this.#releaseUnused(),
@@ -623,8 +625,15 @@ export class Store {
     };
   }
 
-  #coverAppend(topic: string, bytes: number): VarveError | undefined {
-    if (this.#queue.journalledBytes >= this.#lengthenToBytes && !this.#headroom.isFor(topic))
+  /** Whether an append may lengthen a journal that has no descriptor for its next file. */
+  #mayLengthen(topic: string, mayDelete: boolean): boolean {
+    const share = this.#checkpointer.uncoveredBytes / this.#headroom.journalMaxBytes;
+    if (mayDelete && this.#headroom.isFor(topic)) return share < LENGTHENED_SHARE.deletions;
+    return share < LENGTHENED_SHARE.records && this.#queue.journalledBytes < this.#lengthenToBytes;
+  }
+
+  #coverAppend(topic: string, bytes: number, mayDelete: boolean): VarveError | undefined {
+    if (this.#lengthenToBytes < Infinity && !this.#mayLengthen(topic, mayDelete))
       return new VarveError('DISK_FULL', outOfDescriptors(this.#runtime.path));
     try {
       // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.

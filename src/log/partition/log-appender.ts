@@ -46,12 +46,10 @@ import {
   validateStored,
 } from './batch-run.js';
 import type { LogCursors } from './log-cursors.js';
-import { type LogGate, type LogHost, withReserve } from './log-host.js';
+import { DELETION_BYTES, type LogGate, type LogHost, withReserve } from './log-host.js';
 import type { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
 
-/** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
-const DELETION_BYTES = 64 * 1024;
 const LOW_DISK_SEGMENT_BYTES = 4 * 1024 * 1024;
 
 /** Where a run comes from: a producer, the partition's leader, or Raft. A run that includes a control batch counts as Raft's. */
@@ -183,7 +181,7 @@ export class LogAppender {
     if (hasControl) {
       this.#storeControl(bytes, start, end, endOffset);
     } else {
-      this.#gate.checkSpace(end - start);
+      this.#gate.checkSpace(end - start, true);
       this.#store(bytes, start, end, endOffset, this.#flush, 'leader');
       const { list } = this.#segments;
       // A reader may still be in an earlier segment, and each replica of a compacted log reads its own copy.

@@ -17,6 +17,8 @@ import type { StoreClock } from '../segments/store-clock.js';
  */
 export type SpaceClaim = 'headroom' | 'upkeep' | 'deletion';
 
+/** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
+export const DELETION_BYTES = 64 * 1024;
 /** The first slice of reserved space for a write: a page, and a block for its file's metadata. */
 const SLICE_BYTES = 8 * 1024;
 
@@ -33,8 +35,11 @@ export interface LogHost {
   whyRefusing(): Error | undefined;
   /** Set while the disk is full for this topic: user records are refused, other writes are not. */
   whyFull(topic: string): VarveError | undefined;
-  /** Makes sure that the journal can store this many more bytes even if the disk fills. Returns the refusal if it cannot. */
-  coverAppend(topic: string, bytes: number): VarveError | undefined;
+  /**
+   * Makes sure that the journal can store this many more bytes even if the disk fills. Returns the refusal if it cannot.
+   * @param mayDelete whether a deletion of keys or messages may be in the append, or behind it
+   */
+  coverAppend(topic: string, bytes: number, mayDelete: boolean): VarveError | undefined;
   /** Whether the topic's appends may use the headroom. */
   usesHeadroom(topic: string): boolean;
   /** Whether the last check of the headroom has found the disk nearly full, or worse. */
@@ -123,8 +128,8 @@ export class LogGate {
   }
 
   /** @param bytes the length of the append @throws VarveError DISK_FULL */
-  checkSpace(bytes: number): void {
-    const full = this.#host.whyFull(this.#topic) ?? this.#host.coverAppend(this.#topic, bytes);
+  checkSpace(bytes: number, mayDelete = bytes <= DELETION_BYTES): void {
+    const full = this.#host.whyFull(this.#topic) ?? this.#host.coverAppend(this.#topic, bytes, mayDelete);
     if (full !== undefined && !this.usesReserve) throw full;
   }
 }
