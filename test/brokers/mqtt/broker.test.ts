@@ -38,9 +38,10 @@ async function lose(client: RawMqtt): Promise<void> {
   save.mockRestore();
 }
 
-async function owedEntries(): Promise<unknown[]> {
+async function owedEntries(clientId: string): Promise<unknown[]> {
   const { topology } = await openQueues(broker.node);
-  return [...topology.entries()].flatMap(({ key, value }) => (key.startsWith('mqtt/owed/') ? [value] : []));
+  const { id } = topology.queue(`mqtt-subscription-${clientId}qos1`);
+  return [...topology.entries()].flatMap(({ key, value }) => (key.startsWith(`mqtt/owed/${id}/`) ? [value] : []));
 }
 
 const payloads = (messages: { payload: string }[]): string[] => messages.map(({ payload }) => payload);
@@ -177,13 +178,15 @@ describe('sessions', () => {
 
     const second = await open(fields);
     expect(await second.receive()).toMatchObject({ payload: 'crash/a', retain: true, dup: true });
-    await expect.poll(owedEntries, { timeout: 10_000 }).toMatchObject([{ subscriptions: [{ filter: 'crash/b' }] }]);
+    await expect
+      .poll(() => owedEntries('crash'), { timeout: 10_000 })
+      .toMatchObject([{ subscriptions: [{ filter: 'crash/b' }] }]);
     await lose(second);
 
     const third = await open(fields);
     await publisher.publish('crash/b', 'later');
     expect(await third.receiveUntil('later')).toMatchObject([{ payload: 'crash/b', retain: true, dup: true }]);
-    await expect.poll(owedEntries, { timeout: 10_000 }).toEqual([]);
+    await expect.poll(() => owedEntries('crash'), { timeout: 10_000 }).toEqual([]);
     for (const topic of topics) await publisher.publish(topic, '', { retain: true });
   });
 
@@ -208,15 +211,14 @@ describe('sessions', () => {
     const publisher = await open();
     publisher.send({ cmd: 'publish', topic: 'free/0', payload: 'x', qos: 0, retain: true });
     await publisher.publish('free/1', 'x', { retain: true });
-    await subscriber('free/1');
+    await subscriber('free/1', { clientId: 'transient' });
     const client = await subscriber('free/0', { clientId: 'free', ...KEPT });
     await client.subscribe('free/none');
     await client.subscribe('free/1', { qos: 0 });
     await client.subscribe('free/+', { rh: 2 });
-    expect(await owedEntries()).toEqual([]);
+    expect([await owedEntries('transient'), await owedEntries('free')]).toEqual([[], []]);
     await client.subscribe('free/1');
-    expect(await owedEntries()).toMatchObject([{ subscriptions: [{ filter: 'free/1' }] }]);
-    await (await open({ clientId: 'free', clean: true })).disconnect();
+    expect(await owedEntries('free')).toMatchObject([{ subscriptions: [{ filter: 'free/1' }] }]);
     for (const topic of ['free/0', 'free/1']) await publisher.publish(topic, '', { retain: true });
   });
 
