@@ -19,6 +19,7 @@ import { wallClock } from '../../wall-clock.js';
 const seeds = Number(process.env['REPAIR_CUTS'] ?? sized(4, 6));
 const firstSeed = Number(process.env['REPAIR_SEED'] ?? 1);
 const CRASHES_PER_SEED = 6;
+const MAX_SEEDS_FOR_CUT = 20;
 const BATCHES = 90;
 const CRASHED = Symbol('crashed');
 
@@ -201,7 +202,9 @@ class DamagedMachine {
 
 async function runSeeds(count: number): Promise<DamagedMachine['counts']> {
   const sums = { repairs: 0, cutRepairs: 0 };
-  for (let seed = firstSeed; seed < firstSeed + count; seed++) {
+  // Few crashes fall into a repair, so further seeds are played until one has.
+  const seedsDue = (): number => (count > 1 && sums.cutRepairs === 0 ? Math.max(count, MAX_SEEDS_FOR_CUT) : count);
+  for (let seed = firstSeed; seed < firstSeed + seedsDue(); seed++) {
     const machine = new DamagedMachine(seed);
     try {
       await machine.run();
