@@ -171,7 +171,8 @@ describe('close of a failed store', () => {
     const node = cluster.node(1);
     const client = await cluster.client(await cluster.leader());
     await client.produce(batchOf('a'));
-    trace.fail({ error: 'EIO', call: 1, kinds: ['write'], path: '.wal' });
+    // Every write fails, since the first one may be that of the next journal file's zeros.
+    trace.fail({ error: 'EIO', call: 1, repeat: true, kinds: ['write'], path: '.wal' });
     await expect(client.produce(batchOf('b'))).rejects.toMatchObject({ name: 'VarveError' });
     await until('the node noticed', () => node.status().diskFailure !== '');
     await expect(node.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
