@@ -43,7 +43,9 @@ TEST_CASE("emulated disk: the sync of a range leaves the other pages for later")
   disk.write_cached(1, 0, 10 * kMebibyte);
   disk.sync(1, kStart, 8 * kMebibyte, 9 * kMebibyte);
   CHECK(disk.totals().bytes == kMebibyte + 4096);
+  CHECK(disk.totals().dirty_bytes == 9 * kMebibyte + 4096);
   disk.sync(1, kStart);
+  CHECK(disk.totals().dirty_bytes == 0);
   CHECK(disk.totals().bytes == 10 * kMebibyte + 2 * 4096);
 }
 

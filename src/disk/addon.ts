@@ -213,7 +213,7 @@ interface Addon {
   emulateDisk(fsyncUs: number, iops: number, bytesPerSecond: number): void;
   emulatedSync(path: string, writtenBytes: number): number;
   emulatedRead(): number;
-  emulatedTotals(): { operations: number; bytes: number };
+  emulatedTotals(): { operations: number; bytes: number; dirtyBytes: number };
   setAlarm(microseconds: number): void;
 }
 

@@ -2,7 +2,7 @@
  * The share of a slow volume's throughput that goes to records, and where the rest goes.
  *
  * A journalled byte is written again later. So a short run would flatter Varve, as it would flatter Kafka, which acknowledges before it
- * writes at all. The *sustained* share therefore adds the time that the volume needs for what is still owed at the end.
+ * writes at all. The *sustained* share therefore counts the time until the volume has written the dirty pages too.
  */
 import { join } from 'node:path';
 import { count, ratioSpread } from '../../../harness/report/format.js';
@@ -11,7 +11,6 @@ import { BenchCluster } from '../../cluster/cluster.js';
 import type { Load } from '../../load/load.js';
 import type { TargetProducer } from '../../load/target.js';
 import { inWorkspace, say, type Workspace } from '../../machine/workspace.js';
-import { syncFileSystem } from '../../machine/yardstick.js';
 import { startSessions } from '../../peers/broker.js';
 import { install } from '../../peers/install.js';
 import { kafka } from '../../peers/kafka.js';
@@ -34,18 +33,28 @@ const KAFKA_WARM_UP_MS = 5000;
 /** The first node's counters. */
 interface Reading {
   readonly atMs: number;
-  readonly records: number;
   readonly operations: number;
   readonly deviceBytes: number;
   readonly journalBytes: number;
   readonly directBytes: number;
-  readonly owedBytes: number;
+  readonly dirtyBytes: number;
 }
 
 /** The longest wait of an append, and the records' share, while the load ran for a time. */
 interface Round {
   readonly longestMs: number;
   readonly share: number;
+}
+
+interface Run {
+  readonly partitions: number;
+  /** The records between the two readings. */
+  readonly records: number;
+  /** The first seconds of the full load, directly after the light one. */
+  readonly step: Round;
+  readonly rounds: readonly Round[];
+  readonly first: Reading;
+  readonly last: Reading;
 }
 
 const shareOf = (records: number, seconds: number): number => (records * RECORD_BYTES) / (seconds * BYTES_PER_SECOND);
@@ -62,16 +71,16 @@ export async function volume(workspace: Workspace, flags: Flags): Promise<void> 
 }
 
 async function measureVarve(cluster: BenchCluster, volumes: Volumes, partitions: number, flags: Flags): Promise<void> {
-  const read = async (load: Load): Promise<Reading> => {
-    const [{ journal, store }, { operations, bytes }] = await Promise.all([cluster.status(1), volumes.traffic()]);
+  const settled = async (): Promise<Reading> => {
+    const dirtyBytes = await volumes.settle();
+    const [{ journal }, { operations, bytes }] = await Promise.all([cluster.status(1), volumes.traffic()]);
     return {
       atMs: performance.now(),
-      records: load.ledger.acknowledged,
       operations,
       deviceBytes: bytes,
       journalBytes: journal.writtenBytes,
       directBytes: journal.directBytes,
-      owedBytes: store.uncoveredJournalBytes,
+      dirtyBytes,
     };
   };
   const round = async (load: Load, ms: number): Promise<Round> => {
@@ -81,34 +90,36 @@ async function measureVarve(cluster: BenchCluster, volumes: Volumes, partitions:
   const producer = await producerOf(cluster, partitions);
   const keptOpen: TargetProducer = { send: (value, done) => producer.send(value, done), close: async () => {} };
   await drive(keptOpen, { perSecond: LIGHT.perSecond, warmUpMs: 0 }, (load) => load.measure(LIGHT.ms));
-  await drive(producer, { warmUpMs: 0 }, async (load) => {
-    const step = await round(load, STEP_MS);
-    const first = await read(load);
-    const rounds: Round[] = [];
+  const step = await drive(keptOpen, { warmUpMs: 0 }, (load) => round(load, STEP_MS));
+  const first = await settled();
+  const rounds: Round[] = [];
+  const { acknowledged } = await drive(producer, { warmUpMs: 0 }, async (load) => {
     while (rounds.length < flags.rounds) rounds.push(await round(load, 1000 * flags.seconds));
-    report(partitions, step, rounds, first, await read(load));
+    return load.ledger;
   });
+  report({ partitions, records: acknowledged, step, rounds, first, last: await settled() });
 }
 
-function report(partitions: number, step: Round, rounds: readonly Round[], first: Reading, last: Reading): void {
+function report({ partitions, records, step, rounds, first, last }: Run): void {
   const during = (figure: keyof Reading): number => last[figure] - first[figure];
-  const seconds = during('atMs') / 1000;
-  const sustained = shareOf(during('records'), seconds + Math.max(0, during('owedBytes')) / BYTES_PER_SECOND);
+  const leftBytes = during('dirtyBytes');
+  const seconds = during('atMs') / 1000 + leftBytes / BYTES_PER_SECOND;
+  const writtenBytes = during('deviceBytes') + leftBytes;
+  const sustained = shareOf(records, seconds);
   const part = (bytes: number): string => (bytes / (seconds * BYTES_PER_SECOND)).toFixed(2);
-  const otherBytes = during('deviceBytes') - sum([during('journalBytes'), during('directBytes')]);
+  const otherBytes = writtenBytes - sum([during('journalBytes'), during('directBytes')]);
   const longestMs = Math.max(...rounds.map((each) => each.longestMs));
   console.log(`Varve, ${partitions} partitions: the records' sustained share ${sustained.toFixed(2)}
   share in each round ${ratioSpread(spread(rounds.map(({ share }) => share))!)}
-  the volume's throughput: direct flushes ${part(during('directBytes'))}, journal ${part(during('journalBytes'))}, second writes and metadata ${part(otherBytes)}, idle ${part(seconds * BYTES_PER_SECOND - during('deviceBytes'))}; ${count(during('operations') / seconds)} IOPS
+  the volume's throughput: direct flushes ${part(during('directBytes'))}, journal ${part(during('journalBytes'))}, second writes and metadata ${part(otherBytes)}, idle ${part(Math.max(0, seconds * BYTES_PER_SECOND - writtenBytes))}; ${count(during('operations') / seconds)} IOPS
   from light to full load: share ${step.share.toFixed(2)}, longest wait ${count(step.longestMs)} ms; later ${count(longestMs)} ms`);
 }
 
 /** Kafka does not fsync, so its time lasts until the file systems have written what it acknowledged. */
 async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
   if (kafka.find() === undefined) install(kafka.server!, say);
-  const { disks } = realVolumes(workspace).launch;
-  const onDisk = (): Promise<unknown> => Promise.all(disks!.map(({ path }) => syncFileSystem(path)));
-  const [session] = await startSessions(kafka, { ...workspace, disks, say });
+  const volumes = realVolumes(workspace);
+  const [session] = await startSessions(kafka, { ...workspace, disks: volumes.launch.disks, say });
   await session!.connect();
   for (const partitions of flags.partitions) {
     const log = await session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
@@ -117,7 +128,7 @@ async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
       const beganMs = performance.now();
       await load.measure(ms);
       const { acknowledged } = await load.stop();
-      await onDisk();
+      await volumes.settle();
       return shareOf(acknowledged, (performance.now() - beganMs) / 1000);
     };
     await run(KAFKA_WARM_UP_MS);

@@ -11,6 +11,7 @@ import { compiled, packageRoot } from '../../../harness/package-root.js';
 import type { Machine } from '../../../harness/server-process.js';
 import { VarveError } from '../../../src/errors/errors.js';
 import type { Workspace } from '../../machine/workspace.js';
+import { syncFileSystem } from '../../machine/yardstick.js';
 
 export const LIMITS = { fsyncMs: 1.5, iops: 3000, diskMiBps: 50 };
 export const BYTES_PER_SECOND = LIMITS.diskMiBps * 2 ** 20;
@@ -29,6 +30,8 @@ export interface Volumes {
   readonly launch: Pick<LaunchOptions, 'disks' | 'machines'>;
   /** The traffic of the first node's volume. Every node has a replica of each partition, so the others' is alike. */
   traffic(): Promise<Traffic>;
+  /** Has a real volume write its dirty pages. An emulated one only counts them. @returns the bytes that are still dirty */
+  settle(): Promise<number>;
 }
 
 export function emulatedVolumes({ folder }: Workspace): Volumes {
@@ -36,9 +39,11 @@ export function emulatedVolumes({ folder }: Workspace): Volumes {
   const socket = join(folder, 'traffic');
   const preload = `${pathToFileURL(compiled('bench/measure/hardware/traffic-server.js')).href}?${encodeURIComponent(socket)}`;
   const watched: Machine = { command: (program, args) => emulated.command(program, ['--import', preload, ...args]) };
+  const totals = () => json(connect(socket)) as Promise<Traffic & { readonly dirtyBytes: number }>;
   return {
     launch: { machines: [[watched], [emulated], [emulated]] },
-    traffic: () => json(connect(socket)) as Promise<Traffic>,
+    traffic: totals,
+    settle: async () => (await totals()).dirtyBytes,
   };
 }
 
@@ -83,6 +88,10 @@ export function realVolumes({ folder, cleanup }: Workspace): Volumes {
   return {
     launch: { disks: mounted.map(({ path }) => ({ path, command: (command, args) => [command, [...args]] })) },
     traffic: async () => blockTraffic(mounted[0]!.device),
+    settle: async () => {
+      await Promise.all(mounted.map(({ path }) => syncFileSystem(path)));
+      return 0;
+    },
   };
 }
 

@@ -16,6 +16,8 @@ constexpr std::chrono::milliseconds kBurst{10};
 constexpr int kWakeUpStepUs = 2;
 constexpr int kWakeUpUsMax = 250;
 
+uint64_t bytes_in_pages(uint64_t from, uint64_t to) { return ((to + kPageBytes - 1) / kPageBytes - from / kPageBytes) * kPageBytes; }
+
 void spend(EmulatedDisk::Time& free_at, uint64_t amount, uint64_t per_second, EmulatedDisk::Time now) {
   if (per_second == 0) return;
   const std::chrono::duration<double> cost(static_cast<double>(amount) / static_cast<double>(per_second));
@@ -99,7 +101,12 @@ EmulatedDisk::Time EmulatedDisk::sync(FileKey key, Time now, uint64_t from, uint
 
 EmulatedDisk::Totals EmulatedDisk::totals() {
   const std::lock_guard lock(mutex_);
-  return totals_;
+  Totals totals = totals_;
+  for (const auto& [key, file] : files_) {
+    for (const Range& dirty : file.dirty) totals.dirty_bytes += bytes_in_pages(dirty.from, dirty.to);
+    if (!file.is_direct) totals.dirty_bytes += kPageBytes;
+  }
+  return totals;
 }
 
 // Writes the dirty pages of a range. Returns whether there were any.
@@ -113,7 +120,7 @@ bool EmulatedDisk::clean(File& file, Range range, Time now) {
       left.push_back(dirty);
       continue;
     }
-    file.written_at = transfer(((to + kPageBytes - 1) / kPageBytes - from / kPageBytes) * kPageBytes, now);
+    file.written_at = transfer(bytes_in_pages(from, to), now);
     has_written = true;
     if (dirty.from < from) left.push_back({dirty.from, from});
     if (to < dirty.to) left.push_back({to, dirty.to});
