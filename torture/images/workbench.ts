@@ -228,6 +228,9 @@ export class BenchLog {
   }
 
   async appendEmbedded(size: number): Promise<void> {
+    // A throttled append gets its offset later, so the note would predict a wrong one.
+    for (let hasFailed = false; !hasFailed && this.#log?.throttled; )
+      await this.#log.whenWritable().catch(() => (hasFailed = true));
     const log = this.#log;
     if (log === undefined) return;
     const value = this.#bench.value(size);
