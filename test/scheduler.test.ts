@@ -22,8 +22,10 @@ function setUp() {
   };
   const turnMs = async (): Promise<number> => {
     const before = clock;
-    for (const task of tasks.splice(0)) task();
-    await setImmediate();
+    for (const task of tasks.splice(0)) {
+      task();
+      await setImmediate();
+    }
     return clock - before;
   };
   return { environment, tasks, start, turnMs };
@@ -44,6 +46,25 @@ test('slow jobs take turns, and a quick one does not wait for them', async () =>
   for (let i = 0; i < 50; i++) await turnMs();
   expect(await turnMs()).toBe(30);
   expect(start(100, 0.01).done).toBe(100);
+});
+
+test('clients that pipeline more than a turn can hold get equal shares, also those with long requests', async () => {
+  const { environment, turnMs } = setUp();
+  const served = Array(30).fill(0);
+  let isRunning = true;
+  for (const client of served.keys()) {
+    const pacer = new Pacer(environment);
+    void (async () => {
+      while (isRunning) {
+        await pacer.giveWay();
+        await pacer.pace(client < 20 ? 6000 : Pacer.SLICE_STEPS);
+        served[client]++;
+      }
+    })();
+  }
+  for (let i = 0; i < 60; i++) await turnMs();
+  isRunning = false;
+  expect(Math.min(...served)).toBeGreaterThan(Math.max(...served) / 2);
 });
 
 test('a long sort is stable, and yields to the event loop', async () => {

@@ -4,6 +4,7 @@
  *
  * - A pacer that has used its time slice queues for another. A turn serves one queued pacer, so a long queue does not delay light clients.
  * - When all pacers together have worked for a heartbeat interval, all wait. Raft is not paced, so its timers and messages run next.
+ *   Those that waited go on in the order in which they came, as many as a turn has room for.
  */
 import type { Environment } from '../system/environment.js';
 
@@ -23,10 +24,14 @@ export function schedulerOf(environment: Environment): Scheduler {
 
 class Scheduler {
   readonly environment: Environment;
-  readonly #waiting = new Set<() => void>();
+  /** The pacers that have used their slice. */
+  readonly #queue = new Set<() => void>();
+  /** The pacers that have not, and only wait for a turn with room. */
+  readonly #line = new Set<() => void>();
   #turnMs = TURN_MS_MAX;
   #busyMs = 0;
   #isWatching = false;
+  #isQueueDue = false;
 
   constructor(environment: Environment) {
     this.environment = environment;
@@ -50,16 +55,50 @@ class Scheduler {
     });
   }
 
-  add(resume: () => void): void {
-    if (this.#waiting.size === 0) this.environment.nextTurn(this.#next);
-    this.#waiting.add(resume);
+  /** For a pacer that has used its slice. */
+  enqueue(resume: () => void): void {
+    this.#queue.add(resume);
+    this.#serveQueueNextTurn();
   }
 
-  readonly #next = (): void => {
-    const [resume] = this.#waiting;
-    this.#waiting.delete(resume!);
-    if (this.#waiting.size > 0) this.environment.nextTurn(this.#next);
+  /** For a pacer that has not. */
+  lineUp(resume: () => void): void {
+    this.#line.add(resume);
+    this.environment.nextTurn(this.#nextInLine);
+  }
+
+  /** Moves the first pacer of the queue to the line. */
+  promote(): void {
+    const [first] = this.#queue;
+    if (first === undefined) return;
+    this.#queue.delete(first);
+    this.lineUp(first);
+  }
+
+  /** Scheduled once for each pacer in line. It serves the first one, so a full turn costs nobody their place. */
+  readonly #nextInLine = (): void => {
+    if (this.isFull) {
+      this.environment.nextTurn(this.#nextInLine);
+      return;
+    }
+    const [resume] = this.#line;
+    this.#line.delete(resume!);
     resume!();
+  };
+
+  #serveQueueNextTurn(): void {
+    if (this.#isQueueDue || this.#queue.size === 0) return;
+    this.#isQueueDue = true;
+    this.environment.nextTurn(this.#nextInQueue);
+  }
+
+  readonly #nextInQueue = (): void => {
+    this.#isQueueDue = false;
+    const [resume] = this.#queue;
+    if (resume === undefined) return;
+    this.#queue.delete(resume);
+    this.#serveQueueNextTurn();
+    resume();
   };
 }
 
@@ -116,6 +155,19 @@ export class Pacer {
   /** Counts work that is about to be done. @returns a promise if it has to wait */
   pace(steps: number): Promise<void> | undefined {
     return this.isSpent ? this.nextSlice().then(() => this.pace(steps)) : void this.add(steps);
+  }
+
+  /**
+   * Call it between the requests of a client that pipelines them. Otherwise a few requests together would use up the slice, and their
+   * client would fall behind the others of a busy node.
+   * @returns a promise if the next request has to wait for its turn
+   * @internal
+   */
+  giveWay(): Promise<void> | undefined {
+    if (this.#steps < SLICE_STEPS / 4 && this.#busyMs < SLICE_MS / 4) return undefined;
+    // Such clients can fill every turn. The queue gets a turn for each of theirs, or it would hardly be served.
+    if (!this.#hasUsedSlice) this.#scheduler.promote();
+    return this.nextSlice();
   }
 
   /** Calls `step` until it returns false. Each call counts as the time that it takes, and as one step. */
@@ -179,8 +231,8 @@ export class Pacer {
         this.#reset();
         resolve();
       };
-      if (this.#hasUsedSlice) this.#scheduler.add(resume);
-      else this.#scheduler.environment.nextTurn(resume);
+      if (this.#hasUsedSlice) this.#scheduler.enqueue(resume);
+      else this.#scheduler.lineUp(resume);
     });
     return this.#nextSlice;
   }

@@ -107,6 +107,11 @@ export class RequestBudget {
     return waiting;
   }
 
+  /** Lets the requests of other connections go first, if this one has had its share of the turn. @internal */
+  giveWay(): Promise<void> | undefined {
+    return this.#account.pacer.giveWay();
+  }
+
   /** Gives back all memory. Later charges are checked against the limit, but reserve no memory. Idempotent. */
   end(): void {
     if (this.#bytes > 0) this.release(this.#bytes);

@@ -82,7 +82,9 @@ class Production {
     });
     const acks = isAcks(request.acks) ? request.acks : -1;
     this.#appends = context.node.cluster.appendGroup(acks, this.#parts.length, Math.max(1, request.timeoutMs));
-    this.#proceed(0);
+    const turn = this.#parts.length > 0 ? context.budget.giveWay() : undefined;
+    if (turn === undefined) this.#proceed(0);
+    else context.holdNext(turn.then(() => this.#proceed(0, true)));
     this.response = this.#respond(responses);
   }
 
