@@ -22,10 +22,8 @@ function setUp() {
   };
   const turnMs = async (): Promise<number> => {
     const before = clock;
-    for (const task of tasks.splice(0)) {
-      task();
-      await setImmediate();
-    }
+    for (const task of tasks.splice(0)) task();
+    await setImmediate();
     return clock - before;
   };
   return { environment, tasks, start, turnMs };
