@@ -161,8 +161,13 @@ async function run(cluster, { subject, remedy, resource, hasElection }) {
   // No remedy frees a descriptor, but each must work before the limit is raised.
   cluster.isRemedied = resource !== 'descriptors';
   if (resource === 'descriptors') await cluster.sleep(1000);
-  await subject.remedies[remedy](operator);
+  const answered = subject.remedies[remedy](operator);
+  // Deleted segments are gone at once, but the answer waits for the fsync of their directory, which needs a descriptor.
+  if (resource === 'descriptors' && remedy === 'deleting its records')
+    await cluster.until(() => cluster.nodes.every((sim) => logBytes(sim, subject.topic) <= 2 * MIB));
+  else await answered;
   cluster.isRemedied = true;
+  await answered;
   if (remedy === 'deleting it') while ((await codeOf(subject.create(cluster))) !== 'ok') await cluster.sleep(1000);
   const again = await subject.open(cluster);
   for (let i = 0; i < 8; i++) while ((await codeOf(again.write(count++, small))) !== 'ok') await cluster.sleep(500);
