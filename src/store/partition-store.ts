@@ -488,7 +488,7 @@ export class Store {
   #releaseUnused(): boolean {
     if (this.#refusal !== undefined) return false;
     try {
-      const spares = this.#plan.takeSpares(0);
+      const spares = this.#plan.needsSpares ? [] : this.#plan.takeSpares(0);
       for (const path of spares) this.#runtime.disk.dropFile(path);
       let hasFreed = spares.length > 0;
       for (const log of this.#registry.logs.values()) hasFreed = log.segments.releaseTails() || hasFreed;

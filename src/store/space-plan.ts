@@ -110,6 +110,12 @@ export class SpacePlan {
     return !isFixed(this.#parts.bounds.journalFileBytes);
   }
 
+  /** Whether the reserve is too small to give the journal its next files on a full disk. Accepted appends then rely on the spare ones. */
+  get needsSpares(): boolean {
+    const { reserveBytes, journalFileBytes } = this.#parts.bounds;
+    return reserveBytes.max < 2 * journalFileBytes.min;
+  }
+
   /** Appends wait when this many journal bytes are not covered by a checkpoint. */
   get waitAtBytes(): number {
     return WAIT_AT_SHARES * this.#shareOfFreeBytes;
