@@ -18,6 +18,7 @@ async function start(options = {}) {
   const a = await startServer(where);
   const busOfA = sending.mock.contexts.at(-1);
   const b = await startServer(where);
+  const buses = [busOfA, sending.mock.contexts.at(-1)];
   await Promise.all([a.knows(2), b.knows(2)]);
   /** Makes the messages of server a wait for `gate`, or fail with it. */
   const holdA = (gate: Promise<unknown>) =>
@@ -35,7 +36,7 @@ async function start(options = {}) {
     });
     onTestFinished(() => hearing.mockRestore());
   };
-  return { cluster, where, a, b, sending, holdA, silenceA };
+  return { cluster, where, a, b, buses, sending, holdA, silenceA };
 }
 
 test('local clients get all events during an outage, and the others get them afterwards', async () => {
@@ -241,13 +242,15 @@ test("a recovery does not read other clients' traffic", async () => {
 });
 
 test('idle namespaces send nothing and have no timers', async () => {
-  const { a, sending } = await start();
+  const { a, buses, sending } = await start();
   const timers = [vi.spyOn(globalThis, 'setTimeout'), vi.spyOn(globalThis, 'setInterval')];
   sending.mockClear();
   for (let i = 0; i < 1000; i++) a.server.of(`/${i}`);
   const started = timers.flatMap(({ mock }) => mock.calls);
   for (const timer of timers) timer.mockRestore();
-  await until('both have sent a heartbeat', () => new Set(sending.mock.contexts).size === 2);
-  expect([started, new Set(sending.mock.calls.map(([bytes]) => decode(bytes).nsp))]).toEqual([[], new Set(['/'])]);
+  await until('both have sent a heartbeat', () => buses.every((bus) => sending.mock.contexts.includes(bus)));
+  // The servers of earlier tests may still be closing.
+  const sent = sending.mock.calls.filter((_, call) => buses.includes(sending.mock.contexts[call]));
+  expect([started, new Set(sent.map(([bytes]) => decode(bytes).nsp))]).toEqual([[], new Set(['/'])]);
   expect(await a.server.of('/7').serverSideEmitWithAck('anyone')).toEqual([]);
 });
