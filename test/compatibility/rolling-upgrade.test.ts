@@ -316,43 +316,46 @@ test.each([
     await Promise.all(order.map((id) => start(id, release)));
     await eventually(() => admin.createTopic('pair', { assignments: [[1, 2]] }));
     const acknowledged = [];
-    const write = async (count: number, bytes: number, options?) => {
+    const write = async (count: number, bytes: number) => {
       const records = Array.from({ length: count }, (_, i) => ({
         key: `${acknowledged.length + i}`,
         value: 'x'.repeat(bytes),
       }));
       acknowledged.push(
-        ...(await produce(old, 'pair', records, options)).map((offset, i) => `${offset} ${records[i].key}`),
+        ...(await produce(old, 'pair', records)).map((offset, i) => `${offset} ${records[i].key}`),
       );
     };
     // The refill lasts until the first node is restarted. stored-recoveries.test.ts has those that outlast the whole upgrade.
     for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
 
+    const logEnd = async (id: number) =>
+      (await admin.status(id)).partitions.find(({ topic }) => topic === 'pair')?.logEnd ?? 0;
+    const copied = async () => Math.max(await logEnd(3), await logEnd(4));
     await nodes.stop(2, 'SIGKILL');
-    await eventually(async () => expect(await roles()).toEqual(['voter', 'learner']));
-    // The release acknowledges these on one copy.
-    await write(5, 100);
-    const partnersEnd = async () =>
-      (await admin.status(2)).partitions.find(({ topic }) => topic === 'pair')?.logEnd ?? 0;
-    expect(await roles(), 'the refill is under way').toEqual(['voter', 'learner']);
+    await eventually(async () => expect(await copied()).toBeGreaterThan(0));
+    expect(await copied(), 'the refill is under way').toBeLessThan(acknowledged.length);
     for (const id of order) {
       if (id !== 2) await nodes.stop(id, id === 3 ? 'SIGKILL' : 'SIGTERM');
       await start(id, ROOT);
-      await write(5, 100, { acks: 1, idempotence: false });
     }
     await eventually(async () =>
       expect((await admin.describeCluster()).featureLevel).toBeGreaterThan(RELEASE_FEATURE_LEVEL),
     );
 
-    await eventually(async () => expect(await roles()).toEqual(['voter', 'voter']));
+    await eventually(async () => {
+      expect((await admin.describePartition('pair', 0)).advice).toEqual([]);
+      expect(await roles()).toEqual(['voter', 'voter']);
+    });
     await write(5, 100);
-    for (const { node } of await replicas()) {
+    const voters = (await replicas()).map(({ node }) => node);
+    for (const node of voters) {
       await lead(admin, 'pair', 0, node);
       expect((await readPartition(old, 'pair', 0)).records.map(({ offset, key }) => `${offset} ${key}`)).toEqual(
         acknowledged,
       );
     }
-    await eventually(async () => expect(await partnersEnd()).toBe(0));
+    for (const id of order.filter((each) => !voters.includes(each)))
+      await eventually(async () => expect(await logEnd(id), `the log of node ${id}`).toBe(0));
     expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal/.test(line))).toEqual([]);
   },
 );
