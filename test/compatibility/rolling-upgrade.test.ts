@@ -321,9 +321,7 @@ test.each([
         key: `${acknowledged.length + i}`,
         value: 'x'.repeat(bytes),
       }));
-      acknowledged.push(
-        ...(await produce(old, 'pair', records)).map((offset, i) => `${offset} ${records[i].key}`),
-      );
+      acknowledged.push(...(await produce(old, 'pair', records)).map((offset, i) => `${offset} ${records[i].key}`));
     };
     // The refill lasts until the first node is restarted. stored-recoveries.test.ts has those that outlast the whole upgrade.
     for (let i = 0; i < 12; i++) await write(20, 2 ** 19);
