@@ -46,7 +46,7 @@ test('slow jobs take turns, and a quick one does not wait for them', async () =>
   expect(start(100, 0.01).done).toBe(100);
 });
 
-test('clients that pipeline more than a turn can hold get equal shares, also those with long requests', async () => {
+test('of clients that pipeline more than a turn can hold, each is served over half as often as any other', async () => {
   const { environment, turnMs } = setUp();
   const served = Array(30).fill(0);
   let isRunning = true;
