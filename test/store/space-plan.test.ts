@@ -1,5 +1,5 @@
 // The journal, the reserve and the headroom follow a store's use, unless options fix them.
-import { readdirSync, statSync } from 'node:fs';
+import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { openNodeStore } from '../../src/store/store.js';
@@ -145,6 +145,21 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
       expect([log.durable, store.stats().full, sizeOf(join(path, 'reserve'))]).toEqual([64, false, 3 * MIB]);
     },
   );
+
+  test.skipIf(noSmallDisk)('a store without a reserve keeps its spare journal files on a full disk', async () => {
+    const root = await smallDisk(256 * MIB);
+    const { path, store, write } = await open({ journalFileBytes: MIB, reserveBytes: 0 }, join(root, 'store'));
+    await write(8 * MIB);
+    await store.checkpoint();
+    const other = await store.openLog('other', 0);
+    const files = journalSizes(path).length;
+    expect(files).toBeGreaterThan(2);
+    await leave(root, 0);
+    await expect(other.append([{ value }])).rejects.toMatchObject({ code: 'DISK_FULL' });
+    const kept = journalSizes(path).length;
+    rmSync(join(root, 'ballast'));
+    expect(kept).toBe(files);
+  });
 
   test.skipIf(noSmallDisk)('a roll on a low disk frees the preallocated tail at once', async () => {
     const root = await smallDisk(128 * MIB);
