@@ -12,7 +12,9 @@ export type Outcome = 'ok' | 'failed' | 'unknown';
 
 /** Completion time and start time (default: the same), in milliseconds of one clock. */
 interface Timed {
+  /** When it ended, in milliseconds. */
   readonly time: number;
+  /** When it began. Default: `time`. */
   readonly begin?: number;
   /** A free-form annotation, ignored by the checker. */
   readonly note?: unknown;
@@ -22,11 +24,13 @@ interface OfPartition extends Timed {
   readonly partition: Name;
 }
 
-/** The first line of a history. docs/reference/history.md has every field of every line, with its default. */
+/** The first line of a history. */
 export interface HistoryHeader {
   readonly op: 'history';
   readonly version: 1;
+  /** The most `attempts` that a send may take. Default 1000. */
   readonly attemptsMax?: number;
+  /** How long operations may keep failing after a `heal`. Default 30000. */
   readonly stuckMs?: number;
   readonly note?: unknown;
 }
@@ -35,15 +39,21 @@ export interface HistoryHeader {
 export interface PartitionSettings {
   readonly op: 'partition';
   readonly partition: Name;
+  /** Default `sync`. */
   readonly flush?: FlushMode;
+  /** The longest time before an fsync under `async`. Default 50. */
   readonly flushMs?: number;
   /** A kill or power cut of a majority may lose what was acknowledged in this last time. Default 0. */
   readonly killMs?: number;
+  /** The partition's nodes. */
   readonly replicas?: readonly Name[];
+  /** Whether compaction may remove records. Default false. */
   readonly compacted?: boolean;
+  /** Whether every offset holds a record. Default false. */
   readonly dense?: boolean;
   readonly retentionMs?: number;
   readonly retentionBytes?: number;
+  /** Its first offset. Default 0. */
   readonly logStart?: number;
   readonly note?: unknown;
 }
@@ -59,17 +69,26 @@ export interface Send extends OfPartition {
   readonly keys?: readonly Name[];
   readonly timestamp?: number;
   readonly timestamps?: readonly number[];
+  /** Whether it deletes its key. */
   readonly tombstone?: boolean;
+  /** The acknowledgement that was asked for. Default `all`. */
   readonly acks?: 'all' | 1 | 0;
   readonly outcome?: Outcome;
+  /** The offset of the first record. */
   readonly offset?: number;
+  /** How often it was sent. Default 1. */
   readonly attempts?: number;
+  /** The epoch of the leader that answered. */
   readonly epoch?: number;
+  /** The leader that answered. */
   readonly node?: Name;
+  /** With `producerEpoch` and `sequence`, the fields of an idempotent producer. */
   readonly producerId?: Name;
   readonly producerEpoch?: number;
   readonly sequence?: number;
+  /** Whether the broker reported it as a duplicate. */
   readonly duplicate?: boolean;
+  /** The transaction that it belongs to. */
   readonly transaction?: Name;
 }
 
@@ -81,12 +100,17 @@ export interface Poll extends OfPartition {
   readonly op: 'poll';
   readonly consumer: Name;
   readonly records?: readonly ReadRecord[];
+  /** Where the read began. Default: the consumer's last position, or the first record. */
   readonly from?: number;
+  /** Where the next read begins. Default: after the last record. */
   readonly next?: number;
+  /** Default `read_uncommitted`. */
   readonly isolation?: 'read_uncommitted' | 'read_committed';
+  /** As the reply had it, like `lastStableOffset` and `logStart`. */
   readonly highWatermark?: number;
   readonly lastStableOffset?: number;
   readonly logStart?: number;
+  /** Whether it is part of a full read after all activity has ended. */
   readonly final?: boolean;
   readonly outcome?: Outcome;
 }
