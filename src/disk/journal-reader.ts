@@ -9,6 +9,10 @@
  *   the end of a file says that the next one was durable so far → CORRUPT_JOURNAL
  *   none of these                                               → a torn write or the normal end; a partial group is dropped
  *
+ * The checkpoint is evidence too. The journal is corrupt if the file that it names is missing or unused, and either a later file does not
+ * start at its `journalLsn`, or after a crash it has `journalStarted`. After a crash, the last file must also have a block after its last
+ * group, unless that group extended it beyond the checkpoint's `journalFileBytes`.
+ *
  * A file without a header of its own number is unused: fresh, or recycled and not yet written. (The header is written with the first
  * group; if only the header is unreadable, a valid first group replaces it.) Corruption in the very last group cannot be
  * distinguished from a torn write.

@@ -23,7 +23,11 @@
  *
  * Integers are little-endian. A truncation at `to` cuts the end segment at its new length and starts a new segment (base = to, new
  * tag). A reset empties the log, which continues in a new segment. Both begin a new generation, which is in the record's frame. A
- * swap replaces segments with the one compacted from them (base of the first, new tag), which holds the same offsets, up to `end`.
+ * swap replaces segments with the one compacted from them (base of the first, new tag), which holds the same offsets, up to `end`. It
+ * may end with one more u64, the offset to compact again from. `relaxed` is 1 while the log may acknowledge records that are not fsynced.
+ *
+ * In the frame, the segment's base offset, the position, the last offset and the bound of the high watermark are zero, except in batches
+ * and durable marks, and for the high watermark in a log start.
  */
 import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from '../disk/journal-format.js';
 import { VarveError } from '../errors/errors.js';

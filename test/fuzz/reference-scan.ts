@@ -1,4 +1,4 @@
-// A reference scan of stored batches, written from docs/internals/format.md. It shares no code with the product.
+// A reference scan of stored batches, written from the layout of Kafka's RecordBatch. It shares no code with the product.
 export interface ReferenceScan {
   readonly end: 'complete' | 'short' | 'malformed' | 'bad-crc' | 'out-of-order';
   readonly validEnd: number;

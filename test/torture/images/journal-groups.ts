@@ -1,4 +1,4 @@
-/** Parses the groups of journal files and their records, without any code of the store (docs/internals/format.md). */
+/** Parses the groups of journal files and their records, without any code of the store (native/src/journal/journal_format.h draws them). */
 import type { Files } from './corruption-store.js';
 
 export const JOURNAL_BLOCK = 4096;
