@@ -1,6 +1,10 @@
 /**
  * `npm run measure -- lone-record [checkout]`: what three nodes spend on a record that travels alone, from Kafka's Java producer
- * through the Kafka listener. docs/reference/benchmarks.md describes the method.
+ * through the Kafka listener. It needs Linux, JDK 17 and Maven.
+ *
+ * The producer sends 200 records of 1 KiB a second to 100 partitions, with acks=all, flush=sync and no linger, so each record is a request
+ * of its own. The nodes' CPU per record is divided by that of the baseline servers. A second cluster then counts the promises, addon
+ * calls, Raft messages, heap bytes and system calls of each record. Keep --seconds a multiple of 5, the interval of checkpoints.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
