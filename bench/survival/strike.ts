@@ -117,7 +117,12 @@ async function liveThrough(
     const caughtUp = cluster.healthy(topic).then(() => performance.now() - restartedAt);
     caughtUp.catch(() => {});
     const found = await verifyLoads(cluster, topic, start, running);
-    outcome = { ...outcome, found, verified: found.finish() };
+    const verified = found.finish();
+    outcome = { ...outcome, found, verified };
+    // A replica that holds committed records which the others have lost stops for good, so it would never catch up.
+    const mustKeepAll = ({ cell }: RunningLoad): boolean =>
+      promiseOf(fault, cell.acks, cell.flush).mayLose === 'nothing';
+    if (running.some((one, i) => mustKeepAll(one) && verified[i]!.lost > 0)) return outcome;
     const catchUpMs = await caughtUp;
     await cluster.deleteRecords(topic, await cluster.endOffset(topic));
     return nodes === 'leader' ? { ...outcome, catchUpMs } : outcome;
