@@ -5,6 +5,7 @@
  * writes at all. The *sustained* share therefore counts the time until the volume has written the dirty pages too.
  */
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { count, ratioSpread } from '../../../harness/report/format.js';
 import { spread, sum } from '../../../harness/statistics.js';
 import { BenchCluster } from '../../cluster/cluster.js';
@@ -14,6 +15,7 @@ import { inWorkspace, say, type Workspace } from '../../machine/workspace.js';
 import { startSessions } from '../../peers/broker.js';
 import { install } from '../../peers/install.js';
 import { kafka } from '../../peers/kafka.js';
+import type { EmptyLog } from '../../peers/peer.js';
 import { drive, producerOf, RECORD_BYTES, recordSource, WINDOW, warmed } from './loads.js';
 import { BYTES_PER_SECOND, emulatedVolumes, LIMITS, realVolumes, type Volumes } from './volumes.js';
 
@@ -28,7 +30,9 @@ export interface Flags {
 /** Before the full load, a quarter of the volume's throughput leaves journalled pages dirty. */
 const LIGHT = { perSecond: BYTES_PER_SECOND / RECORD_BYTES / 4, ms: 3000 };
 const STEP_MS = 2000;
-const KAFKA_WARM_UP_MS = 5000;
+/** A small window gives the JIT compiler many requests, and the slow volume few bytes. */
+const KAFKA_WARM_UP = { ms: 60_000, window: 64, partitions: 100 };
+const SETTLE_PAUSE_MS = 1000;
 
 /** The first node's counters. */
 interface Reading {
@@ -121,19 +125,40 @@ async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
   const volumes = realVolumes(workspace);
   const [session] = await startSessions(kafka, { ...workspace, disks: volumes.launch.disks, say });
   await session!.connect();
+  const open = (partitions: number) =>
+    session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
+  await sustainedShare(await open(KAFKA_WARM_UP.partitions), volumes, KAFKA_WARM_UP);
   for (const partitions of flags.partitions) {
-    const log = await session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
-    const run = async (ms: number): Promise<number> => {
-      const load = await log.start({ producers: 1, window: WINDOW }, recordSource());
-      const beganMs = performance.now();
-      await load.measure(ms);
-      const { acknowledged } = await load.stop();
-      await volumes.settle();
-      return shareOf(acknowledged, (performance.now() - beganMs) / 1000);
-    };
-    await run(KAFKA_WARM_UP_MS);
-    const share = await run(1000 * flags.seconds * flags.rounds);
+    const log = await open(partitions);
+    await sustainedShare(log, volumes, { ms: STEP_MS, window: WINDOW });
+    const share = await sustainedShare(log, volumes, { ms: 1000 * flags.seconds * flags.rounds, window: WINDOW });
     console.log(`Kafka, ${partitions} partitions: the records' sustained share ${share.toFixed(2)}`);
     await log.remove();
   }
+}
+
+/**
+ * Loads a log that does not fsync. In so short a run the kernel would write back only afterwards, and leave the volume idle until then.
+ * So the file systems are synced again and again, which keeps it as busy as in a long run.
+ */
+async function sustainedShare(
+  log: EmptyLog,
+  volumes: Volumes,
+  { ms, window }: { readonly ms: number; readonly window: number },
+): Promise<number> {
+  const load = await log.start({ producers: 1, window }, recordSource());
+  const beganMs = performance.now();
+  let isLoaded = true;
+  const writeBack = async (): Promise<void> => {
+    while (isLoaded) await Promise.all([volumes.settle(), delay(SETTLE_PAUSE_MS)]);
+  };
+  const stopped = load
+    .measure(ms)
+    .then(() => load.stop())
+    .finally(() => {
+      isLoaded = false;
+    });
+  const [{ acknowledged }] = await Promise.all([stopped, writeBack()]);
+  await volumes.settle();
+  return shareOf(acknowledged, (performance.now() - beganMs) / 1000);
 }
