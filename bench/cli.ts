@@ -89,14 +89,20 @@ export function benchCommand(): Command {
     .option('--warmup <s>', 'warm-up before each measurement')
     .option('--producers <list>', 'numbers of producers, one connection each')
     .option('--processes <n>', 'client processes that share the producers (default: 1)')
-    .option('--partitions <list>', 'partition counts; each producer sends to all in turn (default: 1)')
+    .option(
+      '--partitions <list>',
+      'partition counts; each producer sends to all in turn (default: 1, and 24 in the advice)',
+    )
     .option('--replicas <list>', 'replication factors: any of 1, 2, 3 (default: 3)')
     .option('--linger <list>', 'milliseconds that a batch waits for more records (default: 0)')
     .option('--window <n>', 'records in flight per producer')
     .option('--rate <n>', 'open loop: records per second over all producers (default: closed loop)')
     .option('--keys <n>', 'distinct keys of the workload, or 0 for records without keys')
     .option('--p99 <ms>', "the workload's budget for p99 latency")
-    .option('--arrivals <how>', `arrival pattern at --rate: ${ARRIVALS.join(', ')} (default: "constant")`)
+    .option(
+      '--arrivals <how>',
+      `arrival pattern at --rate: ${ARRIVALS.join(', ')} (default: "constant", and "poisson" in the advice)`,
+    )
     .option(
       '--payload <file>',
       'your events as lines, a JSON array or CSV, also with gzip: each is a record, or with --size the file is cut into records (default: USGS earthquakes)',

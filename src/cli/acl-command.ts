@@ -63,7 +63,7 @@ function withRule(command: Command): Command {
       'User:alice, Group:ops, a certificate name such as CN:orders, User:ANONYMOUS, or *',
       principals,
     )
-    .requiredOption('--may <rights>', 'produce, consume, admin, or all', names)
+    .requiredOption('--may <rights>', 'produce, consume, admin or all; for monitoring, describe with --cluster', names)
     .option('--topics <names>', 'on these topics', names)
     .option('--groups <names>', 'on these consumer groups', names)
     .option('--transactional-ids <names>', 'on these transactional ids', names)
