@@ -38,6 +38,8 @@ export function buildRelease() {
     });
   }
   run('tar', '-xf', 'source.tar');
+  // The release packs its tarball from the files that git lists. Inside this clone's ignored folder, that would be none.
+  run('git', 'init', '--quiet');
   run('npm', 'ci', '--include=dev');
   run('npm', 'run', 'build');
   writeFileSync(built, '');
