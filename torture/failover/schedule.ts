@@ -153,6 +153,8 @@ interface Replica {
   roundsAway: number;
   /** The waits since its last sends. Its clients give up after a few. */
   waits: number;
+  /** The sends that its last round did not wait for. */
+  unanswered: number;
   /** The committed records that it lacks. */
   missed: number;
   /** The records that only it has. */
@@ -185,12 +187,15 @@ class Forecast {
   readonly #replicas: Replica[];
   #last: Round | undefined;
   #tailsInARow = 0;
+  /** Whether the last round replicated nothing. The clients of a node that has left sends unanswered would repeat them. */
+  #wasIdle = false;
 
   constructor(nodes: number) {
     this.#replicas = Array.from({ length: nodes }, () => ({
       exit: 'stay',
       roundsAway: 0,
       waits: 0,
+      unanswered: 0,
       missed: 0,
       tail: 0,
       isRival: false,
@@ -217,7 +222,9 @@ class Forecast {
     for (const { role } of away.sort((a, b) => a.turn - b.turn)) if (members.length < size) members.push(role);
     const isLag = aim.hasLags && random.chance(0.1);
     // A round without records must know who wins, since a record that finds the leader by way of a follower would be committed.
-    const isWinnerKnown = !isAnyRunning && this.#fittestOf(members) === members[0];
+    // A paused node may be fitter than expected: when it wakes, it reads all that has reached its sockets meanwhile.
+    const isAnyPaused = members.some((role) => replicas[role]!.exit === 'pause');
+    const isWinnerKnown = !isAnyRunning && !isAnyPaused && this.#fittestOf(members) === members[0];
     const records = isLag ? FAR_RECORDS : random.pick(aim.records) || Number(!isWinnerKnown);
     const helps = records === 0 || (random.chance(0.6) && !isAnyRunning);
     const headStart = !helps ? 'none' : replicas[members[0]!]!.roundsAway > 0 ? 'alone' : 'overdue';
@@ -284,17 +291,26 @@ class Forecast {
   apply(round: Round): void {
     const { members, leader, records, ending, unanswered, leaderExit } = round;
     const adoptsTail = members.some((role) => standingOf(this.#replicas[role]!) === 'ahead');
+    const isIdle = records === 0 && members.every((role) => this.#replicas[role]!.unanswered === 0);
     const followersExit = ending.followers === 'vanish' ? 'kill' : ending.followers;
     for (const [role, replica] of this.#replicas.entries()) {
       if (members.includes(role)) {
         const exit = role === leader ? leaderExit : followersExit;
         // A paused follower gets the tail when it wakes.
         const tail = role === leader && ending.moment === 'tail' && followersExit !== 'pause' ? unanswered : 0;
-        this.#replicas[role] = { exit, roundsAway: 0, waits: ending.isLong ? 1 : 0, missed: 0, tail, isRival: false };
+        this.#replicas[role] = {
+          exit,
+          roundsAway: 0,
+          waits: ending.isLong ? 1 : 0,
+          unanswered: role === leader ? unanswered : 0,
+          missed: 0,
+          tail,
+          isRival: false,
+        };
         continue;
       }
       if (replica.exit === 'stay') replica.exit = 'kill';
-      replica.isRival = records === 0 && adoptsTail && replica.roundsAway === 0 && this.#last?.records === 0;
+      replica.isRival = records === 0 && adoptsTail && replica.roundsAway === 0 && this.#wasIdle;
       replica.isRival &&= replica.tail > 0;
       replica.missed += records > 0 ? records + PROBES : 0;
       replica.roundsAway++;
@@ -302,6 +318,7 @@ class Forecast {
     }
     this.#tailsInARow =
       this.#replicas[leader]!.tail > 0 && leaderExit !== 'stay' ? Math.min(3, this.#tailsInARow + 1) : 0;
+    this.#wasIdle = isIdle;
     this.#last = round;
   }
 }

@@ -16,6 +16,19 @@ test.for(Object.keys(AIMS))('every schedule of %s has what it needs, and a major
   }
 });
 
+test('a round without records has no member that wakes from a pause, since that may have read more than the schedule expects', () => {
+  for (let seed = 1; seed <= 3; seed++) {
+    const paused = new Set();
+    for (const { members, leader, records, ending, leaderExit } of generateSchedule('lone-leader', 3, seed).rounds) {
+      if (records === 0) expect(members.filter((role) => paused.has(role))).toEqual([]);
+      for (const role of members) {
+        if ((role === leader ? leaderExit : ending.followers) === 'pause') paused.add(role);
+        else paused.delete(role);
+      }
+    }
+  }
+});
+
 test('the seed fixes a schedule', () => {
   const [first, again, other] = [1, 1, 2].map((seed) => generateSchedule('stop-all', 3, seed).rounds);
   expect(again).toEqual(first);
