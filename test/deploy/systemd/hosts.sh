@@ -43,7 +43,8 @@ base() {
   printf '#!/bin/sh\nexit 101\n' | install -m 755 /dev/stdin "$BASE/usr/sbin/policy-rc.d"
   cp /etc/hosts "$BASE/etc/"
   cp /etc/apt/apt.conf.d/* "$BASE/etc/apt/apt.conf.d/"
-  chroot "$BASE" sh -ec 'apt-get update -qq; DEBIAN_FRONTEND=noninteractive apt-get install -qqy --no-install-recommends \
+  # This machine's temporary folder need not exist in there.
+  TMPDIR=/tmp chroot "$BASE" sh -ec 'apt-get update -qq; DEBIAN_FRONTEND=noninteractive apt-get install -qqy --no-install-recommends \
     systemd systemd-sysv dbus sudo openssh-server iproute2 procps curl kcat amqp-tools openssl prometheus' >/dev/null
   rm -rf "$BASE"/var/cache/apt/* "$BASE"/var/lib/apt/lists/*_*
   cp -L "$(command -v node)" "$BASE/usr/bin/node"
@@ -51,7 +52,7 @@ base() {
   cp -a "$(dirname "$(realpath "$(command -v npm)")")/.." "$BASE/usr/lib/node_modules/npm"
   ln -sf ../lib/node_modules/npm/bin/npm-cli.js "$BASE/usr/bin/npm"
   # shellcheck disable=SC2016
-  chroot "$BASE" sh -ec 'useradd -m -s /bin/bash sre; echo "sre ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/sre; : >/etc/machine-id
+  TMPDIR=/tmp chroot "$BASE" sh -ec 'useradd -m -s /bin/bash sre; echo "sre ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/sre; : >/etc/machine-id
     runuser -l sre -c "mkdir -m 700 .ssh; ssh-keygen -qN \"\" -t ed25519 -f .ssh/id_ed25519; cp .ssh/id_ed25519.pub .ssh/authorized_keys"
     systemctl -q enable systemd-networkd; systemctl -q disable prometheus
     echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/etc/ssh/ssh_known_hosts'
