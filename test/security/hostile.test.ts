@@ -2,6 +2,7 @@
  * Input from hostile or broken clients and misconfigured nodes. Each is refused with a specific code, nothing is committed, and
  * the node keeps running.
  */
+import { once } from 'node:events';
 import { cpSync } from 'node:fs';
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
@@ -81,7 +82,13 @@ describe('a node', () => {
     const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), maxConnections: 10 }));
     const { port } = cluster.peers[0]!;
     // A listener has 1,024 places for connections that have not identified themselves.
-    const silent = Array.from({ length: sized(1100, 3000) }, () => connect(port, '127.0.0.1').on('error', () => {}));
+    const silent = [];
+    // They connect in groups that fit the kernel's accept queue. Otherwise many would be retried later, and overtake the client.
+    while (silent.length < sized(1100, 3000)) {
+      const group = Array.from({ length: 100 }, () => connect(port, '127.0.0.1').on('error', () => {}));
+      silent.push(...group);
+      await Promise.all(group.map((socket) => once(socket, 'connect')));
+    }
     const client = await cluster.client(1, authority.client('orders'));
     await cluster.leader();
     expect(await client.readAll()).toEqual([]);
