@@ -113,4 +113,9 @@ diskTest('one full disk of three blocks no publisher, and two block publishers o
   await rm(join(disks[second]!, 'ballast'));
   await Promise.all(engines.map((engine) => engine.whenUnblocked()));
   await expectWhole(healthy, queue, 32);
+
+  // A node cannot close cleanly while its journal waits for space.
+  await rm(join(disks[full]!, 'ballast'));
+  await until('the first node has space again', () => !cluster.node(full + 1).status().store.full);
+  expect(cluster.node(full + 1).status().diskFailure).toBe('');
 });
