@@ -127,7 +127,9 @@ async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
   await session!.connect();
   const open = (partitions: number) =>
     session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
-  await sustainedShare(await open(KAFKA_WARM_UP.partitions), volumes, KAFKA_WARM_UP);
+  const warmUpLog = await open(KAFKA_WARM_UP.partitions);
+  await sustainedShare(warmUpLog, volumes, KAFKA_WARM_UP);
+  await warmUpLog.remove();
   for (const partitions of flags.partitions) {
     const log = await open(partitions);
     await sustainedShare(log, volumes, { ms: STEP_MS, window: WINDOW });
