@@ -5,7 +5,8 @@
  *   npm run release                       all steps
  *   npm run release -- tarball install    some of them, to look into a failure; that makes no release
  */
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -18,20 +19,23 @@ const [CANDIDATE, RELEASE] = ['out/candidate', 'out/release'];
 const STEPS = {
   version: ['node scripts/release-version.mjs'],
   build: ['npm ci'],
+  source: ['npm run lint', 'npm run typecheck', 'npm run docs:api -- --check'],
+  compatibility: ['npx vitest run test/compatibility/'],
+  'full-size': ['FULL_SIZE=1 npx vitest run --testTimeout=1800000'],
   tarball: [
     `rm -rf ${CANDIDATE} && mkdir -p ${CANDIDATE}`,
     `cd ${CANDIDATE} && node ../../scripts/tarball.mjs --all-addons`,
     `cd ${CANDIDATE} && tar -xzOf ${tarball} package/dist/sbom.cdx.json >${name}-${version}.cdx.json`,
     `cd ${CANDIDATE} && sha256sum ${name}-* >SHA256SUMS`,
   ],
-  source: ['npm run lint', 'npm run typecheck', 'npm run docs:api -- --check'],
   install: [`PACKAGE=1 TARBALL=${CANDIDATE}/${tarball} npx vitest run test/package.test.ts`],
-  compatibility: ['npx vitest run test/compatibility/'],
   upgrade: ['UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade test/adapters/deploy'],
   procedures: [`node test/deploy/systemd/run.mjs ${CANDIDATE}/${tarball}`],
-  'full-size': ['FULL_SIZE=1 npx vitest run --testTimeout=1800000'],
   mutants: ['node scripts/mutants.mjs --safety'],
 };
+/** These mostly wait for real clusters, so the mutants run beside them. */
+const WAITING = ['upgrade', 'procedures'];
+const ALONE = Object.keys(STEPS).filter((step) => step !== 'mutants' && !WAITING.includes(step));
 
 function fail(message, code = 1) {
   console.error(`varve: ${message}`);
@@ -44,15 +48,25 @@ if (unknown !== undefined) fail(`unknown step "${unknown}"; expected ${Object.ke
 const isWhole = chosen.length === 0;
 if (isWhole) rmSync(join(root, RELEASE), { recursive: true, force: true });
 
-for (const [step, commands] of Object.entries(STEPS)) {
-  if (!isWhole && !chosen.includes(step)) continue;
-  const startMs = performance.now();
-  for (const command of commands) {
-    console.log(`\n[${step}] ${command}`);
-    const { status } = spawnSync(command, { cwd: root, shell: true, stdio: 'inherit' });
-    if (status !== 0) fail(`no release: the step "${step}" failed. To repeat it alone: npm run release -- ${step}`);
+/** Runs those of the steps that were chosen, one after another. @returns the first that failed */
+async function firstFailure(steps) {
+  for (const step of steps.filter((each) => isWhole || chosen.includes(each))) {
+    const startMs = performance.now();
+    for (const command of STEPS[step]) {
+      console.log(`\n[${step}] ${command}`);
+      const [status] = await once(spawn(command, { cwd: root, shell: true, stdio: 'inherit' }), 'exit');
+      if (status !== 0) return step;
+    }
+    console.log(`[${step}] passed in ${Math.round((performance.now() - startMs) / 1000)} s`);
   }
-  console.log(`[${step}] passed in ${Math.round((performance.now() - startMs) / 1000)} s`);
+  return undefined;
+}
+
+for (const sideBySide of [[ALONE], [WAITING, ['mutants']]]) {
+  const failed = (await Promise.all(sideBySide.map(firstFailure))).filter((step) => step !== undefined);
+  if (failed.length > 0) {
+    fail(`no release: the step "${failed[0]}" failed. To repeat it alone: npm run release -- ${failed.join(' ')}`);
+  }
 }
 
 if (isWhole) {
