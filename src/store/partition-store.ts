@@ -415,6 +415,7 @@ export class Store {
 
   /** Makes the store fail on a full disk from now on, instead of waiting for space. This is the first step of closing. @internal */
   stopWaiting(): void {
+    this.#reserve.beforeClose();
     this.#journal.stopWaiting();
   }
 
@@ -694,7 +695,6 @@ export class Store {
     const accepting = this.#refusal === undefined;
     this.#refusal ??= closed;
     this.#runtime.environment.cancel(this.#timer);
-    this.#reserve.beforeClose();
     this.stopWaiting();
     this.#reclaimer.stop();
     await this.#compactor.stop();

@@ -66,6 +66,25 @@ describe('close on a full disk', () => {
     await again.close();
   });
 
+  // A node stops the journal's wait some time before it closes the store.
+  test.skipIf(noSmallDisk)('a journal that lacks space gets the reserve as soon as it stops waiting', async () => {
+    const path = await smallDisk(DISK_BYTES);
+    const store = await openStore(path, { ...OPTIONS, reserveBytes: 32 * KIB });
+    const log = await store.openLog('t', 0);
+    while (log.end < 50) await log.append([{ value: VALUE }]);
+    const { fileRolls } = store.stats().journal;
+    await untilNextFile(path, { fileRolls });
+    await leave(path, 16 * KIB);
+    while (store.stats().journal.fileRolls === fileRolls) await log.append([{ value: VALUE }]);
+    await expect.poll(() => store.stats().full).toBe(true);
+    const reserveBytes = () => statSync(join(path, 'reserve'), { throwIfNoEntry: false })?.size ?? 0;
+    expect(reserveBytes()).toBeGreaterThan(0);
+    store.stopWaiting();
+    expect(reserveBytes()).toBe(0);
+    await rm(join(path, 'ballast'));
+    await store.close();
+  });
+
   test.skipIf(noSmallDisk)('a node stops while its journal waits for space', async () => {
     const dataDirectory = join(await smallDisk(DISK_BYTES), 'node');
     const cluster = await TestCluster.start(1, { dataDirectory, store: JOURNAL });
