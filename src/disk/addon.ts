@@ -46,6 +46,7 @@ interface Addon {
     expectedOffset: number,
     minEpoch: number,
     maxBatches: number,
+    endsOnly: 0 | 1,
   ): { end: number; validEnd: number; batches: Float64Array };
   /** Validates a batch's records (native/src/record/record_walk.h). Returns the max timestamp; undefined if invalid. */
   walkRecords(
@@ -292,11 +293,19 @@ export function crc32cImplementation(): string {
   return optionalAddon()?.crc32cImplementation ?? 'table';
 }
 
-export const scanBatches: ScanBatches = (bytes, start, limit, expectedOffset, minEpoch, maxBatches): ScanResult => {
+export const scanBatches: ScanBatches = (
+  bytes,
+  start,
+  limit,
+  expectedOffset,
+  minEpoch,
+  maxBatches,
+  endsOnly,
+): ScanResult => {
   const native = optionalAddon();
-  if (native === null) return portable.scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches);
-  const { end, validEnd, batches } = native.scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches);
-  return { end: SCAN_ENDS[end]!, validEnd, batches };
+  if (native === null) return portable.scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches, endsOnly);
+  const scan = native.scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches, endsOnly ? 1 : 0);
+  return { end: SCAN_ENDS[scan.end]!, validEnd: scan.validEnd, batches: scan.batches };
 };
 
 export const walkRecords: WalkRecords = (bytes, start, end, count, baseTimestamp, needsKeys) => {

@@ -29,6 +29,7 @@ export interface ScanResult {
  * Checks the batches in bytes[start, limit): structure, CRC32C, contiguous offsets from `expectedOffset` (−1: any), and
  * epochs of at least `minEpoch`. Stops at the first fault, or after `maxBatches` (then `end` is 'complete' and
  * `validEnd` < limit).
+ * @param endsOnly list only the first and the last good batch. Listing a batch of 1 KiB costs about as much as checking it
  */
 export type ScanBatches = (
   bytes: Uint8Array,
@@ -37,6 +38,7 @@ export type ScanBatches = (
   expectedOffset: number,
   minEpoch: number,
   maxBatches: number,
+  endsOnly?: boolean,
 ) => ScanResult;
 
 /** Validates the uncompressed records of a batch. @returns their max timestamp; undefined if they are invalid */

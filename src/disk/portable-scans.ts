@@ -16,7 +16,7 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   return table.buf(bytes.subarray(start, end), seed) >>> 0;
 }
 
-export const scanBatches: ScanBatches = (bytes, start, limit, expectedOffset, minEpoch, maxBatches) => {
+export const scanBatches: ScanBatches = (bytes, start, limit, expectedOffset, minEpoch, maxBatches, endsOnly) => {
   checkRange('scanBatches', bytes, start, limit);
   const rows: number[] = [];
   let end: ScanEnd = 'complete';
@@ -37,6 +37,7 @@ export const scanBatches: ScanBatches = (bytes, start, limit, expectedOffset, mi
     expected = lastOffset + 1;
     lastEpoch = epoch;
   }
+  if (endsOnly) rows.splice(SCAN_STRIDE, rows.length - 2 * SCAN_STRIDE);
   return { end, validEnd: at, batches: Float64Array.from(rows) };
 };
 

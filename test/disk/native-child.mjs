@@ -248,7 +248,7 @@ const scenes = {
   'worker-scans'() {
     const batches = Buffer.from(workerData.batches.buffer);
     for (;;) {
-      native.scanBatches(batches, 0, batches.length, 0, -1, batches.length);
+      native.scanBatches(batches, 0, batches.length, 0, -1, batches.length, 0);
       Atomics.add(workerData.turns, 0, 1);
     }
   },

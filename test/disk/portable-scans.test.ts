@@ -81,7 +81,7 @@ test('scanning batches gives the same result as the addon', () => {
       return batch;
     });
     const bytes = damaged(Buffer.concat([...batches, Buffer.alloc(zeros)]), changes);
-    const expected = addon().scanBatches(bytes, 0, bytes.length, -1, 0, max);
+    const expected = addon().scanBatches(bytes, 0, bytes.length, -1, 0, max, 0);
     const found = scanBatches(bytes, 0, bytes.length, -1, 0, max);
     expect([found.end, found.validEnd, ...found.batches]).toEqual([
       SCAN_ENDS[expected.end],
@@ -92,4 +92,23 @@ test('scanning batches gives the same result as the addon', () => {
   });
   fc.assert(property, { numRuns: sized(1000, 3000) });
   expect(ends).toEqual(new Set(SCAN_ENDS));
+});
+
+test.each([0, 1, 2, 3, 7])('a scan that lists only its ends still checks each of %i batches', (count) => {
+  requireAddon();
+  const batches = Array.from({ length: count + 2 }, (_, offset) => {
+    const batch = Buffer.alloc(62);
+    batch.writeBigInt64BE(BigInt(offset), 0);
+    batch.writeInt32BE(50, 8);
+    batch[16] = 2;
+    batch.writeUInt32BE(crc32c(batch, 21, 62, 0), 17);
+    return batch;
+  });
+  batches[count][61] ^= 1;
+  const bytes = Buffer.concat(batches);
+  const rows = [...new Set([0, count - 1])].flatMap((offset) => [62 * offset, 62, offset, offset, 0, 0]);
+  for (const scan of [scanBatches, addon().scanBatches]) {
+    const found = scan(bytes, 0, bytes.length, 0, 0, 100, 1);
+    expect([found.validEnd, ...found.batches]).toEqual([62 * count, ...(count === 0 ? [] : rows)]);
+  }
 });

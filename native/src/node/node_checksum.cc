@@ -36,7 +36,7 @@ Napi::Value make_batches(Napi::Env env, const std::vector<ScannedBatch>& batches
   return array;
 }
 
-// scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches) → { end: number, validEnd, batches }
+// scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches, endsOnly) → { end: number, validEnd, batches }
 Napi::Value scan_batches_call(Call& call) {
   const auto bytes = call.bytes("bytes");
   const uint64_t start = call.natural("start");
@@ -44,9 +44,10 @@ Napi::Value scan_batches_call(Call& call) {
   const int64_t expected_offset = call.integer("expectedOffset");
   const int64_t min_epoch = call.integer("minEpoch");
   const uint64_t max_batches = call.natural("maxBatches");
+  const Listed listed = call.integer("endsOnly", 0, 1) == 1 ? Listed::first_and_last : Listed::all;
   if (call.failed()) return {};
   if (start > limit || limit > bytes.size()) return call.invalid("scanBatches: [start, limit) is out of bounds");
-  const ScanResult scanned = scan_batches(bytes.data(), start, limit, expected_offset, min_epoch, max_batches);
+  const ScanResult scanned = scan_batches(bytes.data(), start, limit, expected_offset, min_epoch, max_batches, listed);
   const auto result = Napi::Object::New(call.env);
   result.Set("end", static_cast<double>(scanned.end));
   result.Set("validEnd", scanned.valid_end);

@@ -46,9 +46,9 @@ ScanEnd check_batch(const uint8_t* bytes, size_t available, ScannedBatch& batch)
 }  // namespace
 
 ScanResult scan_batches(const uint8_t* bytes, size_t start, size_t limit, int64_t expected_offset, int64_t min_epoch,
-                        uint64_t max_batches) {
+                        uint64_t max_batches, Listed listed) {
   ScanResult result{ScanEnd::complete, start, {}};
-  while (result.valid_end < limit && result.batches.size() < max_batches) {
+  for (uint64_t count = 0; result.valid_end < limit && count < max_batches; count++) {
     ScannedBatch batch{};
     batch.position = result.valid_end;
     result.end = check_batch(bytes + batch.position, limit - batch.position, batch);
@@ -57,6 +57,7 @@ ScanResult scan_batches(const uint8_t* bytes, size_t start, size_t limit, int64_
       result.end = ScanEnd::out_of_order;
       break;
     }
+    if (listed == Listed::first_and_last && count >= 2) result.batches.pop_back();
     result.batches.push_back(batch);
     result.valid_end += batch.length;
     expected_offset = batch.last_offset + 1;

@@ -31,6 +31,9 @@ struct ScannedBatch {
   int64_t max_timestamp;
 };
 
+// Which of the good batches a scan lists. It checks all of them either way.
+enum class Listed { all, first_and_last };
+
 struct ScanResult {
   ScanEnd end;
   size_t valid_end;
@@ -39,6 +42,6 @@ struct ScanResult {
 
 // Scans the batches in bytes[start, limit). If `expected_offset` is −1, the first batch may have any offset.
 ScanResult scan_batches(const uint8_t* bytes, size_t start, size_t limit, int64_t expected_offset, int64_t min_epoch,
-                        uint64_t max_batches);
+                        uint64_t max_batches, Listed listed = Listed::all);
 
 }  // namespace varve

@@ -7,7 +7,7 @@
  * consumers that keep up read only those.
  */
 import { scanBatches } from '../../disk/addon.js';
-import { SCAN_STRIDE } from '../../disk/batch-scan.js';
+import { SCAN_STRIDE, type ScanResult } from '../../disk/batch-scan.js';
 import type { Segment } from '../../segment/segment.js';
 import type { BatchLocator } from '../segments/batch-locator.js';
 import { faultText } from '../segments/segment-scan.js';
@@ -86,21 +86,12 @@ export class ReadCheck {
     length: number,
     expected: number,
   ): { bytes: number; next: number; fault: string | undefined } {
-    const { end, validEnd, batches } = scanBatches(
-      segment.view(position, length),
-      0,
-      length,
-      expected,
-      -1,
-      ALL_BATCHES,
-    );
+    const bytes = segment.view(position, length);
+    const scan = (endsOnly: boolean): ScanResult => scanBatches(bytes, 0, length, expected, -1, ALL_BATCHES, endsOnly);
+    const ends = scan(true);
+    const { end, validEnd, batches } = this.#hasOneEpoch(ends.batches) ? ends : scan(false);
     let next = expected;
-    const last = batches.length - SCAN_STRIDE;
-    // Epochs never fall, in the scan or in the log. If both ends have the log's epoch, so have the batches between them.
-    const isOneEpoch =
-      last > 0 &&
-      [0, last].every((at) => batches[at + 4] === batches[4] && this.#epochAt(batches[at + 2]!) === batches[4]);
-    for (let at = isOneEpoch ? last : 0; at < batches.length; at += SCAN_STRIDE) {
+    for (let at = 0; at < batches.length; at += SCAN_STRIDE) {
       const baseOffset = batches[at + 2]!;
       const lastOffset = batches[at + 3]!;
       const fault = epochFault(this.#epochAt, batches[at + 4]!, baseOffset, lastOffset, segment.end);
@@ -108,6 +99,13 @@ export class ReadCheck {
       next = lastOffset + 1;
     }
     return { bytes: validEnd, next, fault: end === 'complete' ? undefined : faultText(end) };
+  }
+
+  /** Epochs never fall, in a scan or in the log. So if both ends have the log's epoch, the batches between them have it too. */
+  #hasOneEpoch(ends: Float64Array): boolean {
+    if (ends.length <= SCAN_STRIDE) return true;
+    const epoch = ends[4];
+    return [0, SCAN_STRIDE].every((at) => ends[at + 4] === epoch && this.#epochAt(ends[at + 2]!) === epoch);
   }
 
   readonly #epochAt = (offset: number): number | undefined => this.#log.cursors.knownEpochAt(offset);
