@@ -60,3 +60,11 @@ test.for([
   expect(log.viewsFrom(10, 400_000, 'end').nextOffset).toBe(200);
   expect(() => log.viewsFrom(200, 400_000, 'end')).toThrow(expect.objectContaining({ code: 'CORRUPT_LOG' }));
 });
+
+test('a read across a change of epoch ends before a batch that has the later epoch too early', async () => {
+  const { log, sizes, file } = await oldLog();
+  const descriptor = openSync(file, 'r+');
+  writeSync(descriptor, Buffer.of(3), 0, 1, sum(sizes.slice(0, 699)) + 15);
+  closeSync(descriptor);
+  expect(log.viewsFrom(600, 200_000, 'end').nextOffset).toBe(699);
+});
