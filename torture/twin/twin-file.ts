@@ -32,6 +32,8 @@ interface Write {
   readonly to: number;
   /** The overwritten bytes. Shorter than the write, or undefined, where they were zeros. */
   readonly before: Uint8Array | undefined;
+  /** Whether a truncation cut these bytes off. */
+  readonly isCut: boolean;
   lost: boolean;
 }
 
@@ -148,7 +150,7 @@ export class TwinFile {
       this.allocate(size);
       return;
     }
-    this.#note(size, this.#size);
+    this.#note(size, this.#size, true);
     this.bytes.fill(0, size, Math.max(size, this.#zeroFrom));
     this.#zeroFrom = Math.min(this.#zeroFrom, size);
     this.#resize(size);
@@ -178,7 +180,7 @@ export class TwinFile {
 
   /** The file as a power cut leaves it. This one is not changed. */
   afterPowerCut(path: string, choose: Choose, torn: boolean): TwinFile {
-    const size = this.#sizes[choose(this.#sizes.length, { kind: 'size', path })]!.size;
+    const { size, sequence } = this.#sizes[choose(this.#sizes.length, { kind: 'size', path })]!;
     const content = Buffer.alloc(size);
     content.set(this.bytes.subarray(0, Math.min(size, this.#zeroFrom)));
     for (const [page, writes] of [...this.#writesByPage()].sort(([a], [b]) => a - b)) {
@@ -189,6 +191,12 @@ export class TwinFile {
       if (!torn || choose(4, { kind: 'page', path }) > 0) {
         const kept = choose(versions, { kind: 'page', path });
         undo(content, from, from + PAGE_BYTES, writes, kept);
+        // A truncation that is kept may have zeroed its part of the page, although earlier writes to the page are lost.
+        for (const later of writes.slice(kept + 1)) {
+          const [start, end] = [Math.max(from, later.from), Math.min(from + PAGE_BYTES, later.to, size)];
+          if (!later.isCut || later.sequence > sequence || start >= end) continue;
+          if (choose(2, { kind: 'page', path }) === 1) content.fill(0, start, end);
+        }
         continue;
       }
       for (let at = from; at < from + PAGE_BYTES; at += SECTOR_BYTES) {
@@ -224,10 +232,10 @@ export class TwinFile {
     this.bytes = grown;
   }
 
-  #note(from: number, to: number): void {
+  #note(from: number, to: number, isCut = false): void {
     const known = Math.min(to, this.#zeroFrom);
     const before = from < known ? this.bytes.slice(from, known) : undefined;
-    this.#writes.push({ sequence: ++this.#sequence, from, to, before, lost: false });
+    this.#writes.push({ sequence: ++this.#sequence, from, to, before, isCut, lost: false });
   }
 
   #resize(size: number): void {
