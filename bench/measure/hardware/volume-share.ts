@@ -5,7 +5,6 @@
  * writes at all. The *sustained* share therefore counts the time until the volume has written the dirty pages too.
  */
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { count, ratioSpread } from '../../../harness/report/format.js';
 import { spread, sum } from '../../../harness/statistics.js';
 import { BenchCluster } from '../../cluster/cluster.js';
@@ -17,7 +16,7 @@ import { install } from '../../peers/install.js';
 import { kafka } from '../../peers/kafka.js';
 import type { EmptyLog } from '../../peers/peer.js';
 import { drive, producerOf, RECORD_BYTES, recordSource, WINDOW, warmed } from './loads.js';
-import { BYTES_PER_SECOND, emulatedVolumes, LIMITS, realVolumes, type Volumes } from './volumes.js';
+import { type BlockTraffic, BYTES_PER_SECOND, emulatedVolumes, LIMITS, realVolumes, type Volumes } from './volumes.js';
 
 export interface Flags {
   readonly rounds: number;
@@ -30,9 +29,7 @@ export interface Flags {
 /** Before the full load, a quarter of the volume's throughput leaves journalled pages dirty. */
 const LIGHT = { perSecond: BYTES_PER_SECOND / RECORD_BYTES / 4, ms: 3000 };
 const STEP_MS = 2000;
-/** A small window gives the JIT compiler many requests, and the slow volume few bytes. */
-const KAFKA_WARM_UP = { ms: 60_000, window: 64, partitions: 100 };
-const SETTLE_PAUSE_MS = 1000;
+const POLL_MS = 1000;
 
 /** The first node's counters. */
 interface Reading {
@@ -62,6 +59,8 @@ interface Run {
 }
 
 const shareOf = (records: number, seconds: number): number => (records * RECORD_BYTES) / (seconds * BYTES_PER_SECOND);
+const perRecordByte = (writtenBytes: number, records: number): string =>
+  `${(writtenBytes / (records * RECORD_BYTES)).toFixed(2)} bytes written for each byte of records`;
 
 export async function volume(workspace: Workspace, flags: Flags): Promise<void> {
   const isReal = flags.realDevice === true || flags.kafka === true;
@@ -114,53 +113,38 @@ function report({ partitions, records, step, rounds, first, last }: Run): void {
   const otherBytes = writtenBytes - sum([during('journalBytes'), during('directBytes')]);
   const longestMs = Math.max(...rounds.map((each) => each.longestMs));
   console.log(`Varve, ${partitions} partitions: the records' sustained share ${sustained.toFixed(2)}
+  ${perRecordByte(writtenBytes, records)}
   share in each round ${ratioSpread(spread(rounds.map(({ share }) => share))!)}
   the volume's throughput: direct flushes ${part(during('directBytes'))}, journal ${part(during('journalBytes'))}, second writes and metadata ${part(otherBytes)}, idle ${part(Math.max(0, seconds * BYTES_PER_SECOND - writtenBytes))}; ${count(during('operations') / seconds)} IOPS
   from light to full load: share ${step.share.toFixed(2)}, longest wait ${count(step.longestMs)} ms; later ${count(longestMs)} ms`);
 }
 
-/** Kafka does not fsync, so its time lasts until the file systems have written what it acknowledged. */
+/**
+ * Kafka acknowledges before it writes, and the kernel writes back up to 30 s later. In a short run the volume would be idle meanwhile,
+ * which it is not in a long one. So Kafka is charged only for the time in which the volume works, until its data is on the disk.
+ */
 async function measureKafka(workspace: Workspace, flags: Flags): Promise<void> {
   if (kafka.find() === undefined) install(kafka.server!, say);
   const volumes = realVolumes(workspace);
   const [session] = await startSessions(kafka, { ...workspace, disks: volumes.launch.disks, say });
   await session!.connect();
-  const open = (partitions: number) =>
-    session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
-  const warmUpLog = await open(KAFKA_WARM_UP.partitions);
-  await sustainedShare(warmUpLog, volumes, KAFKA_WARM_UP);
-  await warmUpLog.remove();
+  const settled = (): Promise<BlockTraffic> => volumes.settle().then(volumes.traffic);
+  const volumeRecords = (flags.seconds * flags.rounds * BYTES_PER_SECOND) / RECORD_BYTES;
   for (const partitions of flags.partitions) {
-    const log = await open(partitions);
-    await sustainedShare(log, volumes, { ms: STEP_MS, window: WINDOW });
-    const share = await sustainedShare(log, volumes, { ms: 1000 * flags.seconds * flags.rounds, window: WINDOW });
-    console.log(`Kafka, ${partitions} partitions: the records' sustained share ${share.toFixed(2)}`);
+    const log = await session!.open({ options: { replicas: 3, 'min.insync.replicas': 2, partitions } });
+    const first = await settled();
+    const records = await write(log, volumeRecords);
+    const last = await settled();
+    const share = shareOf(records, (last.busyMs - first.busyMs) / 1000);
+    console.log(`Kafka, ${partitions} partitions: the records' share while the volume works ${share.toFixed(2)}
+  ${perRecordByte(last.bytes - first.bytes, records)}`);
     await log.remove();
   }
 }
 
-/**
- * Loads a log that does not fsync. In so short a run the kernel would write back only afterwards, and leave the volume idle until then.
- * So the file systems are synced again and again, which keeps it as busy as in a long run.
- */
-async function sustainedShare(
-  log: EmptyLog,
-  volumes: Volumes,
-  { ms, window }: { readonly ms: number; readonly window: number },
-): Promise<number> {
-  const load = await log.start({ producers: 1, window }, recordSource());
-  const beganMs = performance.now();
-  let isLoaded = true;
-  const writeBack = async (): Promise<void> => {
-    while (isLoaded) await Promise.all([volumes.settle(), delay(SETTLE_PAUSE_MS)]);
-  };
-  const stopped = load
-    .measure(ms)
-    .then(() => load.stop())
-    .finally(() => {
-      isLoaded = false;
-    });
-  const [{ acknowledged }] = await Promise.all([stopped, writeBack()]);
-  await volumes.settle();
-  return shareOf(acknowledged, (performance.now() - beganMs) / 1000);
+/** @returns how many records were acknowledged, which is at least `count` */
+async function write(log: EmptyLog, count: number): Promise<number> {
+  const load = await log.start({ producers: 1, window: WINDOW }, recordSource());
+  for (let records = 0; records < count; ) records += (await load.measure(POLL_MS)).records;
+  return (await load.stop()).acknowledged;
 }

@@ -25,11 +25,16 @@ export interface Traffic {
   readonly bytes: number;
 }
 
-export interface Volumes {
+export interface BlockTraffic extends Traffic {
+  /** The time in which at least one operation was in progress. */
+  readonly busyMs: number;
+}
+
+export interface Volumes<T extends Traffic = Traffic> {
   /** The options that put a cluster's nodes on the volumes. */
   readonly launch: Pick<LaunchOptions, 'disks' | 'machines'>;
   /** The traffic of the first node's volume. Every node has a replica of each partition, so the others' is alike. */
-  traffic(): Promise<Traffic>;
+  traffic(): Promise<T>;
   /** Has a real volume write its dirty pages. An emulated one only counts them. @returns the bytes that are still dirty */
   settle(): Promise<number>;
 }
@@ -48,7 +53,7 @@ export function emulatedVolumes({ folder }: Workspace): Volumes {
 }
 
 /** Needs root, loop devices, a C compiler and libfuse 3. @throws VarveError INVALID_CONFIG */
-export function realVolumes({ folder, cleanup }: Workspace): Volumes {
+export function realVolumes({ folder, cleanup }: Workspace): Volumes<BlockTraffic> {
   const program = join(folder, 'slow-file');
   const build = 'cc -O2 "$0" -o "$1" -lm $(pkg-config --cflags --libs fuse3)';
   if (
@@ -96,11 +101,11 @@ export function realVolumes({ folder, cleanup }: Workspace): Volumes {
 }
 
 /** The fields are those of Linux's Documentation/block/stat.rst. */
-function blockTraffic(device: string): Traffic {
+function blockTraffic(device: string): BlockTraffic {
   const fields = readFileSync(`/sys/block/${basename(device)}/stat`, 'utf8')
     .trim()
     .split(/ +/)
     .map(Number);
-  const [reads, , readSectors, , writes, , writtenSectors] = fields;
-  return { operations: reads! + writes!, bytes: SECTOR_BYTES * (readSectors! + writtenSectors!) };
+  const [reads, , readSectors, , writes, , writtenSectors, , , busyMs] = fields;
+  return { operations: reads! + writes!, bytes: SECTOR_BYTES * (readSectors! + writtenSectors!), busyMs: busyMs! };
 }
