@@ -89,7 +89,7 @@ const CAMPAIGNS = {
   },
   'second-faults': {
     about: 'every second fault at every step of a recovery, a move and a refill',
-    commands: [`${vitest} test/cluster/second-faults`],
+    commands: [`STRIDE=1 ${vitest} test/cluster/second-faults`],
   },
   layouts: {
     about:

@@ -1,6 +1,6 @@
 /**
- * `npm run release`: checks the commit and builds its release in out/release. It publishes nothing. It works in a fresh clone, and
- * stops at the first step that fails.
+ * `npm run release`: checks the commit and builds its release in out/release. It publishes nothing. It works in a fresh clone.
+ * When a step fails, only those that run beside it go on.
  *
  *   npm run release                       all steps
  *   npm run release -- tarball install    some of them, to look into a failure; that makes no release
@@ -31,11 +31,9 @@ const STEPS = {
   install: [`PACKAGE=1 TARBALL=${CANDIDATE}/${tarball} npx vitest run test/package.test.ts`],
   upgrade: ['UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade test/adapters/deploy'],
   procedures: [`node test/deploy/systemd/run.mjs ${CANDIDATE}/${tarball}`],
+  'second-faults': ['STRIDE=1 nice -n 19 npx vitest run --testTimeout=0 test/cluster/second-faults'],
   mutants: ['node scripts/mutants.mjs --safety'],
 };
-/** These mostly wait for real clusters, so the mutants run beside them. */
-const WAITING = ['upgrade', 'procedures'];
-const ALONE = Object.keys(STEPS).filter((step) => step !== 'mutants' && !WAITING.includes(step));
 
 function fail(message, code = 1) {
   console.error(`varve: ${message}`);
@@ -48,25 +46,34 @@ if (unknown !== undefined) fail(`unknown step "${unknown}"; expected ${Object.ke
 const isWhole = chosen.length === 0;
 if (isWhole) rmSync(join(root, RELEASE), { recursive: true, force: true });
 
-/** Runs those of the steps that were chosen, one after another. @returns the first that failed */
-async function firstFailure(steps) {
+/** Runs those of the steps that were chosen, one after another, until one fails. */
+async function passes(...steps) {
   for (const step of steps.filter((each) => isWhole || chosen.includes(each))) {
     const startMs = performance.now();
     for (const command of STEPS[step]) {
       console.log(`\n[${step}] ${command}`);
       const [status] = await once(spawn(command, { cwd: root, shell: true, stdio: 'inherit' }), 'exit');
-      if (status !== 0) return step;
+      if (status === 0) continue;
+      failed.push(step);
+      console.error(`[${step}] failed`);
+      return false;
     }
     console.log(`[${step}] passed in ${Math.round((performance.now() - startMs) / 1000)} s`);
   }
-  return undefined;
+  return true;
 }
 
-for (const sideBySide of [[ALONE], [WAITING, ['mutants']]]) {
-  const failed = (await Promise.all(sideBySide.map(firstFailure))).filter((step) => step !== undefined);
-  if (failed.length > 0) {
-    fail(`no release: the step "${failed[0]}" failed. To repeat it alone: npm run release -- ${failed.join(' ')}`);
-  }
+async function checkBuild() {
+  if (!(await passes('source', 'compatibility', 'full-size', 'tarball', 'install'))) return;
+  // The upgrade and the procedures mostly wait for real clusters, and the mutants only compute.
+  await Promise.all([passes('upgrade', 'procedures'), passes('mutants')]);
+}
+
+const failed = [];
+// The second faults are simulated on one thread and depend on no clock, so they take the CPU time that is left over.
+if (await passes('version', 'build')) await Promise.all([checkBuild(), passes('second-faults')]);
+if (failed.length > 0) {
+  fail(`no release: the step "${failed[0]}" failed. To repeat it alone: npm run release -- ${failed[0]}`);
 }
 
 if (isWhole) {

@@ -5,13 +5,12 @@
  *   CASE='move of a pair: step 3, node 2 dies' TRACE=1 npx vitest run second-faults     those whose names match, with their events
  */
 import { expect, test } from 'vitest';
-import { sized } from '../../size.js';
 import { PROCEDURES } from './procedures.js';
 import { casesOf, runCase } from './runs.js';
 
 const [ONLY_PROCEDURE, ONLY_CASES] = process.env['CASE']?.split(': ') ?? [];
 /** A prime, so that the sample meets different nodes and faults. */
-const STRIDE = Number(process.env['STRIDE'] ?? (ONLY_PROCEDURE ? 1 : sized(53, 1)));
+const STRIDE = Number(process.env['STRIDE'] ?? (ONLY_PROCEDURE ? 1 : 53));
 
 for (const [title, procedure] of Object.entries(PROCEDURES)) {
   if (!title.match(ONLY_PROCEDURE)) continue;
