@@ -22,14 +22,13 @@ import { transformSync } from 'esbuild';
 import { chooseForCommit, isSafety, loadMutants } from './mutant-choice.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-/** The regular tests of each mutated component, without simulations and crash images. */
+/** The regular tests of each mutated component, without simulations and crash images, as git pathspecs. */
 const UNIT_TESTS = {
   store: [
     ...['disk', 'index', 'journal', 'log', 'record', 'segment', 'store'].map((folder) => `test/${folder}/`),
-    '--exclude',
-    'test/store/simulated/**',
+    ':!test/store/simulated/',
   ],
-  raft: ['test/raft/', '--exclude', 'test/raft/simulation.test.ts'],
+  raft: ['test/raft/', ':!test/raft/simulation.test.ts'],
   cluster: ['test/cluster/', 'test/client/'],
 };
 const RUN_MS = 15 * 60_000;
@@ -186,9 +185,11 @@ function killedBy({ status, output }, { name, killer }) {
   return `${level}${seed === undefined ? '' : `, seed ${seed}`}: ${test[1].trim()}`;
 }
 
+/** Names each file, since vitest's projects ignore its flag `--exclude`. */
 function unitTestsOf({ file }) {
-  if (file.startsWith('src/raft/')) return UNIT_TESTS.raft;
-  return file.startsWith('src/cluster/') ? UNIT_TESTS.cluster : UNIT_TESTS.store;
+  const component = /^src\/(raft|cluster)\//.exec(file)?.[1] ?? 'store';
+  const files = git('ls-files', '--', ...UNIT_TESTS[component]).split('\n');
+  return files.filter((each) => each.endsWith('.test.ts'));
 }
 
 function count(text) {
