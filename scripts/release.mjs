@@ -22,6 +22,7 @@ const STEPS = {
   source: ['npm run lint', 'npm run typecheck', 'npm run docs:api -- --check'],
   compatibility: ['npx vitest run test/compatibility/'],
   'full-size': ['FULL_SIZE=1 npx vitest run --testTimeout=1800000'],
+  threads: ['npm run test:native -- tsan --require'],
   tarball: [
     `rm -rf ${CANDIDATE} && mkdir -p ${CANDIDATE}`,
     `cd ${CANDIDATE} && node ../../scripts/tarball.mjs --all-addons`,
@@ -64,7 +65,7 @@ async function passes(...steps) {
 }
 
 async function checkBuild() {
-  if (!(await passes('source', 'compatibility', 'full-size', 'tarball', 'install'))) return;
+  if (!(await passes('source', 'compatibility', 'full-size', 'threads', 'tarball', 'install'))) return;
   // The upgrade and the procedures mostly wait for real clusters, and the mutants only compute.
   await Promise.all([passes('upgrade', 'procedures'), passes('mutants')]);
 }

@@ -25,6 +25,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
+      - run: sudo apt-get update && sudo apt-get install -y doctest-dev debootstrap systemd-container
       - run: python3 -m pip install --target "$RUNNER_TEMP/zig" ziglang==0.17.1
       - run: sudo chown -R root . && sudo env "PATH=$PATH" "ZIG=$RUNNER_TEMP/zig/ziglang/zig" npm run release
       - uses: actions/upload-artifact@v4

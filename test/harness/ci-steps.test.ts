@@ -16,6 +16,12 @@ function run(steps: string, cwd = root) {
 test.each([
   ['steps that succeed pass', "background 'a b' test 'x y' = 'x y'; start_background; step c true", 2, 0],
   ['a failure in the background counts', 'background a false; start_background', 0, 1],
+  [
+    'each queue in the background counts',
+    'background a false; start_background; background b true; start_background',
+    1,
+    1,
+  ],
   ['a skipped step does not count', "step a sh -c 'exit 3'", 0, 0],
   ['a skipped step fails with STRICT=1', "STRICT=1; step a sh -c 'exit 3'", 0, 1],
   ['a background step that is never started fails', 'background a true; step b true', 1, 1],
