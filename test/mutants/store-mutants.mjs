@@ -351,6 +351,9 @@ export const storeMutants = [
         '  if (durable_lsn_ < lsn_) {\n    if (auto failure = sync()) return failure;\n  }\n  const auto records',
         '  const auto records',
       ],
+      // These assertions would end the process before the test could notice the missing sync.
+      ['  VARVE_ASSERT(records.front().ticket == durable_ticket_ + 1);\n', ''],
+      ['  VARVE_ASSERT(durable_lsn_ == lsn_);\n', ''],
     ],
     killer: { files: ['test/log/partition/direct-flush.test.ts'] },
   },
