@@ -161,10 +161,8 @@ const CAMPAIGNS = {
     about: 'a rolling upgrade from the last release under load',
     commands: [`UPGRADE=1 ${vitest} test/compatibility/rolling-upgrade`],
   },
-  package: {
-    about: "every way to install the package; then the package on Windows' Node.js, under Wine",
-    commands: [`PACKAGE=1 ${vitest} test/package`, 'node test/package/wine.mjs'],
-  },
+  package: { about: 'every way to install the package', commands: [`PACKAGE=1 ${vitest} test/package`] },
+  wine: { about: "the package on Windows' Node.js, under Wine", commands: ['node test/package/wine.mjs'] },
   clients: {
     about: 'every Kafka client, against Kafka and against Varve',
     commands: ['--all --reference', '--all'].map((flags) => `node test/clients/run.mjs kafka ${flags}`),
