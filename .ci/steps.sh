@@ -4,7 +4,7 @@ step_limit_s=1200
 failure_lines_max=15
 outputs=$(mktemp -d)
 trap 'rm -rf "$outputs"' EXIT
-touch "$outputs"/{summary,failures,queued,ended,background.none}
+touch "$outputs"/{summary,failures,queued,ended,background}
 queued=()
 
 # What a step's output says of its failure: names of tests, their errors and seeds; else lines that look like errors; else
@@ -82,7 +82,7 @@ count() { grep -c "^$1 " "$outputs/summary"; }
 
 finish() {
   wait
-  cat "$outputs"/background.*
+  cat "$outputs"/background*
   grep -vxFf "$outputs/ended" "$outputs/queued" | sed 's/.*/FAILED     ? s  & (never reported a result)/' >>"$outputs/summary"
   printf '\n%s\ntotal   %4d s, %d skipped\n\n' "$(cat "$outputs/summary")" "$SECONDS" "$(count skipped)"
   cat "$outputs/failures"

@@ -31,6 +31,11 @@ test.each([
   expect([status, lines.at(-1)]).toEqual([failed, `${passed} passed, ${failed} failed`]);
 });
 
+test('the CI script prints the output of each queue in the background', () => {
+  const { lines } = run('background a echo first; start_background; background b echo second; start_background');
+  expect(lines).toEqual(expect.arrayContaining(['first', 'second']));
+});
+
 test.each([
   ['-t runs', 'ok'],
   ["-t 'runs|renamed'", 'FAILED'],
