@@ -4,7 +4,7 @@ import { isLongTopic, TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { ControllerCommand } from './commands.js';
 
 /** The levels that begin by themselves, once every node supports them. Lower ones begin when a command first needs them. */
-const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10] as const;
+const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10, 11] as const;
 type AutomaticLevel = (typeof AUTOMATIC_LEVELS)[number];
 
 /** Begins a feature level and those below it. Level 7 gives the cluster its identity. */

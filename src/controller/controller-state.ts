@@ -327,6 +327,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'begin-level-8':
       case 'begin-level-9':
       case 'begin-level-10':
+      case 'begin-level-11':
         return this.#beginLevel(command);
       case 'record-store':
         this.#storeId ||= command.storeId;

@@ -107,6 +107,9 @@ export const FEATURES = {
   'queue-workers': 10,
   /** Moves that spread a crowded partition, and placement of new partitions by disks and by who hears whom. */
   'spread-replicas': 10,
+
+  /** Administrative changes carry their caller's identity, by which the replicated state refuses a repeat or a stale one. */
+  'change-identities': 11,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

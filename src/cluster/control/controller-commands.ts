@@ -98,6 +98,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'begin-level-8': {},
   'begin-level-9': {},
   'begin-level-10': {},
+  'begin-level-11': {},
   'record-store': { storeId: id },
   'claim-store': { node, claim: id, stored: (value) => must(Array.isArray(value)) },
   'change-access': { changes: checkStoredChanges },
