@@ -110,6 +110,8 @@ export const FEATURES = {
 
   /** Administrative changes carry their caller's identity, by which the replicated state refuses a repeat or a stale one. */
   'change-identities': 11,
+  /** A full queue drops its oldest message, whatever its priority. */
+  'shard-version-6': 11,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

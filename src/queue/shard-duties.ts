@@ -123,6 +123,7 @@ export class ShardDuties {
   /** The latest version of the shard's rules that every node knows. */
   get #knownVersion(): number {
     const { featureLevel } = this.#options.node.cluster.view;
+    if (supports(featureLevel, 'shard-version-6')) return 6;
     if (supports(featureLevel, 'shard-version-5')) return 5;
     if (supports(featureLevel, 'shard-version-4')) return 4;
     return supports(featureLevel, 'shard-version-3') ? 3 : supports(featureLevel, 'shard-version-2') ? 2 : 1;

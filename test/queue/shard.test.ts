@@ -81,6 +81,7 @@ function randomSettings(random: Prng): QueueSettings {
     maxLength: random.pick([0, 3, 20]),
     maxBytes: 300,
     overflow: random.pick(['drop-head', 'reject', 'reject-dead-letter'] as const),
+    dropsByPriority: true,
     ackTimeoutMs: 150,
     backoffMs: [0, 30, 80],
     maxDeliveries: 3,
@@ -110,6 +111,7 @@ test('random commands have the effect that the model says, also after snapshots'
       if (step === 250) driver.version = 3;
       if (step === 375) driver.version = 4;
       if (step === 450) driver.version = 5;
+      if (step === 600) driver.version = 6;
       const isRemote = () => driver.version >= 5 && random.chance(0.6);
       const client = () => ({ id: random.pick(['a', 'b']), connection: random.below(3) });
       const owner = () => random.pick(['owner', 'successor']);
@@ -323,6 +325,18 @@ test('reclaiming the log copies a lone old message once for all its queues, but 
   driver.apply(['purge', backlog]);
   expect([driver.reclaim(), machine.releaseTo()]).toEqual([1, driver.offset - 1]);
   expect(driver.reclaim()).toBe(0);
+});
+
+test.each([
+  ['its oldest messages', 6, {}, [4, 9]],
+  ['from the highest priority with dropsByPriority', 6, { dropsByPriority: true }, [0, 1]],
+  ['from the highest priority before version 6, as the replicas of older releases do', 5, {}, [0, 1]],
+])('a full queue drops %s', (_, version, settings, kept) => {
+  const { machine, driver, id } = oneQueue({ maxLength: 2, maxPriority: 9, ...settings });
+  driver.version = version;
+  for (const priority of [1, 0, 4, 9]) driver.apply(['publish', [id], [0, 1, priority]], 1, Buffer.from('m'));
+  const messages = machine.state.queues.get(id).lanes.flatMap((lane) => [...lane]);
+  expect(messages.map(({ priority }) => priority)).toEqual(kept);
 });
 
 test('reclaiming the log copies a backlog with random delays once and at most one round more, and identically on every replica', async () => {

@@ -91,8 +91,11 @@ export class ModelQueue {
   /** For sticky message groups: the consumer that last received from each group. */
   readonly sticky = new Map<number, string>();
   seq = 0;
+  readonly #version: () => number;
 
-  constructor(settings: QueueSettings, ownerSession: number | undefined, now: number) {
+  /** @param version returns the shard's current version */
+  constructor(settings: QueueSettings, ownerSession: number | undefined, now: number, version: () => number) {
+    this.#version = version;
     this.settings = settings;
     this.ownerSession = ownerSession;
     this.usedAt = now;
@@ -236,12 +239,18 @@ export class ModelQueue {
     while (this.#deliverOne(now));
     this.#expire(now);
     const dropsHead = (this.settings.overflow ?? 'drop-head') === 'drop-head';
-    while (dropsHead && this.#exceeds(-this.#spareCount, -this.#spareBytes)) this.#remove(this.ready[0]!, 'overflow');
+    while (dropsHead && this.#exceeds(-this.#spareCount, -this.#spareBytes)) this.#remove(this.#head, 'overflow');
     while (this.#deliverOne(now));
     const { maxLength = Infinity, maxBytes = Infinity } = this.settings;
     const bytes = this.ready.reduce((sum, { bodySize }) => sum + bodySize, 0);
     this.#spareCount = Math.min(this.#spareCount, Math.max(0, this.ready.length - maxLength));
     this.#spareBytes = Math.min(this.#spareBytes, Math.max(0, bytes - maxBytes));
+  }
+
+  /** The message that a full queue drops. */
+  get #head(): ModelMessage {
+    const isByPriority = this.#version() < 6 || this.settings.dropsByPriority;
+    return (isByPriority ? this.ready : this.ready.sort((a, b) => a.seq - b.seq))[0]!;
   }
 
   #deliverOne(now: number): boolean {

@@ -44,6 +44,7 @@ export class ShardModel {
   readonly #committed = new Set<string>();
   #queueCount = 0;
   #now = 0;
+  #version = 1;
   #origin: Origin = { now: 0, version: 1, session: undefined };
 
   constructor(index: number) {
@@ -51,6 +52,7 @@ export class ShardModel {
   }
 
   advance(now: number, version: number): void {
+    this.#version = version;
     this.#now = now;
     for (const [id, queue] of this.queues) {
       const isUsed = queue.consumers.length > 0 || (version >= 5 && queue.held.length > 0);
@@ -230,7 +232,10 @@ export class ShardModel {
     if (command[0] === 'declare' && this.#use(this.#ids.get(command[1]) ?? -1) === undefined) {
       const id = ++this.#queueCount * MAX_SHARDS + this.#index;
       this.#ids.set(command[1], id);
-      this.queues.set(id, new ModelQueue(command[2], command[3] === undefined ? undefined : session!.id, this.#now));
+      this.queues.set(
+        id,
+        new ModelQueue(command[2], command[3] === undefined ? undefined : session!.id, this.#now, () => this.#version),
+      );
     }
     if (command[0] === 'touch') this.#use(command[1]);
     if (command[0] === 'copy') this.#copies.set(session!.id, copies.set(command[1], offset));

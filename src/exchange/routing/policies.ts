@@ -65,7 +65,7 @@ export function argumentsInForce(queue: Queue, access: ClusterAccess): Table {
 export function adjustmentOf(queue: Queue, access: ClusterAccess): QueueAdjustment | undefined {
   if (isStream(queue) || policyOf(queue, access) === undefined) return undefined;
   const declaration = { ...declarationOf(queue), arguments: argumentsInForce(queue, access) };
-  const { maxPriority, singleActiveConsumer, autoDelete, ...adjustment } = uncheckedSettingsOf(
+  const { maxPriority, dropsByPriority, singleActiveConsumer, autoDelete, ...adjustment } = uncheckedSettingsOf(
     declaration,
     declaringNodeOf(queue)!,
   );

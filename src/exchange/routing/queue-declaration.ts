@@ -153,6 +153,7 @@ export function uncheckedSettingsOf(declaration: QueueDeclaration, node: number)
     ttlMs: number('x-message-ttl'),
     expiresMs: number('x-expires'),
     maxPriority: isQuorum ? QUORUM_PRIORITY_MAX : number('x-max-priority'),
+    ...(args.has('x-max-priority') && { dropsByPriority: true }),
     maxLength: number('x-max-length'),
     maxBytes: number('x-max-length-bytes'),
     overflow: OVERFLOWS[(args.get('x-overflow')?.text ?? 'drop-head') as keyof typeof OVERFLOWS],

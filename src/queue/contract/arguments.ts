@@ -47,6 +47,7 @@ const SETTINGS: Rules<QueueSettings> = {
   maxLength: integer(0),
   maxBytes: integer(0),
   overflow: oneOf(['drop-head', 'reject', 'reject-dead-letter']),
+  dropsByPriority: BOOLEAN,
   ackTimeoutMs: PERIOD,
   backoffMs: {
     expected: 'an array of 1 to 100 durations',

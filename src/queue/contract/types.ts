@@ -74,6 +74,8 @@ export interface QueueSettings {
   readonly maxBytes?: number | undefined;
   /** At a limit: dead-letter the oldest message (default), refuse the new one, or refuse and dead-letter it. */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
+  /** 'drop-head' takes the oldest message of the highest priority, as RabbitMQ's classic queues do, even if it has just arrived. */
+  readonly dropsByPriority?: boolean | undefined;
   /** A delivery that is not settled in this time is released, unless its holder calls `extend`. */
   readonly ackTimeoutMs?: number | undefined;
   /** How long a message waits after its first, second, … failed delivery. The last value repeats. */

@@ -496,7 +496,7 @@ export class QueueState implements HeapItem {
     if (mayDeliver) this.#expire(now, this.#timerItems);
     for (let left = Math.max(MIN_DROPS, this.#itemsPerEntry); left > 0 && this.#mustDropHead; left--) {
       this.#host.work++;
-      const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
+      const head = this.#laneToDropFrom().shift()!;
       this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
     // Deliver again: dropped messages may have blocked others, by awaiting a filter or filling the group lookahead.
@@ -508,6 +508,13 @@ export class QueueState implements HeapItem {
     if ((this.#settings.overflow ?? 'drop-head') !== 'drop-head') return false;
     const { excess } = this.counters;
     return excess === undefined ? this.#exceeds(0, 0) : this.#exceeds(-excess.count, -excess.bodySize);
+  }
+
+  /** The lane with the oldest ready message. Dropping in the order of delivery would drop each new message of a higher priority. */
+  #laneToDropFrom(): MessageList {
+    const lanes = this.lanes.filter((lane) => lane.length > 0);
+    if (this.#host.version < 6 || this.#settings.dropsByPriority) return lanes.at(-1)!;
+    return lanes.reduce((oldest, lane) => (lane.first!.seq < oldest.first!.seq ? lane : oldest));
   }
 
   #allowExcess(message: MessageRef): void {

@@ -172,6 +172,18 @@ test.each([
   expect((await drain(channel, large)).map(text)).toEqual(['a', 'b', 'c']);
 });
 
+test.each([
+  ['quorum queue drops its oldest messages', QUORUM, ['c', 'd']],
+  ['classic queue drops from its highest priority, as on RabbitMQ', { 'x-max-priority': 5 }, ['a', 'b']],
+])('a full %s', async (name, args, kept) => {
+  const channel = await newSession().channel();
+  const queue = await declare(channel, name, { ...args, 'x-max-length': 2 });
+  await fill(channel, queue, 'a', 'b');
+  for (const body of ['c', 'd']) channel.sendToQueue(queue, Buffer.from(body), { priority: 4 });
+  await channel.waitForConfirms();
+  expect((await drain(channel, queue)).map(text)).toEqual(kept);
+});
+
 test('a body above 16 MiB is stored, dead-lettered and delivered once the limit is raised', async () => {
   const broker = await startAmqp({ nodes: sized(1, 3), maxMessageBytes: 17 * MIB });
   onTestFinished(() => broker.close());
