@@ -146,7 +146,7 @@ class Administration implements AdminRequests, Requester {
 
   async peek(name: string, count: number): Promise<PeekedMessage[]> {
     check('count', count, integer(1, PEEK_MAX));
-    const messages = (await this.#engine.peek(this.#plainQueue(name), count)).map(({ message, ...rest }) => {
+    const messages = (await this.#engine.peek(this.#plainQueue(name), count)).map(({ message, failures, ...rest }) => {
       const { header, body, properties = {}, ...fields } = message;
       // Drop the key `__proto__`, which the response encoding refuses.
       const shown = Object.fromEntries(Object.entries(properties).filter(([key]) => key !== '__proto__'));

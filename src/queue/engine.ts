@@ -565,10 +565,10 @@ export class Engine implements QueueEngine {
       const page = Array.isArray(answer) ? { rows: answer, end: 0 } : answer;
       const encoded = await reader.read(page.rows);
       const messageAt = (i: number): QueuedMessage => {
-        const [_pieces, storedAt, _failures, _priority, seq] = page.rows[i]!;
+        const [_pieces, storedAt, failures, _priority, seq] = page.rows[i]!;
         const redeliveries = redeliveriesOf(page.rows[i]!);
         return withMessage(
-          { storedAt, redeliveries, ticket: queue.settings.tickets ? seq : undefined },
+          { storedAt, redeliveries, failures, ticket: queue.settings.tickets ? seq : undefined },
           encoded[i]!,
           zeroCopy,
         );

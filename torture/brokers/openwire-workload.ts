@@ -72,8 +72,9 @@ class OpenWireSession extends JmsSession {
     if (command.type === 'Response') this.answered(command.correlationId);
     if (command.type === 'ExceptionResponse') this.answered(command.correlationId, command.exception!.message);
     if (command.type !== 'MessageDispatch') return;
-    const { consumerId } = command;
-    const { messageId: lastMessageId, content, redeliveryCounter } = command.message!;
+    // Like the Java client, this one reads the dispatch's counter, and ignores the message's.
+    const { consumerId, redeliveryCounter } = command;
+    const { messageId: lastMessageId, content } = command.message!;
     const ack = { type: 'MessageAck', consumerId, lastMessageId, messageCount: 1 } as const;
     this.#sequences.push(lastMessageId!.brokerSequenceId);
     this.inbox.push({

@@ -191,6 +191,8 @@ export interface QueuedMessage {
   readonly storedAt: number;
   /** The number of earlier deliveries from this queue. Above 0, the message is a redelivery. */
   readonly redeliveries: number;
+  /** The earlier deliveries that count towards `maxDeliveries`: those of `redeliveries` that were not interrupted. @internal */
+  readonly failures?: number;
   /** The number that identifies the message in `find` and `decide`. Set only in a queue with `tickets`. */
   readonly ticket: number | undefined;
 }
@@ -204,8 +206,6 @@ export interface QueuedMessage {
 export interface Delivery extends QueuedMessage {
   /** The queue that the message came from. */
   readonly queue: Queue;
-  /** The earlier deliveries that count towards `maxDeliveries`: those of `redeliveries` that were not interrupted. @internal */
-  readonly failures?: number;
   /** Puts the message back as a redelivery that has not failed. For a broker that closes a connection for reasons of its own. @internal */
   interrupt?(): Promise<boolean>;
   /** Removes the message. This has no effect after the queue's `ackTimeoutMs`. */

@@ -76,9 +76,9 @@ test.each([9, 12])('in version %d, the frequent frames are encoded as the schema
   for (const message of [stored, { ...stored, id: 'foreign', body: undefined, replyTo: undefined }]) {
     const wire = toWire({ sequence: 8, redeliveries: 2, message }, ids);
     const writer = new DataWriter();
-    encodeDispatch(writer, consumerId, wire, version, 1);
+    encodeDispatch(writer, consumerId, wire, version);
     const dispatch = { type: 'MessageDispatch', consumerId, destination: wire.destination, message: wire };
-    expect(writer.take()).toEqual(frameOf({ ...dispatch, redeliveryCounter: 1 }, version));
+    expect(writer.take()).toEqual(frameOf({ ...dispatch, redeliveryCounter: 2 }, version));
   }
   const response = new DataWriter();
   encodeResponse(response, -7);

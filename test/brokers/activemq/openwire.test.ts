@@ -34,6 +34,28 @@ async function fill(client: OpenWireClient, name: string, texts: string): Promis
   await Promise.all([...texts].map((text) => client.send(queue(name), text)));
 }
 
+/**
+ * JMSRedelivered, and the attempts that the client compares with its limit before it delivers. The Java client reads only the dispatch's
+ * counter. test/clients/activemq/programs.mjs checks the same on the real client.
+ */
+function asJavaSees({ redeliveryCounter, message }) {
+  const isExempt = 'redeliveryDelay' in decodeProperties(message.properties).properties;
+  return { isMarked: redeliveryCounter > 0, attempts: isExempt ? 0 : redeliveryCounter };
+}
+
+test('a browser sees how often a message has failed', async () => {
+  const client = await connect();
+  await fill(client, 'browsed-again', 'a');
+  for (let i = 0; i < 2; i++) {
+    const consumer = await client.consume(queue('browsed-again'));
+    const [{ message }] = await consumer.take(1);
+    const lastDeliveredSequenceId = message.messageId.brokerSequenceId;
+    await client.request({ type: 'RemoveInfo', objectId: consumer.consumerId, lastDeliveredSequenceId });
+  }
+  const [browsed] = await (await client.consume(queue('browsed-again'), { browser: true })).take(1);
+  expect(asJavaSees(browsed)).toEqual({ isMarked: true, attempts: 2 });
+});
+
 test('queues, durable subscriptions and scheduled messages survive a restart; temporary queues do not', async () => {
   const directory = temporaryDirectory();
   const start = async () => {
@@ -58,8 +80,7 @@ test('queues, durable subscriptions and scheduled messages survive a restart; te
   expect(Date.now()).toBeGreaterThanOrEqual(dueAt);
   expect([textOf(later), later.destination]).toEqual(['later', topic('news.a')]);
   const [held] = await (await client.consume(queue('jobs'))).take(1);
-  // The message is marked as redelivered, but the client's redelivery policy finds no failed attempt.
-  expect([textOf(held), held.message.redeliveryCounter, held.redeliveryCounter]).toEqual(['held', 1, 0]);
+  expect([textOf(held), asJavaSees(held)]).toEqual(['held', { isMarked: true, attempts: 0 }]);
   const { topology } = await openQueues(second.node);
   await until('the temporary queue is gone', () => topology.queue('@jms:temp-queue/t') === undefined);
 });
@@ -148,9 +169,9 @@ test("a failover client keeps the replies in its temporary queue, and its old so
   const client = await connect({ ...info, failoverReconnect: true });
   await client.request({ type: 'DestinationInfo', destination });
   const replies = await (await client.consume(destination)).take(2);
-  expect(replies.map((each) => [textOf(each), each.message.redeliveryCounter, each.redeliveryCounter])).toEqual([
-    ['a', 1, 0],
-    ['b', 0, 0],
+  expect(replies.map((each) => [textOf(each), asJavaSees(each)])).toEqual([
+    ['a', { isMarked: true, attempts: 0 }],
+    ['b', { isMarked: false, attempts: 0 }],
   ]);
   await client.close();
   await expect(server.send(destination, 'late')).rejects.toThrow('DestinationDoesNotExist');
@@ -200,7 +221,7 @@ test.each([
     const next = await connect();
     const returned = async (name: string) =>
       (await (await next.consume(queue(name))).take(3)).map((each) => ({
-        [textOf(each)]: { isMarked: each.message.redeliveryCounter > 0, attempts: each.redeliveryCounter },
+        [textOf(each)]: asJavaSees(each),
       }));
     expect([...(await returned(idle)), ...(await returned(busy))]).toEqual([
       { a: { isMarked: true, attempts: 1 } },

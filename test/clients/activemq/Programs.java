@@ -115,7 +115,9 @@ public class Programs implements Driver.Program {
         receiving.close();
         receiving = connect(name);
       }
-      case "kill" -> awaitFailover();
+      case "kill" -> {
+        if (settings.is("failover")) awaitFailover();
+      }
       case "browse" -> {
         return browse((Queue) destinationOf(step.text("from")));
       }

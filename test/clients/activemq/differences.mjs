@@ -5,6 +5,17 @@ const numberOf = (text) => Number(/\d+/.exec(text)[0]);
 /** Whether ActiveMQ delivers this message at a later step. The last line has its dead letters. */
 const comesLater = (line, laterLines) => laterLines.slice(0, -1).some((each) => each.includes(`m${numberOf(line)} `));
 
+/** Gives Varve's messages the delivery count of ActiveMQ's where Varve's is higher. A missing mark stays a difference. */
+function withoutExtraDeliveries(line, { isReference, expected }) {
+  if (isReference) return line;
+  const DELIVERY = /(m\d+ \S+?(?: from=\S+)?) delivery=(\d+)/g;
+  const counts = new Map(Array.from(expected.matchAll(DELIVERY), ([, message, count]) => [message, Number(count)]));
+  return line.replace(DELIVERY, (own, message, count) => {
+    if (!counts.has(message)) return message;
+    return count > counts.get(message) ? `${message} delivery=${counts.get(message)}` : own;
+  });
+}
+
 /** The order of a queue: by priority, and then as sent. */
 function compareMessages(a, b, steps) {
   const priorityOf = (number) => steps.find((step) => step.number === number).priority;
@@ -25,7 +36,7 @@ export default [
   {
     difference: 'Delivery counts survive a crash, and the messages that a lost node had dispatched are marked',
     notice:
-      '`JMSRedelivered` is set, where a restarted ActiveMQ has forgotten the delivery. The application always gets such a message, but if it then fails, it has one retry less',
+      "`JMSRedelivered` is set, where a restarted ActiveMQ has forgotten the delivery. The application always gets such a message, because it carries the property `redeliveryDelay`, which exempts it from the client's limit. If it then fails, it has one retry less",
     /** Leaves retries to spare. A program without retries instead finishes what it has seen before the kill. */
     avoid(steps, hasKill) {
       if (!hasKill) return steps;
@@ -35,16 +46,17 @@ export default [
         step.op === 'receive' && at < kill ? [step, { op: 'settle', consumer: step.consumer, settles: true }] : step,
       );
     },
-    mask: (line, { isAfterKill }) => (isAfterKill ? line.replace(/ delivery=\d+/g, '') : line),
+    mask: (line, place) => (place.isAfterKill ? withoutExtraDeliveries(line, place) : line),
   },
   {
     difference: 'A message that the application has seen is always marked when its consumer closes',
     notice:
-      '`JMSRedelivered` is also set after a rollback or an individual acknowledgement, where ActiveMQ can miss it. If a session or connection closes after one consumer saw a message, it is set on what the others had prefetched before, which uses no attempt',
-    mask(line, { earlier }) {
+      '`JMSRedelivered` is also set after a rollback or an individual acknowledgement, where ActiveMQ can miss it. If a session or connection closes after one consumer saw a message, it is set on what the others had prefetched before, as after a crash',
+    mask(line, place) {
+      const { earlier } = place;
       const first = earlier.findIndex(({ op, mode }) => op === 'undo' || mode === 'individual');
       const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');
-      return hasClosed ? line.replace(/ delivery=\d+/g, '') : line;
+      return hasClosed ? withoutExtraDeliveries(line, place) : line;
     },
   },
   {

@@ -136,8 +136,45 @@ function generate(random, hasKill) {
   ];
 }
 
+const sendOf = (number, to) => ({ op: 'send', number, to, priority: 4, ttlMs: 0 });
+const openOf = (consumer, from, mode) => ({ op: 'open', consumer, from, mode });
+const RECEIVE = { op: 'receive', consumer: 0 };
+const [CRASHED, CLOSED] = ['queue://crashed', 'queue://closed'];
+
+/** A worker gets a message and acknowledges nothing. Its successor allows no retry, and must still see the messages, marked. */
+const written = {
+  'crashed-worker': [
+    [{ op: 'start', kind: 'queue', prefetch: 10, maxRedeliveries: 0, failover: false }],
+    [openOf(0, CRASHED, 'client')],
+    [sendOf(1, CRASHED)],
+    [sendOf(2, CRASHED)],
+    [RECEIVE, `m1 ${CRASHED}`],
+    [{ op: 'kill' }],
+  ],
+  successor: [
+    [{ op: 'start', kind: 'queue', prefetch: 10, maxRedeliveries: 0, failover: true }],
+    [{ op: 'kill' }],
+    [openOf(0, CRASHED, 'transacted')],
+    [RECEIVE, `m1 ${CRASHED} delivery=2`],
+    [RECEIVE, `m2 ${CRASHED} delivery=2`],
+  ],
+  'closed-with-two-consumers': [
+    [{ op: 'start', kind: 'queue', prefetch: 10, maxRedeliveries: 0, failover: false }],
+    [openOf(0, CLOSED, 'client')],
+    [openOf(1, `${CLOSED}.other`, 'client')],
+    [sendOf(1, CLOSED)],
+    [RECEIVE, `m1 ${CLOSED}`],
+    [sendOf(2, `${CLOSED}.other`)],
+    [{ ...RECEIVE, consumer: 1 }, `m2 ${CLOSED}.other`],
+    [{ op: 'reconnect' }],
+    [openOf(0, CLOSED, 'client')],
+    [RECEIVE, `m1 ${CLOSED} delivery=2`],
+  ],
+};
+
 export default {
   generate,
+  written,
   differences,
   needs: JAVA,
   listener: 'openwire',

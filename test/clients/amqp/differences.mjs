@@ -107,6 +107,11 @@ export default [
     avoid: (steps) => (steps.some(isQuorum) ? steps.map((step) => ({ ...step, priority: undefined })) : steps),
   },
   {
+    difference: 'A full quorum queue drops its oldest message, whatever its priority',
+    notice:
+      'RabbitMQ drops the one that it would deliver next, which may be a newer one with a priority above 4. A classic queue drops from its highest priority on both',
+  },
+  {
     difference: 'Quorum queues never exceed their length limit',
     notice: 'With `reject-publish`, the first message above the limit gets a nack. RabbitMQ takes a few more',
     avoid: (steps) => steps.map((step) => (isQuorum(step) ? without(step, 'x-overflow') : step)),

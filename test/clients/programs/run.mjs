@@ -96,11 +96,35 @@ async function compare(name, protocol) {
   return differing.length === 0;
 }
 
+/**
+ * Runs the protocol's written programs, whose steps come with the lines that the manual promises. No difference is allowed.
+ * @returns whether all of them saw those lines
+ */
+async function checkWritten(name, protocol) {
+  const programs = Object.entries(protocol.written).map(([seed, rows]) => ({
+    seed,
+    hasKill: rows.some(([{ op }]) => op === 'kill'),
+    steps: rows.map(([step]) => step),
+    lines: rows.map(([, line = 'ok']) => line),
+  }));
+  const start = (context) => startVarve(protocol, context, flags.varve);
+  const results = await runPrograms({ ...protocol, differences: [] }, start, programs, SLOW, ({ lines }) => lines);
+  const failed = results.filter(([, { difference }]) => difference !== undefined);
+  const counts = `${failed.length} of ${programs.length} written programs differ`;
+  console.log(`${failed.length === 0 ? 'ok     ' : 'FAILED '} ${name}: ${counts}`);
+  for (const [program, { difference }] of failed) report(program, difference, true);
+  return failed.length === 0;
+}
+
 for (const name of command.args.length > 0 ? command.args : Object.keys(FULL_COUNTS)) {
   const { default: protocol } = await import(`../${name}/programs.mjs`);
   const missing = protocol.needs && missingProgram(protocol.needs);
   if (missing !== undefined) {
     console.log(`skipped ${name}: ${missing} was not found; ${protocol.needs.install}`);
     process.exitCode ??= 3;
-  } else if (!(await compare(name, protocol))) process.exitCode = 1;
+    continue;
+  }
+  if (!(await compare(name, protocol))) process.exitCode = 1;
+  const runsWritten = protocol.written !== undefined && flags.seeds === undefined && !flags.control;
+  if (runsWritten && !(await checkWritten(name, protocol))) process.exitCode = 1;
 }

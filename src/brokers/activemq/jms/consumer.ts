@@ -447,7 +447,7 @@ export class Consumer {
         id: message.id,
         bytes,
         redeliveries,
-        failures: delivery?.failures ?? 0,
+        failures: queued.failures ?? redeliveries,
         delivery,
         isEnlisted: false,
       };

@@ -239,7 +239,7 @@ export class OpenWireConnection implements FrameHandler {
     const before = this.#writer.length;
     if (command.type === 'Response') encodeResponse(this.#writer, command.correlationId ?? 0);
     else if (command.type === 'MessageDispatch' && command.message !== undefined && !command.message.dataStructure) {
-      encodeDispatch(this.#writer, command.consumerId, command.message, this.#version, command.redeliveryCounter);
+      encodeDispatch(this.#writer, command.consumerId, command.message, this.#version);
     } else encodeFrame(this.#writer, command, this.#version);
     if (command.type === 'MessageDispatch') this.#transport.quota.count('consume', this.#writer.length - before);
     if (this.#writer.length >= FLUSH_BYTES) this.#flush();

@@ -46,7 +46,6 @@ export function encodeDispatch(
   consumerId: Draft<'ConsumerId'> | undefined,
   message: Draft<MessageName>,
   version: number,
-  dispatchCounter = 0,
 ): void {
   const { destination, messageId, redeliveryCounter = 0 } = message;
   writer.sized(() => {
@@ -85,7 +84,7 @@ export function encodeDispatch(
       .boolean(message.compressed === true)
       .int32(redeliveryCounter);
     // The zeros are the fields from `brokerPath` to the end of the message.
-    writer.zeros(version >= 10 ? 30 : 29).int32(dispatchCounter);
+    writer.zeros(version >= 10 ? 30 : 29).int32(redeliveryCounter);
   });
 }
 

@@ -75,6 +75,18 @@ export function toJms(wire: Structure<MessageName>): JmsMessage {
   }
 }
 
+/**
+ * Chooses the redelivery counter. The Java client has only one, since it copies the dispatch's over the message's. That counter is
+ * JMSRedelivered, so it must be at least 1 after an interrupted delivery, although no attempt has failed. A transacted session that
+ * allows no retry would then dead-letter the message unseen. It skips that check for a message with the property `redeliveryDelay`,
+ * which ActiveMQ's redelivery plugin sets for the same purpose.
+ */
+export function outgoingOf({ sequence, redeliveries, failures }: Dispatch, message: JmsMessage): Outgoing {
+  if (failures > 0 || redeliveries === 0) return { sequence, redeliveries: failures, message };
+  const properties = { redeliveryDelay: 0n, ...message.properties };
+  return { sequence, redeliveries: 1, message: { ...message, properties } };
+}
+
 export function toWire(dispatch: Outgoing, ids: Ids): Draft<MessageName> {
   const { message, redeliveries } = dispatch;
   const { kind, body } = message;

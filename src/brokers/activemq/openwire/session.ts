@@ -22,7 +22,7 @@ import {
   TransactionOperation,
 } from './commands.js';
 import { malformed } from './data.js';
-import { brokerMessageId, destinationIn, keyOf, toJms, toWire } from './messages.js';
+import { brokerMessageId, destinationIn, keyOf, outgoingOf, toJms, toWire } from './messages.js';
 
 /** Every Java connection subscribes to these advisory topics, to learn which temporary destinations exist. */
 const TEMPORARY_ADVISORIES = /^ActiveMQ\.Advisory\.Temp(?:Queue|Topic)(?:,ActiveMQ\.Advisory\.Temp(?:Queue|Topic))?$/;
@@ -260,19 +260,10 @@ export class Session {
       pendingLimit: info.maximumPendingMessageLimit,
       ...options,
       prefetch: Math.max(options.prefetch ?? info.prefetchSize, 0),
-      onMessage: ({ sequence, redeliveries, failures }, jms) => {
-        // The Java client dead-letters a message unseen if the dispatch's counter exceeds its limit, so that one counts only failures.
-        // The message's own counter is JMSRedelivered, which needs at least 1.
-        const counter = Math.max(failures, Math.min(redeliveries, 1));
-        const message = toWire({ sequence, redeliveries: counter, message: jms }, this.client.ids);
-        const { destination: from } = message;
-        this.#send({
-          type: 'MessageDispatch',
-          consumerId,
-          destination: from,
-          message,
-          redeliveryCounter: failures,
-        });
+      onMessage: (dispatch, jms) => {
+        const message = toWire(outgoingOf(dispatch, jms), this.client.ids);
+        const { destination: from, redeliveryCounter } = message;
+        this.#send({ type: 'MessageDispatch', consumerId, destination: from, message, redeliveryCounter });
       },
       onEnd: () => this.#send({ type: 'MessageDispatch', consumerId, destination }),
     });
