@@ -13,8 +13,9 @@ import { inParallel } from '../concurrency/in-parallel.js';
 import { isWildcard } from '../input/address.js';
 import type { Reply } from '../rpc/connection.js';
 import type { Handshake } from '../rpc/handshake.js';
-import { FrameType, type MetadataHeader } from '../rpc/protocol.js';
+import { CHANGES, FrameType, type MetadataHeader } from '../rpc/protocol.js';
 import type { Transport } from '../rpc/transport.js';
+import { ChangeSender, type Send } from './change-sender.js';
 import { LeaderWatch } from './leader-watch.js';
 import { transportTo } from './local-transport.js';
 import {
@@ -42,7 +43,7 @@ const UNKNOWN_TOPIC_MS = 2000;
 const UNKNOWN_TOPIC_PAUSE_MS = 50;
 const DIAL_TIMEOUT_MS = 5000;
 
-/** Retriable errors. They include OUTCOME_UNKNOWN because this class sends only repeatable requests, never produce requests. */
+/** Retriable errors. They include OUTCOME_UNKNOWN because this class sends only reads and changes with an identity, never produce requests. */
 const TRIED_AGAIN: ReadonlySet<string> = new Set([
   // CLOSED comes from a node that is closing. This client's own closing is checked separately.
   'CLOSED',
@@ -86,6 +87,7 @@ export class ClusterClient {
   /** Refreshes that are running, by topic or for TOPICS_IN_USE. */
   readonly #refreshes = new Map<string, Promise<void>>();
   readonly #leaders: LeaderWatch;
+  readonly #changes: ChangeSender;
   /** For each partition, the leader epoch that was known when its last `recover` call ended. */
   readonly #recoveredEpochs = new Map<string, number>();
   #firstAsked = 0;
@@ -98,6 +100,7 @@ export class ClusterClient {
       epochOf: (topic, partition) => this.#metadata.epochOf(topic, partition),
       refresh: () => this.#refresh(TOPICS_IN_USE),
     });
+    this.#changes = new ChangeSender(this.environment);
     this.#options = options;
     // Each request in back-off adds a listener, and Node.js warns of a leak above ten.
     setMaxListeners(0, this.#closing.signal);
@@ -288,8 +291,9 @@ export class ClusterClient {
   }
 
   /**
-   * Sends a request to the partition's current leader, retrying until it answers. The request must be safe to repeat.
+   * Sends a request to the partition's current leader, retrying until it answers.
    * @param header may be a function that builds it for each attempt from the current topic id
+   * @param isChange whether it is an administrative change. Any other request must be safe to repeat.
    * @throws VarveError TIMEOUT with the last failure as its cause, CLOSED, or the leader's error
    */
   requestLeader(
@@ -297,10 +301,23 @@ export class ClusterClient {
     partition: number,
     type: number,
     header: readonly unknown[] | ((topicId: string) => readonly unknown[]),
+    isChange = CHANGES.has(type),
   ): Promise<Reply> {
-    return this.withLeader(topic, partition, this.#options.requestTimeoutMs, (link, topicId, leftMs) =>
-      link.request(type, typeof header === 'function' ? header(topicId) : header, leftMs),
+    return this.#attempting(type, isChange, (send) =>
+      this.withLeader(topic, partition, this.#options.requestTimeoutMs, (link, topicId, leftMs) =>
+        send(link, typeof header === 'function' ? header(topicId) : header, leftMs),
+      ),
     );
+  }
+
+  /** Sends an administrative change to one node, and does not repeat it. */
+  changeOnce(link: NodeLink, type: number, header: readonly unknown[], timeoutMs: number): Promise<Reply> {
+    return this.#changes.run(type, (send) => send(link, header, timeoutMs));
+  }
+
+  #attempting(type: number, isChange: boolean, attempts: (send: Send) => Promise<Reply>): Promise<Reply> {
+    if (isChange) return this.#changes.run(type, attempts);
+    return attempts((link, header, timeoutMs) => link.request(type, header, timeoutMs));
   }
 
   /** Like `requestLeader`, for a caller that sends the request itself. */
@@ -374,11 +391,16 @@ export class ClusterClient {
   }
 
   /**
-   * Asks one node after the other until one answers. Only for requests that may be repeated.
+   * Asks one node after the other until one answers.
    * @param what describes the request in error messages
+   * @param isChange as for `requestLeader`
    * @throws VarveError as `requestLeader`
    */
-  requestAny(what: string, type: number, header: readonly unknown[]): Promise<Reply> {
+  requestAny(what: string, type: number, header: readonly unknown[], isChange = CHANGES.has(type)): Promise<Reply> {
+    return this.#attempting(type, isChange, (send) => this.#askInTurn(what, header, send));
+  }
+
+  #askInTurn(what: string, header: readonly unknown[], send: Send): Promise<Reply> {
     const { requestTimeoutMs } = this.#options;
     const first = this.#firstAsked++;
     return this.#untilDeadline(what, requestTimeoutMs, async (attempt) => {
@@ -388,7 +410,7 @@ export class ClusterClient {
         // Try the next node if the handshake is slow, since a frozen node's port still accepts connections.
         if (!link.isOpen && attempt + 1 < links.length && !(await link.opensWithin(HEDGE_MS)))
           throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
-        return await link.request(type, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
+        return await send(link, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
       } catch (error) {
         // If this node refused the handshake, try the next one, which may accept it.
         const hasNext = attempt + 1 < links.length || (link.hasRefused(error) && this.#mayBeAccepted(links));

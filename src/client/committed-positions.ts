@@ -74,13 +74,15 @@ export class CommittedPositions {
   readonly #cluster: ClusterClient;
   readonly #name: string;
   readonly #owner: string;
+  readonly #isAdministrator: boolean;
   readonly #owned = new Map<string, Owned>();
   #sequence = 0;
   #openRound: Round | undefined;
   #lastRound: Promise<unknown> = Promise.resolve();
   #lastQueued: Promise<unknown> = Promise.resolve();
 
-  constructor(cluster: ClusterClient, name: string) {
+  constructor(cluster: ClusterClient, name: string, role: 'consumer' | 'administrator' = 'consumer') {
+    this.#isAdministrator = role === 'administrator';
     this.#cluster = cluster;
     this.#name = name;
     this.#owner = cluster.environment.randomBytes(8).toString('hex');
@@ -191,7 +193,13 @@ export class CommittedPositions {
     for (let at = 0; at < all.length; at += CHANGES_MAX) {
       const changes = all.slice(at, at + CHANGES_MAX);
       const request = [this.#name, this.#owner, ++this.#sequence, changes];
-      const { header } = await this.#cluster.requestLeader(POSITIONS_TOPIC, 0, FrameType.CommitPositions, request);
+      const { header } = await this.#cluster.requestLeader(
+        POSITIONS_TOPIC,
+        0,
+        FrameType.CommitPositions,
+        request,
+        this.#isAdministrator,
+      );
       const [answers] = header;
       if (!Array.isArray(answers) || answers.length !== changes.length || !answers.every(Array.isArray)) {
         throw new VarveError('PROTOCOL_ERROR', `the commit-positions response does not have ${changes.length} results`);

@@ -283,7 +283,7 @@ export async function purgeQueue(host: VirtualHost, name: string): Promise<numbe
       'NOT_IMPLEMENTED',
       `queue.purge not supported by stream queues ${host.describe('queue', name)}`,
     );
-  const count = await host.on(queue, host.engine.purge(queue));
+  const count = await host.on(queue, host.engine.purge(queue, host.origin));
   host.access.changed?.('purged', { type: 'queue', name: queue.name });
   return count;
 }

@@ -1,7 +1,9 @@
 /**
  * The order in which a request is handled. Whatever is mounted after `authenticated` cannot be reached without a login, has its body
- * in `c.var.body`, and is logged if it changes something. It must still check the caller's rights.
+ * in `c.var.body`, and is logged if it changes something. It must still check the caller's rights, and pass `caller.origin` to each
+ * change.
  */
+import { hasEnded, requireAwaited } from '../concurrency/change-origin.js';
 import type { Socket } from 'node:net';
 import { Hono, type MiddlewareHandler } from 'hono';
 import { NodeMetrics } from '../metrics/node-metrics.js';
@@ -55,6 +57,7 @@ export function createApp(parts: AppParts): Hono<HttpEnv> {
 
   app.use(authenticated(parts, bodies));
   app.use(boundedResponses(data.node.environment, parts.maxTotalBytes));
+  app.use(awaited(data));
   app.use(audited(data));
   app.route('/', apiRoutes(data));
   app.route('/', managementRoutes(data));
@@ -92,6 +95,21 @@ function authenticated({ logins, onAuthenticated }: AppParts, bodies: Bodies): M
       c.set('body', body);
       return next();
     });
+  };
+}
+
+/** Drops a change whose client has left before the node came to it, as after a freeze. */
+function awaited({ node }: ClusterData): MiddlewareHandler<HttpEnv> {
+  return async (c, next) => {
+    if (c.req.method === 'GET' || c.req.method === 'HEAD') return next();
+    const { socket } = c.env.incoming;
+    c.var.caller.origin = {
+      get isAbandoned(): boolean {
+        return hasEnded(socket);
+      },
+    };
+    await requireAwaited(node.environment, c.var.caller.origin);
+    return next();
   };
 }
 

@@ -15,6 +15,7 @@ import {
   VarveError,
   type WorkCounters,
 } from '../main.js';
+import { hasEnded, requireAwaited } from '../concurrency/change-origin.js';
 import type { SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
 import { ClientLogin, type LoginHost } from './client-login.js';
@@ -253,6 +254,20 @@ export class BrokerConnection {
   /** Whether `onClose` has been called. */
   get closed(): boolean {
     return this.#closed;
+  }
+
+  /**
+   * Whether the connection has ended on either side, even if frames that came before the end are still being handled. So a connection
+   * is the `Origin` of its client's changes. A node that wakes from a freeze reads a request before it reads the end, so ask
+   * `requireAwaited` before a change. @internal
+   */
+  get isAbandoned(): boolean {
+    return this.#closed || this.#hasClientEnded || hasEnded(this.#socket);
+  }
+
+  /** Resolves if the client is still connected, also by what a freeze has kept unread. @throws VarveError CHANGE_FAILED @internal */
+  requireAwaited(): Promise<void> {
+    return requireAwaited(this.environment, this);
   }
 
   /** Whether the connection has room for more output. Check it before building a large response or pushing a message. */

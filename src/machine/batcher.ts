@@ -3,12 +3,14 @@
  * once, so the caller may reuse its objects and buffers. Timestamps are left for the leader to fill in.
  */
 import { checkSignal, onAbort } from '../concurrency/abort.js';
+import type { ChangeId } from '../concurrency/change-origin.js';
 import type { Environment } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { BatchBuilder } from '../record/batch-builder.js';
 import { withNewCrc } from '../record/batch-header.js';
 import { forEachRecord } from '../record/decode.js';
-import { MachineRecord } from './machine-record.js';
+import { answerOf, type ChangeOutcome } from './caller-table.js';
+import { type ChangeRecord, MachineRecord } from './machine-record.js';
 import { ValueWriter } from './values.js';
 import { invalid } from '../errors/arguments.js';
 
@@ -67,13 +69,25 @@ export class Batcher {
   /**
    * Adds a command to the open batch. The promise rejects with INVALID_ARGUMENT or BATCH_TOO_LARGE; otherwise the receiver of the batch
    * settles it.
+   * @param changeId makes it a change record, which the machine's table of callers may refuse
    */
-  addCommand(command: unknown, body: Uint8Array | undefined, signal?: AbortSignal): Promise<unknown> {
+  addCommand(
+    command: unknown,
+    body: Uint8Array | undefined,
+    signal?: AbortSignal,
+    changeId?: ChangeId,
+  ): Promise<unknown> {
+    if (changeId === undefined) return this.#addValue(MachineRecord.Command, command, body, signal);
+    const outcome = this.#addValue(MachineRecord.Change, [changeId, command] satisfies ChangeRecord, body, signal);
+    return (outcome as Promise<ChangeOutcome>).then(answerOf);
+  }
+
+  #addValue(kind: number, value: unknown, body: Uint8Array | undefined, signal?: AbortSignal): Promise<unknown> {
     return waitFor(signal, (waiter) => {
       checkBody(body);
       this.#writer.truncate(0);
-      this.#writer.byte(MachineRecord.Command);
-      this.#writer.value(command, 'command');
+      this.#writer.byte(kind);
+      this.#writer.value(value, 'command');
       this.#add(this.#writer.take(), body, waiter);
     });
   }

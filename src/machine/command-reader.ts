@@ -7,7 +7,7 @@ import { type Environment, type Timer, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { scanStep, warmStep } from './committed-records.js';
 import type { MachineLog } from './machine-log.js';
-import { decodeRecord, MachineRecord } from './machine-record.js';
+import { decodeCommand, isCommand } from './machine-record.js';
 import { invalid } from '../errors/arguments.js';
 
 const WINDOW_BYTES = 64 * 1024;
@@ -32,7 +32,7 @@ interface Window {
 
 type Extract<T> = (bytes: Buffer, positions: readonly number[], at: number) => T;
 
-const commandAt: Extract<unknown> = (bytes, positions, at) => decodeRecord(bytes, positions[at], positions[at + 1]);
+const commandAt: Extract<unknown> = (bytes, positions, at) => decodeCommand(bytes, positions[at]!, positions[at + 1]!);
 const bodyAt: Extract<Buffer> = (bytes, positions, at) =>
   positions[at + 3]! > positions[at + 2]! ? bytes.subarray(positions[at + 2], positions[at + 3]) : NO_BODY;
 
@@ -135,5 +135,5 @@ function isNear(from: number, to: number | undefined): boolean {
 }
 
 function ifCommand(bytes: Buffer, value: number, length: number): Buffer | undefined {
-  return length > 0 && bytes[value] === MachineRecord.Command ? bytes : undefined;
+  return length > 0 && isCommand(bytes[value]) ? bytes : undefined;
 }

@@ -15,11 +15,13 @@
  *   8       check      nothing: every replica takes a digest here (digest.ts). It changes no state, so older code may skip it
  *   9       overrule   nothing: followers restore the snapshot that is being written, since some differ. Older code may skip it
  *   10      loss       never stored: readers put it in place of the gap after an accepted loss (record/loss-gap.ts)
+ *   11      change     msgpack [identity, command]: a command that caller-table.ts admits. It needs feature level 11
  *
  * Integers are big-endian. A snapshot is its parts in order, with other records between them. Put together they are the msgpack
  * array [time, version, state, sessions]; or, from `snapshotParts`, the byte 0xc1 and then msgpack values, each after its length
  * (u32): [time, version, null, sessions] and the machine's parts. "As of" is the first offset that is not in it, "log start" what
- * the machine needs of the log besides. A part with index 0 begins anew: whoever wrote parts before it will not finish.
+ * the machine needs of the log besides. A part with index 0 begins anew: whoever wrote parts before it will not finish. Once a change was
+ * applied, the table of callers follows the sessions in either array.
  *
  * A request is the first record of a batch that a `MachineHandle` sent; the rest of that batch are its commands. Kinds 5 to 7
  * occur only in topics that have a `machine` setting, which needs feature level 4.
@@ -29,6 +31,7 @@
  *
  * Other kinds are skipped, so a new kind that changes the state must wait for a raised version.
  */
+import type { ChangeId } from '../concurrency/change-origin.js';
 import { invariant } from '../errors/errors.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, recordCountAt, writeInt64 } from '../record/record-batch.js';
 import { pack, unpackCopy } from './values.js';
@@ -44,6 +47,7 @@ export const MachineRecord = {
   Check: 8,
   Overrule: 9,
   Loss: 10,
+  Change: 11,
 } as const;
 
 /** The first byte of a snapshot from `snapshotParts`. No msgpack value begins with it, so older code fails instead of misreading it. */
@@ -68,6 +72,8 @@ export type SessionOwner = readonly [nonce: number, node: number, incarnation: s
 /** Identifies a session. The nonce is needed because after an unclean recovery the id alone may be another session's. */
 export type SessionKey = readonly [id: number, nonce: number];
 
+export type ChangeRecord = readonly [id: ChangeId, command: unknown];
+
 export interface SnapshotPart {
   readonly asOf: number;
   readonly logStart: number;
@@ -84,6 +90,16 @@ export function encodeRecord(kind: number, content: unknown): Buffer {
 /** Decodes a machine record, and keeps no view of the bytes. */
 export function decodeRecord(bytes: Buffer, start = 0, end = bytes.length): unknown {
   return unpackCopy(bytes, start + 1, end);
+}
+
+export function isCommand(kind: number | undefined): boolean {
+  return kind === MachineRecord.Command || kind === MachineRecord.Change;
+}
+
+/** Decodes the command of a command record or a change record. */
+export function decodeCommand(bytes: Buffer, start: number, end: number): unknown {
+  const content = decodeRecord(bytes, start, end);
+  return bytes[start] === MachineRecord.Change ? (content as ChangeRecord)[1] : content;
 }
 
 /** Fills in the first record of a batch that begins with `BLANK_REQUEST`. The batch needs a new CRC afterwards. */

@@ -8,12 +8,15 @@
 import { crc32c } from '../disk/addon.js';
 import { VarveError } from '../errors/errors.js';
 import { shown } from '../errors/shown.js';
+import { type CallerSnapshot, CallerTable } from './caller-table.js';
 import { AnswerChecksum, type Digest } from './digest.js';
 import {
+  type ChangeRecord,
   decodePart,
   decodeRecord,
   decodeRequest,
   decodeVersion,
+  isCommand,
   MachineRecord,
   PARTED_SNAPSHOT,
   type SessionKey,
@@ -31,7 +34,13 @@ const MAX_ANSWER_BYTES = 7 * 1024 * 1024;
 /** Once a state has grown beyond this, digests cover only the answers. */
 const MAX_DIGESTED_BYTES = 8 * 1024 * 1024;
 
-type SnapshotHead = readonly [time: number, version: number, state: unknown, sessions?: readonly SessionRow[]];
+type SnapshotHead = readonly [
+  time: number,
+  version: number,
+  state: unknown,
+  sessions?: readonly SessionRow[],
+  callers?: CallerSnapshot,
+];
 
 /** The request whose commands are being applied. It is one batch, so it is applied within one event-loop turn. */
 interface OpenRequest {
@@ -66,6 +75,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   sessions = new SessionTable();
   /** True while a restore has begun and not finished. */
   isPartial = false;
+  #callers = new CallerTable();
   #time = 0;
   #version = 1;
   #request: OpenRequest | undefined;
@@ -120,11 +130,12 @@ export class MachineState<Machine extends AnyStateMachine> {
     const kind = bytes[start];
     this.next = offset + 1;
     if (kind === MachineRecord.Loss) this.#guard(() => this.machine.onAcceptedLoss?.());
-    if (kind === undefined || kind < MachineRecord.Command || kind > MachineRecord.End) return undefined;
+    const isKnown = kind !== undefined && kind >= MachineRecord.Command && kind <= MachineRecord.End;
+    if (!isKnown && kind !== MachineRecord.Change) return undefined;
     this.#time = Math.max(this.#time, timestamp);
     try {
       this.#wake(offset);
-      if (kind === MachineRecord.Command) return this.#applyCommand(offset, bytes, start, end, body);
+      if (isCommand(kind)) return this.#applyCommand(offset, bytes, start, end, body);
       const value = bytes.subarray(start, end);
       if (kind === MachineRecord.Open) return this.sessions.open(offset, decodeRecord(value) as SessionOwner);
       if (kind === MachineRecord.Request) this.#beginRequest(value);
@@ -183,11 +194,13 @@ export class MachineState<Machine extends AnyStateMachine> {
    */
   *snapshot(writer: ValueWriter): Generator<void> {
     const writeHead = (state: unknown): void => {
-      writer.beginArray(4);
+      const callers = this.#callers.snapshot();
+      writer.beginArray(callers === undefined ? 4 : 5);
       writer.value(this.#time, 'time');
       writer.value(this.#version, 'version');
       writer.value(state, `the snapshot of ${this.#name}: state`);
       writer.value(this.sessions.rows, 'sessions');
+      if (callers !== undefined) writer.value(callers, 'callers');
     };
     const { machine } = this;
     if (!isParted(machine)) {
@@ -251,13 +264,14 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  /** Restores the time, version and sessions from a snapshot's first value. @returns the machine's own state */
+  /** Restores the time, version, sessions and callers from a snapshot's first value. @returns the machine's own state */
   #restoreHead(bytes: Buffer): unknown {
-    const [time, version, state, sessions] = unpack(bytes) as SnapshotHead;
+    const [time, version, state, sessions, callers] = unpack(bytes) as SnapshotHead;
     this.#raise(version);
     this.isPartial = true;
     this.#time = time;
     this.sessions = new SessionTable(sessions);
+    this.#callers = new CallerTable(callers);
     return state;
   }
 
@@ -277,15 +291,22 @@ export class MachineState<Machine extends AnyStateMachine> {
 
   #applyCommand(offset: number, bytes: Buffer, start: number, end: number, body: Buffer | undefined): unknown {
     const request = this.#request;
-    if (request === undefined)
-      return watched(this.machine.apply(decodeRecord(bytes, start, end), this.#entry(offset, body)), this.#rejected);
+    if (request === undefined) return this.#run(bytes, start, end, this.#entry(offset, body));
     request.isCut = request.mayCut && this.#answers.length > MAX_ANSWER_BYTES;
     if (request.outcome === undefined && !request.isCut) {
       const entry = this.#entry(offset, body, request.session);
-      this.#addAnswer(watched(this.machine.apply(decodeRecord(bytes, start, end), entry), this.#rejected), request);
+      this.#addAnswer(this.#run(bytes, start, end, entry), request);
       request.applied++;
     }
     return --request.commands === 0 ? this.#endRequest(request) : undefined;
+  }
+
+  /** @returns the machine's answer to a command record, or the `ChangeOutcome` of a change record */
+  #run(bytes: Buffer, start: number, end: number, entry: Entry): unknown {
+    const content = decodeRecord(bytes, start, end);
+    if (bytes[start] === MachineRecord.Command) return watched(this.machine.apply(content, entry), this.#rejected);
+    const [id, command] = content as ChangeRecord;
+    return this.#callers.once(id, () => this.machine.apply(command, entry));
   }
 
   #beginRequest(value: Buffer): void {

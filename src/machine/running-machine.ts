@@ -12,6 +12,7 @@
  * votes. If part of the log is corrupted, nothing from there on is applied until it is repaired.
  */
 import { type AbortOptions, abortable, checkSignal } from '../concurrency/abort.js';
+import type { ChangeId } from '../concurrency/change-origin.js';
 import { type Environment, systemEnvironment, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { checkOptionNames, invalid } from '../errors/arguments.js';
@@ -217,6 +218,12 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
     return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
+  }
+
+  /** Like `submit`, for an administrative change. Every replica must support 'change-identities'. @internal */
+  submitChange(command: CommandOf<Machine>, changeId: ChangeId | undefined): Promise<AnswerOf<Machine>> {
+    if (this.#end !== undefined) return Promise.reject(this.#end);
+    return this.#batcher.addCommand(command, undefined, undefined, changeId) as Promise<AnswerOf<Machine>>;
   }
 
   /** Appends a batch that begins with a request record. Its bytes are changed, and not kept. @throws as `submit` @internal */

@@ -2,6 +2,7 @@
  * Serves `varve queue` requests on any node that runs the queue engine, over a channel open to administrators. They need no right on a
  * queue, but a deny rule stops them.
  */
+import { type Origin, refuseSuccessor } from '../concurrency/change-origin.js';
 import { isDeepStrictEqual } from 'node:util';
 import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { DECLARABLE_NAME, isBrokersOwn, placeOf } from '../access/queue-names.js';
@@ -19,9 +20,8 @@ export const PEEK_MAX = 100;
 export const PEEK_BODY_BYTES = 16 * 1024;
 const LIST_QUEUES = 500;
 const REDRIVE_MESSAGES = 256;
-/**
- * How long a request waits for this node's topology to be up to date. Bounded, so that a purge cannot run long after its client gave up.
- */
+const DESTRUCTIVE = ['purge', 'delete', 'redrive'];
+/** How long a request waits for this node's topology to be up to date. */
 const CURRENT_MS = 15_000;
 
 const NEW_QUEUE_SETTINGS = [
@@ -75,7 +75,7 @@ export interface AdminRequests {
   redrive(name: string, to: string | null, limit: number): Promise<number>;
 }
 
-type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'>;
+type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin?: Origin };
 
 const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {} };
 
@@ -85,7 +85,10 @@ export function serveAdministration(node: Node, engine: Engine): void {
     const [name, ...args] = Array.isArray(request) ? request : [];
     if (!['node', 'list', 'describe', 'peek', 'purge', 'create', 'delete', 'publish', 'redrive'].includes(name))
       throw invalid('request', name, 'a known one');
+    const [queue] = args;
+    const atArrival = engine.topology.queue(queue)?.id;
     await engine.topology.whenCurrent({}, CURRENT_MS);
+    if (DESTRUCTIVE.includes(name)) refuseSuccessor('queue', queue, atArrival, engine.topology.queue(queue)?.id);
     const requests = new Administration(node, engine, pacer, client);
     return (requests[name as keyof AdminRequests] as (...args: unknown[]) => unknown)(...args);
   };
@@ -94,12 +97,14 @@ export function serveAdministration(node: Node, engine: Engine): void {
 
 class Administration implements AdminRequests, Requester {
   readonly access: Requester['access'];
+  readonly origin: Origin | undefined;
   readonly #nodeId: number;
   readonly #engine: Engine;
   readonly #pacer: Pacer;
 
   constructor(node: Node, engine: Engine, pacer: Pacer, client: Denials) {
     this.access = { ...client, allows: (operation, resource) => !client.isDenied(operation, resource), principal: '' };
+    this.origin = client.origin;
     this.#nodeId = node.options.nodeId;
     this.#pacer = pacer;
     this.#engine = engine;
@@ -160,7 +165,7 @@ class Administration implements AdminRequests, Requester {
   }
 
   async purge(name: string): Promise<number> {
-    const count = await this.#engine.purge(this.#plainQueue(name));
+    const count = await this.#engine.purge(this.#plainQueue(name), this.origin);
     this.access.changed?.('purged', { type: 'queue', name });
     return count;
   }
@@ -177,14 +182,14 @@ class Administration implements AdminRequests, Requester {
   async delete(name: string, ifUnused: boolean, ifEmpty: boolean): Promise<number> {
     const [queue, { topicQueues }] = [this.#clientsQueue(name, 'admin'), this.#engine];
     const keeper = topicQueues?.topicOf(queue) === undefined ? this.#engine : topicQueues;
-    const count = await keeper.delete(queue, { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true });
+    const count = await keeper.delete(queue, { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true }, this.origin);
     this.access.changed?.('deleted', { type: 'queue', name });
     return count;
   }
 
   publish(name: string, message: NewMessage): Promise<void> {
     checkFields('message', message, Object.fromEntries(NEW_MESSAGE_FIELDS.map((each) => [each, CHECKED_LATER])));
-    return publishTo(this.#engine, this.#clientsQueue(name, 'produce'), message);
+    return publishTo(this.#engine, this.#clientsQueue(name, 'produce'), message, this.origin);
   }
 
   /**
@@ -198,6 +203,7 @@ class Administration implements AdminRequests, Requester {
     const head = await this.#engine.head(source, Math.min(limit, REDRIVE_MESSAGES));
     const end = head.findIndex(({ message }) => !this.#engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
     if (end === 0) throw noTarget(name, head[0]!.message);
+    await this.#engine.shards.of(source).handle.confirm(this.origin);
     const redrive = new Redrive(this.#engine, source);
     await redrive.move(end < 0 ? head : head.slice(0, end), to ?? undefined, (target) =>
       this.#queue(target, 'produce'),
@@ -267,7 +273,7 @@ class Administration implements AdminRequests, Requester {
 /** @returns false if the queue already existed @throws VarveError INVALID_ARGUMENT, also if it exists with other settings */
 export async function createQueue(
   engine: Engine,
-  { access }: Requester,
+  { access, origin }: Requester,
   name: string,
   given: NewQueue,
   declarer?: string,
@@ -280,7 +286,12 @@ export async function createQueue(
     throw invalid('dead-letter queue', deadLetterQueue, 'one that exists');
   }
   const settings = { ...limits, ...(deadLetterQueue !== undefined && { deadLetter: { queue: deadLetterQueue } }) };
-  const { queue, isNew } = await engine.declare(name, withDeclarer<QueueSettings>(settings, declarer));
+  const { queue, isNew } = await engine.declare(
+    name,
+    withDeclarer<QueueSettings>(settings, declarer),
+    undefined,
+    origin,
+  );
   if (isNew) access.changed?.('created', { type: 'queue', name });
   const differing = Object.entries(settings).find(
     ([key, value]) => value !== undefined && !isDeepStrictEqual(queue.settings[key as keyof QueueSettings], value),
@@ -291,9 +302,14 @@ export async function createQueue(
 }
 
 /** @throws VarveError INVALID_ARGUMENT, DISK_FULL; OVERLOADED if the queue is full */
-export async function publishTo(engine: Engine, queue: Queue, { headers, ...message }: NewMessage): Promise<void> {
+export async function publishTo(
+  engine: Engine,
+  queue: Queue,
+  { headers, ...message }: NewMessage,
+  origin?: Origin,
+): Promise<void> {
   if (engine.blocked !== undefined) throw engine.blockedError();
-  if (await engine.publish([queue], { ...message, properties: headers })) return;
+  if (await engine.publishChange(queue, { ...message, properties: headers }, origin)) return;
   throw new VarveError('OVERLOADED', `queue ${JSON.stringify(queue.name)} is full: the message was not stored`);
 }
 

@@ -1,4 +1,5 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
+import type { Origin } from '../concurrency/change-origin.js';
 import { supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
@@ -135,7 +136,7 @@ export class Engine implements QueueEngine {
     });
   }
 
-  async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner): Promise<Declaration> {
+  async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner, origin?: Origin): Promise<Declaration> {
     checkDeclaration(name, settings);
     if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
       throw invalid('owner', owner, 'an open owner');
@@ -147,6 +148,7 @@ export class Engine implements QueueEngine {
     const answer = this.shards.declare(
       adjustment === undefined ? given : [...given, adjustment],
       this.topology.queue(name),
+      origin,
     );
     owner?.track(answer);
     const { queue, isNew, stats, notice } = await answer;
@@ -154,15 +156,27 @@ export class Engine implements QueueEngine {
     return { queue: this.topology.queueById(queue.id) ?? queue, isNew, stats };
   }
 
-  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}): Promise<number> {
-    const { session, index } = this.shards.of(queue);
-    const { ready, notice } = accepted(queue, await session.submit<'delete'>(['delete', queue.id, ifUnused, ifEmpty]));
-    await this.topology.complete([index, notice]);
+  /** @param origin the client, whose change is dropped once it has gone, here and below: see concurrency/change-origin.ts */
+  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}, origin?: Origin): Promise<number> {
+    const shard = this.shards.of(queue);
+    if (origin !== undefined) await shard.handle.confirm(origin);
+    const answer = await shard.session.submit<'delete'>(['delete', queue.id, ifUnused, ifEmpty], undefined, origin);
+    const { ready, notice } = accepted(queue, answer);
+    await this.topology.complete([shard.index, notice]);
     return ready;
   }
 
-  async purge(queue: Queue): Promise<number> {
-    return accepted(queue, await this.shards.of(queue).session.submitIfNeeded<'purge'>(['purge', queue.id]));
+  async purge(queue: Queue, origin?: Origin): Promise<number> {
+    const shard = this.shards.of(queue);
+    if (origin === undefined) return accepted(queue, await shard.session.submitIfNeeded<'purge'>(['purge', queue.id]));
+    await shard.handle.confirm(origin);
+    return accepted(queue, await shard.session.submit<'purge'>(['purge', queue.id], undefined, origin));
+  }
+
+  /** Like `publish`, for an administrator's message, which is ordered with that administrator's other changes of the queue. */
+  async publishChange(queue: Queue, message: Message, origin: Origin | undefined): Promise<boolean> {
+    await this.shards.of(queue).handle.confirm(origin);
+    return this.#publishToAll([queue], message, origin);
   }
 
   async stats(queue: Queue): Promise<QueueStats> {
@@ -406,9 +420,9 @@ export class Engine implements QueueEngine {
    * Publishes, and fails if a queue has been deleted. The shards of a cluster that is being upgraded do not report that, so there a
    * queue that the topology cannot vouch for is looked up afterwards.
    */
-  #publishToAll(queues: readonly Queue[], message: Message): Promise<boolean> {
+  #publishToAll(queues: readonly Queue[], message: Message, origin?: Origin): Promise<boolean> {
     const isReported = supports(this.#node.cluster.view.featureLevel, 'queue-workers');
-    const published = this.#publish(queues, message, isReported);
+    const published = this.#publish(queues, message, isReported, origin);
     const targets = [...queues];
     const { topology } = this;
     const answer = published.then(async (stored) => {
@@ -434,7 +448,12 @@ export class Engine implements QueueEngine {
     return undefined;
   }
 
-  #publish(queues: readonly Queue[], message: Message, needsQueues: boolean): Promise<AnswerOf<'publish'>> {
+  #publish(
+    queues: readonly Queue[],
+    message: Message,
+    needsQueues: boolean,
+    origin?: Origin,
+  ): Promise<AnswerOf<'publish'>> {
     checkMessage(message);
     if (this.#isFull) {
       this.#noteRefusal(queues, message);
@@ -447,7 +466,7 @@ export class Engine implements QueueEngine {
         const shard = this.shards.of(queues[0]);
         const { id, settings }: Queue = queues[0];
         const needsId = settings === undefined || settings.deduplicationMs !== undefined;
-        return this.#store(shard, [id], encode(message, this.#limits, room, needsId), needsQueues);
+        return this.#store(shard, [id], encode(message, this.#limits, room, needsId), needsQueues, origin);
       } finally {
         this.#room = room;
       }
@@ -491,11 +510,18 @@ export class Engine implements QueueEngine {
       session.send<'refuse'>(['refuse', ids, producer, sequence!]);
   }
 
-  #store({ session }: Shard, ids: number[], encoded: Encoded, needsQueues: boolean): Promise<AnswerOf<'publish'>> {
+  #store(
+    { session }: Shard,
+    ids: number[],
+    encoded: Encoded,
+    needsQueues: boolean,
+    origin?: Origin,
+  ): Promise<AnswerOf<'publish'>> {
     const { envelope } = encoded;
     const answer = session.submit<'publish'>(
       needsQueues ? ['publish', ids, envelope, true] : ['publish', ids, envelope],
       session.sendChunks(encoded),
+      origin,
     );
     return this.#confirm(encoded.bytes.length + PUBLISH_BYTES + ids.length * COPY_BYTES, answer);
   }

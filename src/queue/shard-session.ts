@@ -4,6 +4,7 @@
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
+import type { Origin } from '../concurrency/change-origin.js';
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
 import { check } from '../errors/arguments.js';
 import { type Feature, FEATURES } from '../conventions/features.js';
@@ -208,9 +209,9 @@ export class ShardSession {
     return this.#unsent?.count ?? 0;
   }
 
-  submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): Promise<AnswerOf<Name>> {
+  submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer, origin?: Origin): Promise<AnswerOf<Name>> {
     this.#unsent?.send();
-    return this.#commands.submit(command as unknown as ShardCommand, body) as Promise<AnswerOf<Name>>;
+    return this.#commands.submit(command as unknown as ShardCommand, body, origin) as Promise<AnswerOf<Name>>;
   }
 
   /** As `submit`, but writes nothing if the leader finds that the command would change nothing. */

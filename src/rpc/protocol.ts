@@ -70,7 +70,10 @@ export const FrameType = {
   RaftTable: 34,
   /** Between nodes: the sender is about to stop, so no leadership should be transferred to it. No reply. Feature level 4. */
   Stopping: 35,
-  /** Between nodes: asks for the receiver's wall clock and its view of the cluster's time. Feature level 5. */
+  /**
+   * Between nodes: asks for the receiver's wall clock and its view of the cluster's time. Feature level 5.
+   * From level 11, a client asks for [the cluster's time], to put it into the identity of a change.
+   */
   Clock: 36,
   ClockReply: 37,
   /** From builds with feature level 6 or 7: asks how long writes wait for the receiver's disk. */
@@ -169,6 +172,21 @@ export const FrameType = {
 } as const;
 
 export type FrameType = (typeof FrameType)[keyof typeof FrameType];
+
+/**
+ * The requests that always are administrative changes. From feature level 11, a client puts the identity of a change into the frame's
+ * body, as JSON: see concurrency/change-origin.ts. So it does for those BrokerGroups, CommitPositions and ChannelCall requests that are.
+ */
+export const CHANGES: ReadonlySet<number> = new Set([
+  FrameType.Command,
+  FrameType.ChangeAccess,
+  FrameType.DeleteRecords,
+  FrameType.ForgetPositions,
+  FrameType.AssignReplicas,
+  FrameType.TransferLeadership,
+  FrameType.AllowUncleanRecovery,
+  FrameType.RaiseLevel,
+]);
 
 /**
  * [protocol version, kind, cluster id ('' = any, clients only), node id (0 for clients), directory id (hex), incarnation
@@ -326,7 +344,7 @@ export type DeleteRecordsReplyHeader = [logStart: number];
 export type InitProducerIdReplyHeader = [producerId: number];
 
 /** See ControllerCommand in controller/controller-state.ts; cluster/control/controller-commands.ts says which of them a client may send. */
-export type CommandHeader = [command: unknown];
+export type CommandHeader = [command: unknown, changeIdBetweenNodes?: unknown];
 /** The reply to a controller command: the first id if it allocated a block of producer ids, otherwise null. */
 export type CommandReplyHeader = [answer: number | null];
 

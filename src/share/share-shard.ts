@@ -1,4 +1,5 @@
 /** A node's handle on one partition of the internal topic. Its commands are applied once, in call order. */
+import type { Origin } from '../concurrency/change-origin.js';
 import { type MachineHandle, type MachineSession, type Node, VarveError } from '../main.js';
 import type { ShareAnswer, ShareCommand, ShareMachine, ShareQuestion, ShareRow } from './share-machine.js';
 
@@ -48,16 +49,16 @@ export class ShareShard {
   }
 
   /** @throws VarveError OVERLOADED if the state has no room for the command; otherwise the errors of a machine session */
-  async submit(command: ShareCommand): Promise<ShareAnswer> {
+  async submit(command: ShareCommand, origin?: Origin): Promise<ShareAnswer> {
     const { alarm } = this.#node.memory;
     if (alarm !== undefined && (command.type === 'open' || command.type === 'reset')) {
       const rows = await this.ask<ShareRow[]>({ type: 'describe', group: command.group });
       if (!rows?.length) throw new VarveError('OVERLOADED', `a new group cannot start: ${alarm}`);
     }
     if (this.#found === undefined) await this.#createTopic();
-    const answer = await this.#send(command).catch((error: unknown) => {
+    const answer = await this.#send(command, origin).catch((error: unknown) => {
       // An idle session learns of its expiry only when used. The command was not applied, so send it again.
-      if (error instanceof VarveError && error.code === 'SESSION_EXPIRED') return this.#send(command);
+      if (error instanceof VarveError && error.code === 'SESSION_EXPIRED') return this.#send(command, origin);
       throw error;
     });
     if (answer.outcome !== 'full') return answer;
@@ -76,8 +77,10 @@ export class ShareShard {
     await this.#session?.close();
   }
 
-  #send(command: ShareCommand): Promise<ShareAnswer> {
+  #send(command: ShareCommand, origin: Origin | undefined): Promise<ShareAnswer> {
     if (this.#isClosed) return Promise.reject(new VarveError('CLOSED', 'the listener is closed'));
+    // An administrator's change needs no order, and a session would send it again after its client has gone.
+    if (origin !== undefined) return this.#found!.submitChange(command, origin);
     if (this.#session === undefined || this.#session.ended !== undefined) this.#session = this.#found!.session();
     return this.#session.submit(command);
   }

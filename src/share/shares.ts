@@ -1,4 +1,5 @@
 /** One node's access to the share groups of one protocol, which consume partitions record by record. */
+import type { Origin } from '../concurrency/change-origin.js';
 import { FEATURES, supports } from '../conventions/features.js';
 import {
   ensureInternalTopic,
@@ -103,7 +104,7 @@ export class Shares {
    * Resets a group to these offsets, dropping its locks and delivery counts.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION
    */
-  async reset(group: string, offsets: readonly GroupOffset[]): Promise<void> {
+  async reset(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void> {
     if (offsets.length === 0) return;
     await this.#node.cluster.sync();
     const positions = offsets.map(({ topic, partition, offset }) => {
@@ -112,13 +113,13 @@ export class Shares {
       const { topicId } = this.#node.partition(topic, partition);
       return { topic, topicId, partition, partitions: this.#node.cluster.view.topic(topic)!.partitions.length, offset };
     });
-    await this.#shardOf(group).submit({ type: 'reset', group: this.#idOf(group), positions });
+    await this.#shardOf(group).submit({ type: 'reset', group: this.#idOf(group), positions }, origin);
   }
 
   /** Removes the group's state in one topic, or in all. */
-  async delete(group: string, topic?: string): Promise<void> {
+  async delete(group: string, topic?: string, origin?: Origin): Promise<void> {
     if ((await this.describe(group)).length === 0) return;
-    await this.#shardOf(group).submit({ type: 'delete', group: this.#idOf(group), topic: topic ?? null });
+    await this.#shardOf(group).submit({ type: 'delete', group: this.#idOf(group), topic: topic ?? null }, origin);
   }
 
   /** The adapter for `Node.addGroupStore`. It reports a group's first unfinished record as its committed offset. */
@@ -134,8 +135,8 @@ export class Shares {
       protocol,
       names: () => this.groups(),
       offsets: async (group) => offsetsOf(await this.describe(group)),
-      commit: (group, offsets) => checkIdle(group).then(() => this.reset(group, offsets)),
-      delete: (group) => checkIdle(group).then(() => this.delete(group)),
+      commit: (group, offsets, origin) => checkIdle(group).then(() => this.reset(group, offsets, origin)),
+      delete: (group, origin) => checkIdle(group).then(() => this.delete(group, undefined, origin)),
       led: () => this.#led().map(([group, rows]) => [group, offsetsOf(rows)]),
     };
   }

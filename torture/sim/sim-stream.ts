@@ -120,6 +120,11 @@ export class SimStream implements ByteStream {
     return this.process.machine.host;
   }
 
+  /** As a real socket, a paused one knows of the peer's end before it emits it. */
+  get _readableState(): { readonly ended: boolean } {
+    return { ended: this.#arrived.at(-1) === 'end' };
+  }
+
   get destroyed(): boolean {
     return this.#isDestroyed;
   }

@@ -64,7 +64,7 @@ export class QueueClient {
   /** Sends a request that changes something, and is therefore never retried. */
   async change<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
     const link = await this.#cluster.linkToAnswering(await this.read('node'));
-    const reply = await link.request(FrameType.ChannelCall, headerOf(name, args), CHANGE_TIMEOUT_MS);
+    const reply = await this.#cluster.changeOnce(link, FrameType.ChannelCall, headerOf(name, args), CHANGE_TIMEOUT_MS);
     return responseOf(reply) as Awaited<Response<N>>;
   }
 

@@ -55,7 +55,7 @@ export async function commitOffsets(
   if (protocol === NATIVE_PROTOCOL) {
     const ids = new Map(topics.map((each) => [each.name, each.topicId]));
     const positions = offsets.map((each) => ({ ...each, topicId: ids.get(each.topic), epoch: -1 }));
-    return new CommittedPositions(cluster, name).commit(positions);
+    return new CommittedPositions(cluster, name, 'administrator').commit(positions);
   }
   for (let at = 0; at < offsets.length; at += OFFSETS_MAX) {
     const rows = offsets.slice(at, at + OFFSETS_MAX).map(offsetRowOf);
@@ -69,6 +69,12 @@ export async function forgetGroup(cluster: ClusterClient, { name, protocol }: Gr
 }
 
 export async function askBroker(cluster: ClusterClient, request: BrokerGroupsHeader): Promise<BrokerGroupsReplyHeader> {
-  const { header } = await cluster.requestAny("the brokers' consumer groups", FrameType.BrokerGroups, request);
+  const isChange = request[0] === 'commit' || request[0] === 'delete';
+  const { header } = await cluster.requestAny(
+    "the brokers' consumer groups",
+    FrameType.BrokerGroups,
+    request,
+    isChange,
+  );
   return header as BrokerGroupsReplyHeader;
 }

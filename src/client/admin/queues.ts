@@ -59,7 +59,9 @@ export async function changeQueue<Answer>(cluster: ClusterClient, request: reado
     await cluster.requestAny('the queue engine', FrameType.ChannelCall, [CHANNEL, 0, ['node']]),
   ) as number;
   const link = await cluster.linkToAnswering(node);
-  return responseOf(await link.request(FrameType.ChannelCall, [CHANNEL, 0, request], CHANGE_TIMEOUT_MS)) as Answer;
+  return responseOf(
+    await cluster.changeOnce(link, FrameType.ChannelCall, [CHANNEL, 0, request], CHANGE_TIMEOUT_MS),
+  ) as Answer;
 }
 
 /** @param shards the new total number of shards @returns the number of shards */

@@ -2,8 +2,16 @@
  * One node's access to the controller. Every node follows its log and holds its state. Commands are forwarded to the log's leader
  * over the peer connection. Queries are answered locally, once the state has reached the leader's read index.
  *
- * Commands are idempotent: they refer to objects by id, and a repeat changes nothing.
+ * Commands refer to objects by id. A repeat can still undo what came between the two copies, so administrative commands carry an
+ * identity, and are sent only while their client waits: see concurrency/change-origin.ts.
  */
+import {
+  type ChangeId,
+  type Origin,
+  readChangeId,
+  refuseIfAbandoned,
+  requireAwaited,
+} from '../../concurrency/change-origin.js';
 import type { ControllerCommand, KnownNodes } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
@@ -21,6 +29,7 @@ import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { type CommandReplyHeader, type ControllerIndexReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { type Links, pairsOf } from '../../controller/replica-set.js';
+import type { Environment } from '../../system/environment.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
 import { isTiered, splitSettings } from '../partition-settings.js';
 import type { Replica } from '../replica/replica.js';
@@ -48,6 +57,7 @@ const NEEDED_ON_ALL_NODES: readonly Feature[] = [
 
 export interface ControllerParts {
   readonly self: NodeId;
+  readonly environment: Environment;
   readonly hold: FeatureHold;
   readonly options: Pick<ResolvedNodeOptions, 'clusterId' | 'objectStore' | 'onEvent'>;
   readonly configured: ConfiguredTopics;
@@ -114,18 +124,27 @@ export class Controller {
 
   /**
    * Puts a command into the log, by way of its leader.
-   * @throws VarveError TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES, INVALID_ARGUMENT: refused; NOT_LEADER,
+   * @param origin the client that has asked for it
+   * @throws VarveError TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES, INVALID_ARGUMENT, CHANGE_FAILED: refused; NOT_LEADER,
    *   CONNECTION_LOST, TIMEOUT, OUTCOME_UNKNOWN …: retriable
    */
-  async submit(command: ControllerCommand): Promise<number | null> {
+  async submit(command: ControllerCommand, origin?: Origin, changeId = origin?.changeId): Promise<number | null> {
+    if (origin !== undefined) await this.confirm(origin);
     // The command is checked here too, because the controller's leader may run an earlier release.
     guardInternal(command, this.state, 'node');
-    if (this.#leads) return this.#take(command);
+    if (this.#leads) return this.#take(command, changeId);
     const link = this.#leader;
     const level = levelOf(command);
     if (link.featureLevel < level) throw tooOld(level, [link.id]);
-    const [answer] = await link.ask(FrameType.Command, [command], ANSWER_TIMEOUT_MS);
+    const [answer] = await link.ask(FrameType.Command, changeId ? [command, changeId] : [command], ANSWER_TIMEOUT_MS);
     return answer as CommandReplyHeader[0];
+  }
+
+  /** Resolves once the leader has answered this node, if the client still waits then. @throws VarveError as `submit` */
+  async confirm(origin: Origin): Promise<void> {
+    refuseIfAbandoned(origin);
+    await this.query(() => {});
+    await requireAwaited(this.#parts.environment, origin);
   }
 
   /** A linearizable read of the state. @throws VarveError NOT_LEADER … as `submit` */
@@ -157,9 +176,9 @@ export class Controller {
   onFrame(frame: Frame, connection: Connection): boolean {
     const { type, correlationId } = frame;
     if (type === FrameType.Command) {
-      const command = unpackHeader(frame.header)[0];
+      const [command, changeId] = unpackHeader(frame.header);
       this.#answer(FrameType.CommandReply, correlationId, connection, async () =>
-        this.#take(readCommand(command, 'node')),
+        this.#take(readCommand(command, 'node'), changeId === undefined ? undefined : readChangeId(changeId, Infinity)),
       );
     } else if (type === FrameType.ControllerIndex) {
       this.#answer(FrameType.ControllerIndexReply, correlationId, connection, async () => this.replica.readIndex());
@@ -190,11 +209,12 @@ export class Controller {
     return this.#unadopted.filter(({ name }) => !state.topics.has(name));
   }
 
-  #take(command: ControllerCommand): Promise<number | null> {
-    return askMachine(this.machine, () => this.#judge(command));
+  #take(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
+    const isReadable = supports(this.state.begunLevel, 'change-identities');
+    return askMachine(this.machine, () => this.#judge(command, isReadable ? changeId : undefined));
   }
 
-  async #judge(command: ControllerCommand): Promise<number | null> {
+  async #judge(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
     guardInternal(command, this.state, 'node');
     if (command.type === 'alter-topic' && command.settings['offsets'] === 'dense')
       this.#checkMayBecomeDense(command.topicId);
@@ -215,7 +235,7 @@ export class Controller {
     }
     await this.#raiseTo(levelOf(command));
     if (command.type === 'alter-topic') {
-      const altered = this.#altering.then(() => this.#alter(command));
+      const altered = this.#altering.then(() => this.#alter(command, changeId));
       this.#altering = altered.catch(() => {});
       return altered;
     }
@@ -224,23 +244,26 @@ export class Controller {
     if (command.type === 'add-partitions') this.#checkInitialVoters(command);
     const places =
       command.type === 'create-topic' || command.type === 'add-partitions' || command.type === 'add-shards';
-    return this.#submit(places ? { ...command, nodes: this.#nodesToPlaceOn() } : command);
+    return this.#submit(places ? { ...command, nodes: this.#nodesToPlaceOn() } : command, changeId);
   }
 
   #lacking(feature: Feature): VarveError {
     return tooOld(FEATURES[feature], this.nodesWithout(feature));
   }
 
-  async #alter(command: ControllerCommand & { type: 'alter-topic' }): Promise<number | null> {
+  async #alter(
+    command: ControllerCommand & { type: 'alter-topic' },
+    changeId: ChangeId | undefined,
+  ): Promise<number | null> {
     // Use a linearizable read, since a new leader may not have applied earlier changes yet.
     const topic = await this.machine.query((state) => state.topicOf(command.topicId));
     // Individually valid settings may conflict.
     resolveLogOptions(logOptionsOf({ ...topic?.settings, ...command.settings }));
-    return this.#submit(command);
+    return this.#submit(command, changeId);
   }
 
-  async #submit(command: ControllerCommand): Promise<number | null> {
-    const answer = await this.machine.submit(command);
+  async #submit(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
+    const answer = await this.machine.submitChange(command, changeId);
     if (answer instanceof VarveError) throw answer;
     if (command.type === 'create-topic' && (command.assignments?.[0]?.length ?? command.replicas) === 2)
       this.#parts.options.onEvent({

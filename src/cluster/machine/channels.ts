@@ -1,8 +1,9 @@
 /**
  * `node.channel(name)`: requests between the programs that run in nodes. They travel over the forwarding connection, so they never
  * delay Raft. A ChannelCall frame has the header [name, crc] and its reply [crc]; the bodies are encoded as commands are.
- * A client may give its request as a third field of the header instead.
+ * A client may give its request as a third field of the header instead. The body is then empty, or the identity of a change.
  */
+import type { Origin } from '../../concurrency/change-origin.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
 import { checkCallback, invalid } from '../../errors/arguments.js';
@@ -24,7 +25,10 @@ import { TIMEOUT_MS } from './machine-route.js';
 export type ChannelHandler<Request, Response> = (
   request: Request,
   from: number,
-  client?: Pick<FullClientAccess, 'isDenied' | 'denied'>,
+  client?: Pick<FullClientAccess, 'isDenied' | 'denied'> & {
+    /** @internal */
+    readonly origin?: Origin;
+  },
 ) => Response | Promise<Response>;
 
 type ClientDenials = Parameters<ChannelHandler<never, never>>[2];
@@ -129,13 +133,15 @@ export class Channels {
   }
 
   /** Answers a ChannelCall frame, whose memory is not used after this returns. */
-  async serve(frame: Frame, from: number, client: ClientDenials): Promise<Reply> {
+  async serve(frame: Frame, from: number, clientOf: (identity: Buffer) => ClientDenials): Promise<Reply> {
     const [name, crc, inline] = unpackHeader(frame.header);
     if (typeof name !== 'string') throw new VarveError('PROTOCOL_ERROR', 'malformed channel call');
-    if (crc !== crcOf(frame.body)) throw new VarveError('CONNECTION_LOST', 'a channel call was corrupted in transit');
+    if (inline === undefined && crc !== crcOf(frame.body))
+      throw new VarveError('CONNECTION_LOST', 'a channel call was corrupted in transit');
     const channel = this.#channels.get(name) ?? new Channel(name, this.#cluster);
     const request = inline === undefined ? Buffer.from(frame.body) : pack(inline, 'request');
-    const body = await channel.answer(request, from, from === 0 ? client : undefined);
+    const identity = inline === undefined ? Buffer.alloc(0) : frame.body;
+    const body = await channel.answer(request, from, from === 0 ? clientOf(identity) : undefined);
     return { header: [crcOf(body)], body };
   }
 }

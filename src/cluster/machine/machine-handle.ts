@@ -1,12 +1,13 @@
 /** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
 import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { VarveError } from '../../errors/errors.js';
 import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
 import { BLANK_REQUEST, NO_SESSION } from '../../machine/machine-record.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
-import { encodeQuestion } from './machine-calls.js';
+import { encodeQuestion, type MachineResult } from './machine-calls.js';
 import { NOT_APPLIED, REPEATABLE } from './call-replies.js';
 import { deliver, type MachineRoute } from './machine-route.js';
 import { MachineSession } from './machine-session.js';
@@ -57,6 +58,39 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
     const refusal = this.route.refuseGrowth(command);
     if (refusal !== undefined) return refusal;
     return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
+  }
+
+  /**
+   * Like `submit`, for a client's administrative change: concurrency/change-origin.ts. It is sent alone, and only while the client waits.
+   * @throws VarveError CHANGE_FAILED if the client has gone, or has made a later change; otherwise as `submit`
+   * @internal
+   */
+  submitChange(command: CommandOf<Machine>, origin: Origin | undefined): Promise<AnswerOf<Machine>> {
+    if (origin === undefined) return this.submit(command);
+    const { route } = this;
+    const send = (batch: CommandBatch): void => {
+      const bytes = Buffer.from(batch.bytes);
+      const attempt = (): Promise<MachineResult> =>
+        route.confirm(origin).then(() => route.call(['request', ...NO_SESSION], bytes));
+      route
+        .repeat(NOT_APPLIED, attempt)
+        .then((answers) => deliver(batch, answers as Buffer))
+        .catch((error: VarveError) => rejectAll(batch, error));
+    };
+    const batcher = new Batcher(route, route.environment, send, BLANK_REQUEST);
+    const answer =
+      route.refuseGrowth(command) ?? batcher.addCommand(command, undefined, undefined, route.changeIdOf(origin));
+    return answer as Promise<AnswerOf<Machine>>;
+  }
+
+  /**
+   * Resolves once the leader has answered this node, if the client still waits then. Call it right before a client's change goes into a
+   * session, which cannot take a command back.
+   * @throws VarveError CHANGE_FAILED if the client has gone; TIMEOUT
+   * @internal
+   */
+  async confirm(origin: Origin | undefined): Promise<void> {
+    if (origin !== undefined) await this.route.repeat(NOT_APPLIED, () => this.route.confirm(origin));
   }
 
   /**

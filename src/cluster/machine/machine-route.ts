@@ -1,4 +1,5 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
+import { type ChangeId, type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
@@ -107,6 +108,19 @@ export class MachineRoute implements BatchTarget {
     return askMachine(running, () => callMachine(running, operation, bytes, mayCut, authorize));
   }
 
+  /** The identity to store with a client's change; undefined while some replica may be too old to read it. */
+  changeIdOf(origin: Origin | undefined): ChangeId | undefined {
+    if (origin === undefined) return undefined;
+    return supports(this.#options.plane.controller.state.begunLevel, 'change-identities') ? origin.changeId : undefined;
+  }
+
+  /** One attempt at `MachineHandle.confirm`. The read takes the connection that the change will take. */
+  async confirm(origin: Origin): Promise<void> {
+    refuseIfAbandoned(origin);
+    await this.#forwarded.offsetFor('end');
+    await requireAwaited(this.environment, origin);
+  }
+
   /** Repeats a call while it fails with one of these codes. @throws VarveError TIMEOUT, or another failure of the call */
   retry(
     codes: ReadonlySet<string>,
@@ -114,13 +128,18 @@ export class MachineRoute implements BatchTarget {
     bytes?: Buffer,
     timeoutMs = TIMEOUT_MS,
   ): Promise<MachineResult> {
+    return this.repeat(codes, () => this.call(operation, bytes), timeoutMs);
+  }
+
+  /** Like `retry`, for any attempt. */
+  repeat<T>(codes: ReadonlySet<string>, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
     const when = ({ code }: VarveError): boolean => codes.has(code);
     const timedOut = (cause: VarveError): VarveError =>
       new VarveError('TIMEOUT', `${this.name}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
         cause,
       });
     const policy = { when, timeoutMs, timedOut, signal: this.#options.closing };
-    return retry(this.environment, policy, () => this.call(operation, bytes));
+    return retry(this.environment, policy, attempt);
   }
 
   /** @throws VarveError CLOSED */

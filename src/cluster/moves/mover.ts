@@ -4,6 +4,7 @@
  *
  * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
  */
+import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
@@ -138,6 +139,7 @@ export class Mover {
     wanted: readonly Member[],
     bytesPerSecond: number,
     isWaiting: boolean,
+    origin?: Origin,
   ): Promise<MoveAnswer> {
     const { log, name, assignment } = replica;
     const isCurrent = replica.mayRead && (await catchUp(this.parts));
@@ -181,7 +183,7 @@ export class Mover {
         };
       case 'new':
         await this.room.require(idsOf(wanted.filter((member) => !includes(facts.voters, member))), log);
-        return { state: 'accepted', isStored: await this.want(replica, wanted, 'operator', bytesPerSecond) };
+        return { state: 'accepted', isStored: await this.want(replica, wanted, 'operator', bytesPerSecond, origin) };
     }
   }
 
@@ -194,12 +196,16 @@ export class Mover {
     throw error;
   }
 
-  /** States the voters that a partition led here should have. @returns whether the controller has stored that */
+  /**
+   * States the voters that a partition led here should have.
+   * @returns whether the controller has stored that @throws VarveError CHANGE_FAILED if the operator has gone, or has moved on
+   */
   async want(
     { log, membership }: Replica,
     wanted: readonly Member[],
     reason: 'operator' | 'growth' | 'spare-voters',
     bytesPerSecond = 0,
+    origin?: Origin,
   ): Promise<boolean> {
     const { controller } = this.parts;
     const { topicId, partition, sizeBytes: bytes } = log;
@@ -215,8 +221,16 @@ export class Mover {
       details,
     };
     const storesMoves = supports(controller.state.begunLevel, 'stored-moves');
-    const isStored =
-      storesMoves && (await succeeds(this.parts, controller.submit(command), STORE_MS)) && (await catchUp(this.parts));
+    let refusal: VarveError | undefined;
+    const store = (): Promise<unknown> =>
+      controller.submit(command, origin).catch((error: VarveError) => {
+        if (origin !== undefined && error.code === 'CHANGE_FAILED') refusal = error;
+        throw error;
+      });
+    const isStored = storesMoves && (await succeeds(this.parts, store(), STORE_MS)) && (await catchUp(this.parts));
+    // A move that the controller could not store is made without it, but not one that was dropped as outdated.
+    if (refusal !== undefined) throw refusal;
+    if (!isStored && origin !== undefined) await requireAwaited(this.parts.environment, origin);
     this.#forget(log);
     if (!isStored && (reason === 'operator' || !storesMoves)) this.#unstored.apply(command);
     this.look();

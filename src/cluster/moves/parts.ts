@@ -1,4 +1,5 @@
 /** What the parts of this folder need from their node, and how they run work in the background. */
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { Place } from '../../controller/moves.js';
@@ -30,7 +31,7 @@ export interface MoveParts {
     readonly replica: Replica;
     readonly hold: { readonly announced: number };
     readonly machine: { readonly version: number };
-    submit(command: ControllerCommand): Promise<unknown>;
+    submit(command: ControllerCommand, origin?: Origin): Promise<unknown>;
     query<T>(read: (state: ControllerState) => T): Promise<T>;
   };
   /** 0 if this node knows of no leader. */

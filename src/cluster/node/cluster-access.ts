@@ -2,6 +2,7 @@
 import { checkCallback } from '../../errors/arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
+import type { Origin } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { FEATURES, supports } from '../../conventions/features.js';
@@ -127,8 +128,8 @@ export class ClusterAccess {
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that this one reaches.
    * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below the feature level that a change needs; TIMEOUT, after which they may still take effect
    */
-  async change(changes: readonly AccessChange[], { by }: ChangeAccessOptions = {}): Promise<void> {
-    await this.store(await toStoredChanges(changes), by?.names);
+  async change(changes: readonly AccessChange[], { by, origin }: ChangeAccessOptions = {}): Promise<void> {
+    await this.store(await toStoredChanges(changes), by?.names, origin);
   }
 
   /** The virtual host of this name, whether it is stored or configured. */
@@ -154,14 +155,14 @@ export class ClusterAccess {
   }
 
   /** @param names the principal names of the requesting client; undefined for a client that no stored rule applies to @internal */
-  async store(wanted: readonly StoredChange[], names: readonly string[] | undefined): Promise<void> {
+  async store(wanted: readonly StoredChange[], names: readonly string[] | undefined, origin?: Origin): Promise<void> {
     const { cluster, onEvent } = this.#parts;
     await checkPatterns(wanted);
     await this.#catchUp();
     for (const change of wanted) this.#checkAgainstNode(change, wanted);
     const changes = [...(await this.#fitToLevel(wanted)), ...this.#keepAdmin(wanted, names)];
     if (changes.length === 0) return;
-    await cluster.submit({ type: 'change-access', changes });
+    await cluster.submit({ type: 'change-access', changes }, origin);
     const by = names === undefined ? 'an operator' : printable(names.join(', ') || 'anonymous');
     for (const change of changes) onEvent({ level: 'info', event: 'access-changed', details: { by, ...told(change) } });
     await Promise.all([this.#catchUp(), this.#spread()]);

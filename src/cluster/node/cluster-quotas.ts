@@ -1,5 +1,6 @@
 /** `node.quotas`: lists and changes the client quotas that the cluster stores. */
 import type { ClientAccess } from '../../access/broker-security.js';
+import type { Origin } from '../../concurrency/change-origin.js';
 import { checkQuotaChanges, type Quota, type QuotaChange, type Quotas } from '../../controller/quotas.js';
 import { printable } from '../../input/terminal-text.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
@@ -10,6 +11,8 @@ import type { Cluster } from '../partition/cluster.js';
 export interface ChangeAccessOptions {
   /** The client that requests the change, which the caller has authorized. It is named in the node's log. Default: the node itself. */
   readonly by?: ClientAccess;
+  /** @see RetryOptions.origin @internal */
+  readonly origin?: Origin | undefined;
 }
 
 /** The cluster's client quotas. Calls have the node's own rights: docs/reference/quotas.md. */
@@ -35,15 +38,15 @@ export class ClusterQuotas {
    * Makes all of the changes, in order, or none. Resolves when this node has them; the others follow within a heartbeat.
    * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 6; TIMEOUT, after which they may still take effect
    */
-  async change(given: readonly QuotaChange[], { by }: ChangeAccessOptions = {}): Promise<void> {
-    await this.store(given, by?.names);
+  async change(given: readonly QuotaChange[], { by, origin }: ChangeAccessOptions = {}): Promise<void> {
+    await this.store(given, by?.names, origin);
   }
 
   /** @param names the principal names of the requesting client, for the log @internal */
-  async store(given: unknown, names: readonly string[] | undefined): Promise<void> {
+  async store(given: unknown, names: readonly string[] | undefined, origin?: Origin): Promise<void> {
     const changes = checkQuotaChanges(given);
     if (changes.length === 0) return;
-    await this.#cluster.submit({ type: 'change-quotas', changes });
+    await this.#cluster.submit({ type: 'change-quotas', changes }, origin);
     const who = names === undefined ? 'an operator' : printable(names.join(', ') || 'anonymous');
     for (const change of changes) {
       const details = { by: who, quota: printable(JSON.stringify(change)) };

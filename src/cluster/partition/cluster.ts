@@ -4,6 +4,8 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
+import { ChangeNumbers } from '../../concurrency/change-numbers.js';
+import { type Origin, refuseIfAbandoned, refuseSuccessor, requireAwaited } from '../../concurrency/change-origin.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -45,6 +47,8 @@ import { allowLongestLog } from './unclean-election.js';
 export interface RetryOptions extends AbortOptions {
   /** After this long the call fails with TIMEOUT, and may still take effect. Default 30,000 ms. */
   readonly timeoutMs?: number;
+  /** The client that waits for a change. Once it has gone, the call fails with CHANGE_FAILED instead of making an attempt. @internal */
+  readonly origin?: Origin | undefined;
 }
 
 export interface ClusterParts
@@ -55,7 +59,7 @@ export interface ClusterParts
   readonly codecFor: Compressor['codecFor'];
 }
 
-/** The error codes that are retried, which is safe because every retried call is idempotent. CLOSED may come from another node. */
+/** The error codes that are retried, which is safe because a retried call is idempotent or has an identity. CLOSED may come from another node. */
 const RETRIED: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'CONNECTION_LOST',
@@ -85,11 +89,13 @@ export class Cluster {
   readonly #local = new WeakMap<Watchers, LocalPartition>();
   readonly #forwarded = new WeakMap<LocalPartition, ForwardedPartition>();
   readonly #closing = new AbortController();
+  readonly #changes: ChangeNumbers;
 
   /** @internal */
   constructor(parts: ClusterParts) {
     const { plane } = parts;
     this.#environment = parts.environment;
+    this.#changes = new ChangeNumbers(parts.environment);
     this.#plane = plane;
     this.#options = parts.options;
     this.#self = { id: parts.identity.nodeId, directory: parts.identity.directoryId };
@@ -124,6 +130,17 @@ export class Cluster {
   /** Resolves when `view` shows every change of topics and nodes that any node completed before this call. @throws VarveError TIMEOUT */
   sync(options: RetryOptions = {}): Promise<void> {
     return this.#retry('the controller', options, () => this.#plane.controller.queryTopics(() => {}));
+  }
+
+  /**
+   * Like `sync`, at the arrival of a client's request to change these topics.
+   * @returns a function that throws CHANGE_FAILED for a topic that has been replaced since this call @internal
+   */
+  async syncFor(names: readonly string[], options: RetryOptions = {}): Promise<(name: string) => void> {
+    const idOf = (name: string): string | undefined => this.#plane.topics.get(name)?.topicId;
+    const atArrival = new Map(names.map((name) => [name, idOf(name)]));
+    await this.sync(options);
+    return (name) => refuseSuccessor('topic', name, atArrival.get(name), idOf(name));
   }
 
   /** An id that no other producer of this cluster gets. @throws VarveError TIMEOUT */
@@ -267,6 +284,8 @@ export class Cluster {
     const partition = this.forwardedPartition(local);
     await this.#retry(local.name, options, async () => {
       if (partition.leader === node) return;
+      if (options.origin !== undefined) await partition.offsetFor('end');
+      await requireAwaited(this.#environment, options.origin);
       if (partition.isRemote) await partition.request(FrameType.TransferLeadership, [topic, index, node]);
       else await local.replica.transferLeadership(node);
       if (partition.leader !== node) throw new VarveError('NOT_LEADER', `node ${node} does not lead yet`);
@@ -346,8 +365,8 @@ export class Cluster {
       to: nodes,
       ...(sized && { details }),
     } as const;
-    await this.#retry('the controller', options, () => this.#plane.controller.submit(command));
-    await this.sync(options);
+    await this.#change(command, options);
+    await this.sync({ ...options, origin: undefined });
   }
 
   /**
@@ -362,14 +381,15 @@ export class Cluster {
     await this.#retry(local.name, options, async () => {
       if (local.leader !== 0) return;
       const { replicas } = this.#plane.stateOf(topic, local.topicId, index);
+      await requireAwaited(this.#environment, options.origin);
       await allowLongestLog(local, replicas, this.#self.id, this.#forwarder);
       throw new VarveError('NOT_LEADER', 'no leader has been elected yet');
     });
   }
 
-  /** Submits an idempotent command to the controller. @internal */
-  async submit(command: ControllerCommand): Promise<void> {
-    await this.#retry('the controller', {}, () => this.#plane.controller.submit(command));
+  /** Submits a command to the controller, which applies it at most once. @internal */
+  async submit(command: ControllerCommand, origin?: Origin): Promise<void> {
+    await this.#change(command, { origin });
   }
 
   /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION @internal */
@@ -452,7 +472,9 @@ export class Cluster {
   }
 
   async #idOf(name: string, options: RetryOptions): Promise<string> {
-    await this.sync(options);
+    const refuseReplaced = await this.syncFor([name], options);
+    // The node's own program means the topic that has the name once the node has caught up.
+    if (options.origin !== undefined) refuseReplaced(name);
     const topic = this.#plane.topics.get(name);
     if (topic === undefined) throw unknownTopic(name);
     return topic.topicId;
@@ -460,18 +482,32 @@ export class Cluster {
 
   async #submit(options: RetryOptions, build: () => Promise<ControllerCommand>): Promise<void> {
     const command = checkOwnCommand(await build());
-    await this.#retry('the controller', options, () => this.#plane.controller.submit(command));
-    await this.sync(options);
+    await this.#change(command, options);
+    // The change is made, so it no longer matters whether the client waits.
+    await this.sync({ ...options, origin: undefined });
     await this.whenOpened(command);
   }
 
+  /** Retries a command under one identity: the client's, or else this node's. */
+  #change(command: ControllerCommand, options: RetryOptions): Promise<unknown> {
+    const { origin } = options;
+    return this.#changes.run((idAt) => {
+      const changeId = origin?.changeId ?? idAt(Math.floor(this.#environment.now()));
+      return this.#retry('the controller', options, () => this.#plane.controller.submit(command, origin, changeId));
+    });
+  }
+
   async #retry<T>(what: string, options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
-    checkOptionNames(options, ['timeoutMs', 'signal']);
+    checkOptionNames(options, ['timeoutMs', 'signal', 'origin']);
     const timeoutMs = timeoutOf(options);
     const when = ({ code }: VarveError): boolean => RETRIED.has(code) && !options.signal?.aborted;
     const timedOut = (cause: VarveError): VarveError =>
       new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, { cause });
     const policy = { when, timeoutMs, timedOut, signal: this.#closing.signal };
-    return unlessAborted(options, () => retry(this.#environment, policy, attempt));
+    const attemptIfAwaited = (): Promise<T> => {
+      refuseIfAbandoned(options.origin);
+      return attempt();
+    };
+    return unlessAborted(options, () => retry(this.#environment, policy, attemptIfAwaited));
   }
 }

@@ -12,7 +12,7 @@
 import type { Operation } from '../../access/access-rules.js';
 import type { SessionAccess } from '../../access/session-access.js';
 import { internalRefusal } from '../../controller/internal-topics.js';
-import type { PositionAnswer, PositionState } from '../../controller/position-state.js';
+import type { PositionAnswer, PositionState, PositionsCommand } from '../../controller/position-state.js';
 import type { Environment } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
@@ -21,6 +21,7 @@ import type { Frame } from '../../rpc/frame.js';
 import type { Refusals } from '../../rpc/listener.js';
 import { pageOf, rowPlace } from '../../rpc/pages.js';
 import {
+  CHANGES,
   type DeleteRecordsReplyHeader,
   type EndOfEpochReplyHeader,
   type EndTransactionReplyHeader,
@@ -32,6 +33,8 @@ import {
   type StatusPlace,
   type StatusReplyHeader,
 } from '../../rpc/protocol.js';
+import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
+import { supports } from '../../conventions/features.js';
 import { Pacer } from '../../concurrency/scheduler.js';
 import { SerialQueue } from '../../concurrency/serial-queue.js';
 import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../conventions/topic-name.js';
@@ -56,6 +59,7 @@ import {
   statusHeader,
 } from '../wire/request-headers.js';
 import { BACKUP_REQUESTS } from './backup-requests.js';
+import { originOf } from './change-requests.js';
 import { CONTROLLER_REQUESTS, type ControllerRequestHost } from './controller-requests.js';
 import { FetchRequests } from './fetch-requests.js';
 import { serveBrokerGroups } from './group-requests.js';
@@ -133,6 +137,7 @@ export class ClientSession {
     this.#access = access;
     this.#adminHost = {
       access,
+      environment: host.environment,
       clusterId: host.clusterId,
       objectCache: host.objectCache,
       controller: host.controller,
@@ -242,6 +247,9 @@ export class ClientSession {
           this.#reply(frame, FrameType.InitProducerIdReply, [await this.#host.producerIds.take()]),
         );
         break;
+      case FrameType.Clock:
+        this.#reply(frame, FrameType.ClockReply, [Math.floor(this.#host.environment.now())]);
+        break;
       case FrameType.CommitPositions:
         this.#answer(frame, () => this.#commitPositions(frame));
         break;
@@ -258,6 +266,7 @@ export class ClientSession {
             this.#access,
             frame.header,
             this.#host.controller,
+            this.#originOf(frame),
           );
           this.#reply(frame, FrameType.BrokerGroupsReply, reply);
         });
@@ -274,10 +283,15 @@ export class ClientSession {
       throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a client`);
     const { replyType, serve } = request;
     this.#answer(frame, async () => {
-      const reply = await serve(this.#adminHost, frame.header, frame.body);
+      const origin = CHANGES.has(frame.type) ? this.#originOf(frame) : undefined;
+      const reply = await serve(this.#adminHost, frame.header, frame.body, origin);
       if ('body' in reply) this.#connection.reply(replyType, frame.correlationId, reply.header, reply.body);
       else this.#reply(frame, replyType, reply);
     });
+  }
+
+  #originOf(frame: Frame): Origin {
+    return originOf(this.#connection, frame.body, this.#host.environment);
   }
 
   #reply(frame: Frame, type: FrameType, header: readonly unknown[]): void {
@@ -443,7 +457,9 @@ export class ClientSession {
     if (memory.alarm !== undefined && positions.isLeading && !positions.machine.has(name))
       throw new VarveError('OVERLOADED', `a new group cannot start: ${memory.alarm}`);
     const commit = { name, owner, sequence, changes: kept };
-    const given = kept.length === 0 ? [] : await askMachine(positions, () => positions.submit(commit));
+    // A consumer's commit has no body. Its generation and sequence number order it.
+    const origin = frame.body.length === 0 ? undefined : this.#originOf(frame);
+    const given = kept.length === 0 ? [] : await this.#changePositions(commit, origin);
     const answerTo = new Map(kept.map((change, i) => [change, given[i]!]));
     const answers = changes.map((change): PositionAnswer => answerTo.get(change) ?? [true, change[3], -1, -1]);
     this.#reply(frame, FrameType.CommitPositionsReply, [answers]);
@@ -465,9 +481,15 @@ export class ClientSession {
   async #forgetPositions(frame: Frame): Promise<void> {
     this.#access.require('admin', undefined);
     const [forget] = consumerNameHeader(frame.header);
-    const { positions } = this.#host;
-    await askMachine(positions, () => positions.submit({ forget }));
+    await this.#changePositions({ forget }, this.#originOf(frame));
     this.#reply(frame, FrameType.ForgetPositionsReply, []);
+  }
+
+  async #changePositions(command: PositionsCommand, origin: Origin | undefined): Promise<PositionAnswer[]> {
+    const { positions, controller, environment } = this.#host;
+    if (origin !== undefined) await requireAwaited(environment, origin);
+    const changeId = supports(controller.state.begunLevel, 'change-identities') ? origin?.changeId : undefined;
+    return askMachine(positions, () => positions.submitChange(command, changeId));
   }
 
   #metadata(frame: Frame): void {
@@ -520,7 +542,10 @@ export class ClientSession {
 
   async #deleteRecords(frame: Frame): Promise<void> {
     const [topic, index, beforeOffset, topicId] = deleteRecordsHeader(frame.header);
-    const logStart = await this.#partition('admin', topic, index, topicId).deleteBefore(beforeOffset);
+    const partition = this.#partition('admin', topic, index, topicId);
+    // The identity is not needed: the request names the topic's id, and the log start only moves forward.
+    if (this.#host.forwardingNode === 0) await requireAwaited(this.#host.environment, this.#originOf(frame));
+    const logStart = await partition.deleteBefore(beforeOffset);
     this.#reply(frame, FrameType.DeleteRecordsReply, [logStart] satisfies DeleteRecordsReplyHeader);
   }
 
@@ -541,7 +566,10 @@ export class ClientSession {
   async #channelCall(frame: Frame): Promise<void> {
     this.#access.require('admin', undefined);
     const { channels, forwardingNode } = this.#host;
-    const { header, body } = await channels.serve(frame, forwardingNode, this.#access.denials);
+    const { header, body } = await channels.serve(frame, forwardingNode, (identity) => ({
+      ...this.#access.denials,
+      origin: originOf(this.#connection, identity, this.#host.environment),
+    }));
     this.#connection.reply(FrameType.ChannelCallReply, frame.correlationId, header, [body]);
   }
 

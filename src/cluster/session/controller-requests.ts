@@ -1,4 +1,5 @@
 /** Handlers for clients' controller requests, on any node. A thrown error becomes the reply. */
+import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import type { StoredChange } from '../../access/access-model.js';
 import { alterationsOf, type ControllerCommand } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
@@ -21,7 +22,7 @@ import type { OperatorRequest, ReplicaRequestHost } from './replica-requests.js'
 import { metadataHeader } from '../wire/request-headers.js';
 import type { ResourceAction, SessionAccess } from '../../access/session-access.js';
 
-export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' | 'directoryOf'> {
+export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' | 'directoryOf' | 'environment'> {
   readonly clusterId: string;
   readonly controller: Controller;
   readonly access: SessionAccess;
@@ -29,16 +30,21 @@ export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' |
   readonly stored: {
     readonly quotas: {
       list(): Promise<Quota[]>;
-      store(changes: unknown, names: readonly string[] | undefined): Promise<void>;
+      store(changes: unknown, names: readonly string[] | undefined, origin?: Origin): Promise<void>;
     };
     describe(): Promise<AccessDescription>;
-    store(changes: readonly StoredChange[], names: readonly string[] | undefined): Promise<void>;
+    store(changes: readonly StoredChange[], names: readonly string[] | undefined, origin?: Origin): Promise<void>;
   };
   /** @see Cluster.whenOpened */
   whenOpened(command: ControllerCommand): Promise<void>;
 }
 
-async function command(host: ControllerRequestHost, header: Buffer): Promise<CommandReplyHeader> {
+async function command(
+  host: ControllerRequestHost,
+  header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<CommandReplyHeader> {
   const { controller, access } = host;
   const wanted = readCommand(unpackHeader(header)[0], 'client');
   const changes: [topic: string, change: ControllerCommand][] = [];
@@ -48,7 +54,7 @@ async function command(host: ControllerRequestHost, header: Buffer): Promise<Com
     guardInternal(part, controller.state, 'client');
     if (topic !== undefined) changes.push([topic, part]);
   }
-  const answer = await controller.submit(wanted);
+  const answer = await controller.submit(wanted, origin);
   for (const [topic, change] of changes) logChange(access, topic, change);
   await host.whenOpened(wanted);
   return [answer];
@@ -110,10 +116,16 @@ async function describeCluster(host: ControllerRequestHost): Promise<DescribeClu
   ]);
 }
 
-async function raiseLevel({ access, controller }: ControllerRequestHost): Promise<[level: number]> {
+async function raiseLevel(
+  { access, controller, environment }: ControllerRequestHost,
+  _header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<[level: number]> {
   access.require('admin', undefined);
   // The query brings the list of members up to date.
   await controller.query(() => {});
+  await requireAwaited(environment, origin);
   return [await controller.hold.raise()];
 }
 
@@ -134,12 +146,17 @@ async function describeAccess({ access, stored }: ControllerRequestHost, header:
 }
 
 /** With a second list in the header, it changes quotas instead, and confirms that with an empty list in the body. */
-async function changeAccess({ access, stored }: ControllerRequestHost, header: Buffer): Promise<[] | JsonReply> {
+async function changeAccess(
+  { access, stored }: ControllerRequestHost,
+  header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<[] | JsonReply> {
   access.require('admin', undefined);
   const [changes, quotas] = unpackHeader(header);
-  if (quotas !== undefined) return stored.quotas.store(quotas, access.clientNames).then(() => jsonReply([]));
+  if (quotas !== undefined) return stored.quotas.store(quotas, access.clientNames, origin).then(() => jsonReply([]));
   checkStoredChanges(changes);
-  await stored.store(changes, access.clientNames);
+  await stored.store(changes, access.clientNames, origin);
   return [];
 }
 

@@ -1,4 +1,5 @@
 /** Relays an administrator's requests to the group stores of this node's brokers. */
+import type { Origin } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
 import { unpackHeader } from '../../rpc/frame.js';
@@ -20,6 +21,7 @@ export async function serveBrokerGroups(
   access: SessionAccess,
   header: Buffer,
   controller: Controller,
+  origin: Origin,
 ): Promise<BrokerGroupsReplyHeader> {
   access.require('admin', undefined);
   const [operation, key, argument, migration] = unpackHeader(header);
@@ -39,7 +41,7 @@ export async function serveBrokerGroups(
     return [[], ...pageOf(rows, readPlace(argument), rowPlace, (row) => row)];
   }
   if (operation === 'delete') {
-    await store.delete(group);
+    await store.delete(group, origin);
   } else if (operation === 'commit' && Array.isArray(argument)) {
     const offsets = argument.map(offsetOf);
     for (const { topic } of offsets) access.require('consume', topic);
@@ -49,7 +51,7 @@ export async function serveBrokerGroups(
     }
     // An older coordinator would show the mark to consumers.
     const isCopied = migration !== undefined && supports(controller.state.begunLevel, 'rewound-groups');
-    await store.commit(group, isCopied ? offsets.map((each) => ({ ...each, isCopied })) : offsets);
+    await store.commit(group, isCopied ? offsets.map((each) => ({ ...each, isCopied })) : offsets, origin);
   } else {
     throw malformed();
   }

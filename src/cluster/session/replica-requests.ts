@@ -2,6 +2,7 @@
  * Handlers for an operator's requests about replicas: status, reassignment, leadership transfer and unclean recovery. A thrown
  * error becomes the reply.
  */
+import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import { Racks } from '../../controller/racks.js';
 import { VarveError } from '../../errors/errors.js';
 import type { Member, NodeId } from '../../raft/types.js';
@@ -12,6 +13,7 @@ import {
   FrameType,
   type TransferLeadershipReplyHeader,
 } from '../../rpc/protocol.js';
+import type { Environment } from '../../system/environment.js';
 import type { ObjectCache } from '../../tier/object-cache.js';
 import type { Controller } from '../control/controller.js';
 import { type Mover, replyOf } from '../moves/mover.js';
@@ -29,6 +31,7 @@ import {
 } from '../wire/request-headers.js';
 
 export interface ReplicaRequestHost {
+  readonly environment: Environment;
   readonly objectCache: ObjectCache;
   readonly self: Member;
   /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
@@ -66,23 +69,40 @@ function statusOf(host: ReplicaRequestHost, topic: string, partition: number): P
   }
 }
 
-function assignReplicas(host: ReplicaRequestHost, header: Buffer): Promise<AssignReplicasReplyHeader> {
+function assignReplicas(
+  host: ReplicaRequestHost,
+  header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<AssignReplicasReplyHeader> {
   const [topic, partition, packed, bytesPerSecond = 0, isWaiting] = assignReplicasHeader(header);
   return host.mover
-    .request(host.replica(topic, partition), unpackMembers(packed), bytesPerSecond, isWaiting === true)
+    .request(host.replica(topic, partition), unpackMembers(packed), bytesPerSecond, isWaiting === true, origin)
     .then(replyOf);
 }
 
-async function transferLeadership(host: ReplicaRequestHost, header: Buffer): Promise<TransferLeadershipReplyHeader> {
+async function transferLeadership(
+  host: ReplicaRequestHost,
+  header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<TransferLeadershipReplyHeader> {
   const [topic, partition, node] = transferLeadershipHeader(header);
   const replica = host.replica(topic, partition);
+  await requireAwaited(host.environment, origin);
   // A retry after a lost reply finds the target already leading.
   if (node !== host.self.id || !replica.isLeader) await replica.transferLeadership(node);
   return [];
 }
 
-function allowUncleanRecovery(host: ReplicaRequestHost, header: Buffer): AllowUncleanRecoveryReplyHeader {
+async function allowUncleanRecovery(
+  host: ReplicaRequestHost,
+  header: Buffer,
+  _body: Buffer,
+  origin?: Origin,
+): Promise<AllowUncleanRecoveryReplyHeader> {
   const [topic, partition, lastEpoch, end] = allowUncleanRecoveryHeader(header);
+  await requireAwaited(host.environment, origin);
   host.replica(topic, partition).recovery.allowUnclean({ lastEpoch, end });
   return [];
 }
@@ -91,7 +111,8 @@ type OperatorReply = readonly unknown[] | { readonly header: readonly unknown[];
 
 export interface OperatorRequest<Host> {
   readonly replyType: FrameType;
-  readonly serve: (host: Host, header: Buffer, body: Buffer) => OperatorReply | Promise<OperatorReply>;
+  /** @param origin the client, if the request is one of `CHANGES` */
+  readonly serve: (host: Host, header: Buffer, body: Buffer, origin?: Origin) => OperatorReply | Promise<OperatorReply>;
 }
 
 export const REPLICA_REQUESTS: ReadonlyMap<number, OperatorRequest<ReplicaRequestHost>> = new Map([

@@ -5,6 +5,7 @@
  * `publish` appends straight to the topic. What is stored through the engine instead (transactions, dead letters, delayed messages,
  * other protocols) expires at once in the stream's queue, and the engine moves it to the topic exactly once, as a dead letter.
  */
+import type { Origin } from '../../concurrency/change-origin.js';
 import {
   isTransient,
   type Metric,
@@ -100,7 +101,7 @@ export class Streams {
     router.engine.keepInTopics({
       topicOf: (queue) => (isStream(queue) ? topicNameOf(queue) : undefined),
       count: (stream) => this.count(stream, 0),
-      delete: (stream, conditions) => this.delete(stream, conditions, undefined),
+      delete: (stream, conditions, origin) => this.delete(stream, conditions, undefined, origin),
       authorize: (requester, operation, queue) =>
         operation === 'consume'
           ? authorizeReader(requester, router.engine.topology, queue)
@@ -190,16 +191,21 @@ export class Streams {
     queue: Queue,
     conditions: { ifUnused?: boolean; ifEmpty?: boolean },
     requester: Requester | undefined,
+    origin = requester?.origin,
   ): Promise<number> {
     if (isStream(queue) && requester !== undefined) requireRights(requester, rightsOnTopic('admin', queue));
     const count = await (isStream(queue)
-      ? this.#deleteStream(queue, conditions)
-      : this.#router.engine.delete(queue, conditions));
+      ? this.#deleteStream(queue, conditions, origin)
+      : this.#router.engine.delete(queue, conditions, origin));
     if (queue.owner === undefined) requester?.access.changed?.('deleted', { type: 'queue', name: queue.name });
     return count;
   }
 
-  async #deleteStream(queue: Queue, conditions: { ifUnused?: boolean; ifEmpty?: boolean }): Promise<number> {
+  async #deleteStream(
+    queue: Queue,
+    conditions: { ifUnused?: boolean; ifEmpty?: boolean },
+    origin: Origin | undefined,
+  ): Promise<number> {
     const { engine } = this.#router;
     const topic = await this.#currentTopic(queue);
     const counting = topic === undefined ? Promise.resolve(0) : this.#count(topic, conditions.ifEmpty ? undefined : 0);
@@ -210,8 +216,9 @@ export class Streams {
     if (conditions.ifUnused && consumers > 0) throw new VarveError('QUEUE_IN_USE', `${where} is in use by a consumer`);
     if (conditions.ifEmpty && count > 0) throw new VarveError('QUEUE_NOT_EMPTY', `${where} is not empty`);
     if (topic !== undefined && !isAdopted(queue))
-      await this.#node.cluster.deleteTopic(topic.name).catch(unless('UNKNOWN_TOPIC'));
-    await engine.delete(queue);
+      await this.#node.cluster.deleteTopic(topic.name, { origin }).catch(unless('UNKNOWN_TOPIC'));
+    // A stream that has lost its topic must go too, whether or not the client still waits.
+    await engine.delete(queue, {}, topic === undefined || isAdopted(queue) ? origin : undefined);
     return count;
   }
 

@@ -64,7 +64,7 @@ export const accessRoutes = {
     },
     async handle(quota, { caller, data }) {
       caller.require('admin');
-      await data.node.quotas.change([quota], { by: caller.access });
+      await data.node.quotas.change([quota], { by: caller.access, origin: caller.origin });
       return {};
     },
   },
@@ -77,6 +77,6 @@ function secret(value: unknown): string {
 
 async function change({ caller, data }: Call, wanted: AccessChange): Promise<None> {
   caller.require('admin');
-  await data.node.access.change([wanted], { by: caller.access });
+  await data.node.access.change([wanted], { by: caller.access, origin: caller.origin });
   return {};
 }

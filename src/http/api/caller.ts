@@ -2,6 +2,7 @@
  * The sender of a request, and their ACL rights. Check a right before looking the resource up, so that a refusal does
  * not reveal whether it exists.
  */
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
 import { VarveError } from '../../errors/errors.js';
@@ -14,6 +15,8 @@ export class Caller implements Requester {
   readonly access: FullClientAccess;
   /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
+  /** The request's connection, unless the request is a GET or a HEAD. */
+  origin: Origin | undefined;
 
   constructor(name: string | null, access: FullClientAccess, tags: readonly string[] = []) {
     this.name = name;

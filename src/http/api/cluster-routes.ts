@@ -67,7 +67,7 @@ export const clusterRoutes = {
     fields: { topic: resourceName, partition: integer(0), node: integer(1) },
     async handle({ topic, partition, node }, { caller, data }) {
       caller.require('admin', { type: 'topic', name: topic });
-      await data.node.cluster.transferLeadership(topic, partition, node, { timeoutMs: 10_000 });
+      await data.node.cluster.transferLeadership(topic, partition, node, { timeoutMs: 10_000, origin: caller.origin });
       return {};
     },
   },

@@ -67,11 +67,12 @@ export const groupRoutes = {
       dryRun: optional(flag),
     },
     isReadOnly: ({ dryRun }) => dryRun === true,
-    async handle({ group, ...options }, { caller, data }) {
+    async handle({ group, ...options }, { caller, data, signal }) {
       caller.require('consume', { type: 'group', name: group });
       const requireTopic = (name: string): void => caller.require('consume', { type: 'topic', name });
       if (options.topic !== undefined) requireTopic(options.topic);
-      const admin = new Admin({ node: data.node, requestTimeoutMs: RESET_TIMEOUT_MS });
+      // The client's leaving closes this one's connections, and so the nodes drop what it has sent.
+      const admin = new Admin({ node: data.node, requestTimeoutMs: RESET_TIMEOUT_MS, signal });
       try {
         // A dry run first, so that nothing changes unless every topic is allowed and every offset exists.
         const preview = await admin.resetGroup(group, { ...options, dryRun: true });

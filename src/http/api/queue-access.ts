@@ -2,6 +2,7 @@
  * Checks rights on queues. JMS subscriptions, the brokers' own queues and exclusive queues also need admin on the
  * cluster: ACLs protect the first two under other names, and an exclusive queue belongs to one connection.
  */
+import { refuseSuccessor } from '../../concurrency/change-origin.js';
 import { authorizeReader, rightsOnTopic } from '../../exchange/routing/queue-rights.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
 import { placeOf } from '../../access/queue-names.js';
@@ -35,7 +36,8 @@ export function requireOnQueue(caller: Caller, operation: Operation | 'any', nam
 /** @throws VarveError NOT_AUTHORIZED, UNKNOWN_QUEUE, INVALID_ARGUMENT, TIMEOUT */
 export async function queueFor({ caller, data }: Call, operation: Operation | 'any', name: string): Promise<Queue> {
   requireOnQueue(caller, operation, name);
-  const { topology } = (await data.openQueues()).engine;
+  const { topology, shards } = (await data.openQueues()).engine;
+  const atArrival = topology.queue(name)?.id;
   await within(data.node, CURRENT_WAIT_MS, 'a majority of the nodes', topology.whenCurrent({}, CURRENT_WAIT_MS));
   const queue = topology.queue(name);
   if (queue === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist`);
@@ -45,5 +47,8 @@ export async function queueFor({ caller, data }: Call, operation: Operation | 'a
   if (namesOf(name).kind === 'internal' && (operation === 'produce' || operation === 'admin')) {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }
+  if (caller.origin === undefined) return queue;
+  if (operation !== 'produce') refuseSuccessor('queue', name, atArrival, queue.id);
+  await shards.of(queue).handle.confirm(caller.origin);
   return queue;
 }

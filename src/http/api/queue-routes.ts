@@ -137,7 +137,7 @@ export const queueRoutes = {
       const queue = await queueFor(call, 'consume', name);
       if (isStream(queue))
         throw new VarveError('INVALID_ARGUMENT', 'a stream cannot be purged: delete records of its topic');
-      const purged = await (await call.data.openQueues()).engine.purge(queue);
+      const purged = await (await call.data.openQueues()).engine.purge(queue, call.caller.origin);
       call.caller.access.changed?.('purged', { type: 'queue', name });
       return { purged };
     },
@@ -156,7 +156,12 @@ export const queueRoutes = {
     },
     async handle({ queue: name, body, ...fields }, call) {
       const queue = await queueFor(call, 'produce', name);
-      await publishTo((await call.data.openQueues()).engine, queue, { ...fields, body: bytesOf(body) });
+      await publishTo(
+        (await call.data.openQueues()).engine,
+        queue,
+        { ...fields, body: bytesOf(body) },
+        call.caller.origin,
+      );
       return {};
     },
   },

@@ -1,4 +1,6 @@
 /** Topics and their records. */
+import { refuseIfAbandoned } from '../../concurrency/change-origin.js';
+import type { RetryOptions } from '../../cluster/partition/cluster.js';
 import { partitionOfKey } from '../../client/producer/partitioner.js';
 import { unknownTopic } from '../../client/admin/topics.js';
 import type { Operation } from '../../access/access-rules.js';
@@ -93,7 +95,7 @@ export const topicRoutes = {
     fields: { topic: resourceName, partitions: optional(integer(1)), replicas: optional(integer(1)) },
     async handle({ topic, ...options }, { caller, data }) {
       caller.require('admin', { type: 'topic', name: topic });
-      await data.node.cluster.createTopic(notReserved(topic), options, TIMEOUT);
+      await data.node.cluster.createTopic(notReserved(topic), options, whileAwaited(caller));
       caller.access.changed?.('created', { type: 'topic', name: topic });
       return {};
     },
@@ -106,7 +108,7 @@ export const topicRoutes = {
       const { name } = notInternal(await topicFor(call, 'admin', topic));
       // Skip an empty change: even that would detach a statically configured topic from its configuration.
       if (Object.keys(settings).length === 0) return {};
-      await call.data.node.cluster.alterTopic(name, settings as TopicChanges, TIMEOUT);
+      await call.data.node.cluster.alterTopic(name, settings as TopicChanges, whileAwaited(call.caller));
       call.caller.access.changed?.('altered', { type: 'topic', name }, settings);
       return {};
     },
@@ -116,7 +118,7 @@ export const topicRoutes = {
     fields: { topic: resourceName, partitions: integer(1) },
     async handle({ topic, partitions }, call) {
       const { name } = notInternal(await topicFor(call, 'admin', topic));
-      await call.data.node.cluster.addPartitions(name, partitions, TIMEOUT);
+      await call.data.node.cluster.addPartitions(name, partitions, whileAwaited(call.caller));
       call.caller.access.changed?.('altered', { type: 'topic', name }, { partitions });
       return {};
     },
@@ -134,7 +136,7 @@ export const topicRoutes = {
     fields: { settings: settingChanges },
     async handle({ settings }, { caller, data }) {
       caller.require('admin');
-      await data.node.cluster.alterTopicDefaults(settings as TopicChanges, TIMEOUT);
+      await data.node.cluster.alterTopicDefaults(settings as TopicChanges, whileAwaited(caller));
       return {};
     },
   },
@@ -142,7 +144,10 @@ export const topicRoutes = {
   'POST /v1/topic/delete': {
     fields: { topic: resourceName },
     async handle({ topic }, call) {
-      await call.data.node.cluster.deleteTopic(notInternal(await topicFor(call, 'admin', topic)).name, TIMEOUT);
+      await call.data.node.cluster.deleteTopic(
+        notInternal(await topicFor(call, 'admin', topic)).name,
+        whileAwaited(call.caller),
+      );
       call.caller.access.changed?.('deleted', { type: 'topic', name: topic });
       return {};
     },
@@ -203,9 +208,10 @@ export const topicRoutes = {
       builder.append(node.environment.now(), key, request.value && bytesOf(request.value), encoded);
       const batch = builder.finish();
       const partition = node.partition(name, index, { forward: true });
-      const { baseOffset } = await retry(node.environment, { ...TIMEOUT, signal: closing }, () =>
-        partition.append(batch, TIMEOUT),
-      );
+      const { baseOffset } = await retry(node.environment, { ...TIMEOUT, signal: closing }, () => {
+        refuseIfAbandoned(call.caller.origin);
+        return partition.append(batch, TIMEOUT);
+      });
       return { partition: index, offset: baseOffset };
     },
   },
@@ -236,6 +242,10 @@ async function topicFor({ caller, data }: Call, operation: Operation | 'any', na
   if (topic === undefined) throw unknownTopic(name);
   if (topic.isInternal) caller.require('admin');
   return topic;
+}
+
+function whileAwaited({ origin }: Call['caller']): RetryOptions {
+  return { ...TIMEOUT, origin };
 }
 
 /** These routes act with the node's own rights, so internal topics must be refused explicitly. */

@@ -130,7 +130,7 @@ export function policyDefinition({ applyTo, ...policy }: Policy): object {
 }
 
 async function change({ data, caller }: Request, ...changes: AccessChange[]): Promise<undefined> {
-  await data.node.access.change(changes, { by: caller.access });
+  await data.node.access.change(changes, { by: caller.access, origin: caller.origin });
 }
 
 /** The user that the request's path names, or all users if it names none. The next two functions filter likewise. */

@@ -20,7 +20,7 @@ import { isTransient } from '../../concurrency/retry.js';
 import { warningHeaders } from './warning-headers.js';
 import { policiesOf, policyDefinition, userDefinition } from './access-routes.js';
 import { knownQueues, queueArguments, queueDefinition } from './queue-routes.js';
-import { currentQueues, hasVhost, isInScope, type Request, type Routes } from './request.js';
+import { currentQueues, hasVhost, isInScope, queuesToChange, type Request, type Routes } from './request.js';
 import { exchangeDefinition, exchangesOf } from './routing-routes.js';
 import { vhostDefinition, vhostsOf } from './vhost-routes.js';
 
@@ -145,8 +145,9 @@ function planInVhost(body: Given, vhost: string): Plan {
  * Applies as much of an import plan as possible. If anything is left out the response is an error, because tools do not show the body of
  * a success. Settings without effect do not fail it: scripts expect RabbitMQ's 204.
  */
-async function apply(plan: Plan, { data, body }: Request): Promise<Response> {
-  await currentQueues(data);
+async function apply(plan: Plan, request: Request): Promise<Response> {
+  const { data, body } = request;
+  await queuesToChange(request);
   const skipped = [...plan.skipped];
   const run = (part: Partial<Plan>): Promise<void> =>
     applyDeclarations(data.node, { ...plan, ...part }, ['amqp'], (error) => {

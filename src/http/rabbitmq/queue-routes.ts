@@ -21,6 +21,7 @@ import {
   hasVhost,
   inVhost,
   isInScope,
+  onQueue,
   type Request,
   type Routes,
   stored,
@@ -89,7 +90,7 @@ export const queueRoutes: Routes = {
     return stored(isNew);
   }),
 
-  'DELETE /queues/:vhost/:name': inVhost(async (host, { path: { name }, query }) => {
+  'DELETE /queues/:vhost/:name': onQueue(async (host, { path: { name }, query }) => {
     host.authorize('configure', 'queue', name);
     host.queue(amqpName(new Given(name, 'path')));
     const [ifUnused, ifEmpty] = ['if-unused', 'if-empty'].map((key) => flag(query[key] ?? false, key));
@@ -97,7 +98,7 @@ export const queueRoutes: Routes = {
     return undefined;
   }),
 
-  'DELETE /queues/:vhost/:name/contents': inVhost(async (host, { path }) => {
+  'DELETE /queues/:vhost/:name/contents': onQueue(async (host, { path }) => {
     await purgeQueue(host, path.name);
     return undefined;
   }),

@@ -1,8 +1,10 @@
 /** The types of a route of RabbitMQ's management API and of its requests. */
 
-import { DEFAULT_VHOST } from '../../exchange/routing/names.js';
+import { refuseSuccessor } from '../../concurrency/change-origin.js';
+import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
 import { Owners } from '../../exchange/owners.js';
 import { VirtualHost } from '../../exchange/virtual-host.js';
+import { TOPOLOGY_TOPIC } from '../../queue/disk-alarm.js';
 import type { Given } from '../../declarations/given.js';
 import type { ClusterData, OpenQueues } from '../api/cluster-data.js';
 import { HttpError } from '../api/failures.js';
@@ -65,12 +67,36 @@ export async function currentQueues(data: ClusterData): Promise<OpenQueues> {
   return opened;
 }
 
+/**
+ * Like `currentQueues`. For a change, it resolves only if the topology's leader answers and the client still waits: a node that has just
+ * been cut off counts as current until its lease ends.
+ * @throws VarveError TIMEOUT, CHANGE_FAILED
+ */
+export async function queuesToChange({ data, caller }: Call): Promise<OpenQueues> {
+  const opened = await currentQueues(data);
+  await data.node.machine(TOPOLOGY_TOPIC, 0).confirm(caller.origin);
+  return opened;
+}
+
+/** A handler that refuses to act on a successor of the queue that its path names. */
+export function onQueue(handle: (host: VirtualHost, request: Request) => ReturnType<Handler>): Handler {
+  return async (request) => {
+    const { topology } = (await request.data.openQueues()).engine;
+    const name = qualify(request.path.vhost, request.path.name);
+    const atArrival = topology.queue(name)?.id;
+    return inVhost((host) => {
+      refuseSuccessor('queue', request.path.name, atArrival, topology.queue(name)?.id);
+      return handle(host, request);
+    })(request);
+  };
+}
+
 /** A handler that works as an AMQP connection of the caller would, with the same checks of rights and arguments. */
 export function inVhost(handle: (host: VirtualHost, request: Request) => ReturnType<Handler>): Handler {
   return async (request) => {
     const { caller, data, path } = request;
-    const { router } = await currentQueues(data);
-    const transport = { environment: data.node.environment, access: caller.access };
+    const { router } = await queuesToChange(request);
+    const transport = { environment: data.node.environment, access: caller.access, origin: caller.origin };
     const host = new VirtualHost(path.vhost, caller.name ?? 'guest', router, Owners.of(data.node), transport);
     try {
       return await handle(host, request);

@@ -49,7 +49,7 @@ export const vhostChanges: Routes = {
       const permission = { user: creator.name, vhost: name, configure: '.*', write: '.*', read: '.*' };
       changes.push({ type: 'set-permission', permission });
     }
-    await access.change(changes, { by: caller.access });
+    await access.change(changes, { by: caller.access, origin: caller.origin });
     return stored(isNew);
   },
 
@@ -66,7 +66,10 @@ export const vhostChanges: Routes = {
       requireRights(caller, [['admin', { type: 'queue', name: queue.name }, true], ...rightsOnTopic('admin', queue)]);
     }
     // Remove the virtual host first: that may be refused, and it closes the connections that could declare more.
-    await data.node.access.change([{ type: 'remove-vhost', name: vhost }], { by: caller.access });
+    await data.node.access.change([{ type: 'remove-vhost', name: vhost }], {
+      by: caller.access,
+      origin: caller.origin,
+    });
     await deleteMqttState(data.node, vhost);
     if (data.hasQueues) await deleteContents(data, vhost);
     return undefined;

@@ -4,27 +4,35 @@
  * Such a command is deferred while the leader is asked. Any command submitted meanwhile submits the deferred ones first, so all commands
  * still take effect in call order.
  */
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { Environment } from '../../main.js';
 
 /** How long to wait for the read. A leader that takes longer has probably gone, and the session knows how to wait for the next. */
 const READ_MS = 1000;
 
+interface Session<Command> {
+  submit(command: Command, body?: Buffer): Promise<unknown>;
+  submitChange(command: Command, origin: Origin, body?: Buffer): Promise<unknown>;
+}
+
 export class OrderedCommands<Command> {
-  readonly #session: { submit(command: Command, body?: Buffer): Promise<unknown> };
+  readonly #session: Session<Command>;
   readonly #environment: Environment;
   /** Callbacks that submit the deferred commands. */
   readonly #deferred = new Set<() => void>();
   #lastSubmitted: Promise<unknown> | undefined;
   #last: Promise<unknown> | undefined;
 
-  constructor(session: { submit(command: Command, body?: Buffer): Promise<unknown> }, environment: Environment) {
+  constructor(session: Session<Command>, environment: Environment) {
     this.#session = session;
     this.#environment = environment;
   }
 
-  submit(command: Command, body?: Buffer): Promise<unknown> {
+  submit(command: Command, body?: Buffer, origin?: Origin): Promise<unknown> {
     if (this.#deferred.size > 0) this.flush();
-    this.#last = this.#lastSubmitted = this.#session.submit(command, body);
+    this.#lastSubmitted =
+      origin === undefined ? this.#session.submit(command, body) : this.#session.submitChange(command, origin, body);
+    this.#last = this.#lastSubmitted;
     return this.#last;
   }
 

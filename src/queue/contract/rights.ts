@@ -1,4 +1,5 @@
 /** The rights that a use of queues needs, and the client that must have them. */
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { FullClientAccess, Operation, Resource } from '../../main.js';
 
 /** An operation on a resource. An *implied* right follows from another one, so only a deny rule takes it away. */
@@ -6,6 +7,8 @@ export type Right = readonly [operation: Operation, resource: Resource, isImplie
 
 /** The client on whose behalf data is read, written or deleted. It may have disconnected. */
 export interface Requester {
+  /** The connection that waits for the answer, if a change is to be dropped once it has gone. @internal */
+  readonly origin?: Origin | undefined;
   readonly access: Pick<FullClientAccess, 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed' | 'principal'>;
   /** The error with which the client's protocol reports a missing right. */
   refusal(operation: Operation, resource: Resource): Error;

@@ -1,4 +1,5 @@
 /** The public interface of the queue engine: docs/reference/queues.md. */
+import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
 import type { Requester } from './rights.js';
 
@@ -432,9 +433,13 @@ export interface QueueEngine {
   /** Creates a queue unless the name exists. @throws VarveError INVALID_ARGUMENT */
   declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
-  delete(queue: Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
+  delete(
+    queue: Queue,
+    options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
+    origin?: Origin,
+  ): Promise<number>;
   /** Drops the ready and delayed messages, and dead letters that wait for a target. @returns how many */
-  purge(queue: Queue): Promise<number>;
+  purge(queue: Queue, origin?: Origin): Promise<number>;
   /** The counts of a queue. */
   stats(queue: Queue): Promise<QueueStats>;
   /** Like `stats`, but also restarts the queue's `expiresMs`. */
@@ -525,7 +530,7 @@ export interface TopicQueues {
   /** Counts the messages in the queue's topic, without waiting for a leader. */
   count(queue: Queue): Promise<number>;
   /** Deletes the queue; called instead of `QueueEngine.delete`. */
-  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
+  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }, origin?: Origin): Promise<number>;
   /** Checks the rights beyond that on the queue, such as on its topic. @throws the requester's refusal @internal */
   authorize?(requester: Requester, operation: Operation, queue: Queue): void;
 }

@@ -71,8 +71,11 @@ export function serveAlterConfigs(broker: Broker): void {
 }
 
 async function alterConfigs({ resources, validateOnly }: Request, context: RequestContext): Promise<Response> {
-  const timeLeft = deadlineOf(context.node);
-  await context.node.cluster.sync(timeLeft());
+  const timeLeft = deadlineOf(context);
+  const refuseReplaced = await context.node.cluster.syncFor(
+    resources.map(({ resourceName }) => resourceName),
+    timeLeft(),
+  );
   const duplicates = repeated(resources.map(keyOf));
   const alter = async (alteration: Alteration): Promise<void> => {
     if (duplicates.has(keyOf(alteration)))
@@ -88,6 +91,7 @@ async function alterConfigs({ resources, validateOnly }: Request, context: Reque
     const defaults = isForAll ? planDefaults(alteration.configs, context) : {};
     const [topic, changes] = plan({ ...alteration, configs: others }, context);
     if (validateOnly) return;
+    refuseReplaced(topic);
     if (Object.keys(defaults).length > 0) await context.node.cluster.alterTopicDefaults(defaults, timeLeft());
     await apply(topic, changes, context, timeLeft());
     if (alteration.resourceType === RESOURCES.topic)

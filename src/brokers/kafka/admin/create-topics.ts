@@ -59,7 +59,7 @@ async function createTopics(
   const countOf = ({ assignments, numPartitions }: NewTopic): number =>
     assignments.length || (numPartitions === -1 ? broker.options.defaultPartitions : Math.max(1, numPartitions));
   if (topics.reduce((sum, topic) => sum + countOf(topic), 0) > MAX_PARTITIONS) throw tooManyPartitions();
-  const timeLeft = deadlineOf(node, timeoutMs);
+  const timeLeft = deadlineOf(context, timeoutMs);
   await node.cluster.sync(timeLeft());
   const duplicates = repeated(topics.map(({ name }) => name));
   const byMetricName = new Map(node.cluster.view.topics.map(({ name }) => [metricName(name), name]));
@@ -153,7 +153,7 @@ async function createPartitions(
   context: RequestContext,
 ): Promise<ResponseOf<typeof CreatePartitions>> {
   const { node } = context;
-  const timeLeft = deadlineOf(node, timeoutMs);
+  const timeLeft = deadlineOf(context, timeoutMs);
   await node.cluster.sync(timeLeft());
   const duplicates = repeated(topics.map(({ name }) => name));
   let partitionsLeft = MAX_PARTITIONS;
@@ -198,11 +198,12 @@ function checkGrowth({ name, count, assignments }: Growth, context: RequestConte
 
 async function whenLed(
   results: readonly (Outcome & { readonly name: string })[],
-  { node }: RequestContext,
+  context: RequestContext,
   { timeoutMs = 0 }: RetryOptions,
 ): Promise<void> {
   const created = results.filter(({ errorCode }) => errorCode === Errors.NONE);
-  const timeLeft = deadlineOf(node, timeoutMs * LEADER_WAIT_SHARE);
+  const { node } = context;
+  const timeLeft = deadlineOf(context, timeoutMs * LEADER_WAIT_SHARE);
   for (const { name } of created) await whenLeadersKnown(node, name, timeLeft().timeoutMs!);
 }
 

@@ -36,9 +36,12 @@ function keyOf({ name, topicId }: Target): string {
 
 async function deleteTopics(request: Request, context: RequestContext): Promise<ResponseOf<typeof DeleteTopics>> {
   const { cluster } = context.node;
-  const timeLeft = deadlineOf(context.node, request.timeoutMs);
-  await cluster.sync(timeLeft());
+  const timeLeft = deadlineOf(context, request.timeoutMs);
   const targets = targetsOf(request);
+  const refuseReplaced = await cluster.syncFor(
+    targets.flatMap(({ name }) => name ?? []),
+    timeLeft(),
+  );
   const duplicates = repeated(targets.map(keyOf));
   const names = new Set(targets.map(({ name }) => name));
   const ids = new Set(targets.map(({ topicId }) => topicId));
@@ -52,6 +55,7 @@ async function deleteTopics(request: Request, context: RequestContext): Promise<
     if (names.has(name) && ids.has(topicId))
       throw new KafkaError('INVALID_REQUEST', 'The topic is given both by name and by id.');
     refuseInternal(topic);
+    refuseReplaced(name);
     await cluster.deleteTopic(name, timeLeft());
     context.connection.transport.access.changed?.('deleted', { type: 'topic', name });
     return { name, topicId };
@@ -81,6 +85,7 @@ async function deleteRecords(
     if (topic.settings.cleanup === 'compact') throw new KafkaError('POLICY_VIOLATION');
     const { offset: end } = await partition.offsetFor('end');
     if (offset < HIGH_WATERMARK || offset > end) throw new KafkaError('OFFSET_OUT_OF_RANGE');
+    await context.connection.transport.requireAwaited();
     return { lowWatermark: await partition.deleteBefore(offset === HIGH_WATERMARK ? end : offset) };
   };
   return {

@@ -54,7 +54,7 @@ async function electLeaders(
   requireOnCluster(context, 'alter');
   if (electionType !== PREFERRED && electionType !== UNCLEAN)
     throw new KafkaError('INVALID_REQUEST', `Unknown election type ${electionType}`);
-  const timeLeft = deadlineOf(context.node, timeoutMs);
+  const timeLeft = deadlineOf(context, timeoutMs);
   await catchUp(context);
   const { view } = context.node.cluster;
   const wanted =
@@ -120,7 +120,7 @@ async function alterReassignments(
 ): Promise<ResponseOf<typeof AlterPartitionReassignments>> {
   requireOnCluster(context, 'alter');
   const { cluster } = context.node;
-  const timeLeft = deadlineOf(context.node, timeoutMs);
+  const timeLeft = deadlineOf(context, timeoutMs);
   await cluster.sync(timeLeft());
   const moves = movesOf(cluster.view);
   const reassign = async (topic: string, index: number, replicas: readonly number[] | null): Promise<void> => {
@@ -162,7 +162,7 @@ async function listReassignments(
 ): Promise<ListResponse> {
   requireOnCluster(context, 'describe');
   const { cluster } = context.node;
-  await cluster.sync(deadlineOf(context.node, timeoutMs)());
+  await cluster.sync(deadlineOf(context, timeoutMs)());
   const wanted = topics && new Map(topics.map(({ name, partitionIndexes }) => [name, new Set(partitionIndexes)]));
   const byTopic = new Map<string, Item<Item<ListResponse['topics']>['partitions']>[]>();
   for (const { topic, index, from, to } of movesOf(cluster.view).values()) {

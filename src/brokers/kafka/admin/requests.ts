@@ -1,5 +1,5 @@
 /** What the admin handlers share. Any node serves them: the engine forwards changes to the controller. */
-import type { Node, RetryOptions, TopicView } from '../../../main.js';
+import type { RetryOptions, TopicView } from '../../../main.js';
 import { isInternal } from '../data/topics.js';
 import { Errors, errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, RequestContext } from '../server/contract.js';
@@ -12,10 +12,11 @@ export interface Outcome {
   readonly errorMessage: string | null;
 }
 
-/** One deadline for all items of a request. @returns a function that gives the time left */
-export function deadlineOf({ environment }: Node, timeoutMs = 0): () => RetryOptions {
+/** One deadline for all items of a request, which also ends when the client leaves. @returns a function that gives the time left */
+export function deadlineOf({ node, connection }: RequestContext, timeoutMs = 0): () => RetryOptions {
+  const { environment } = node;
   const end = environment.monotonic() + (timeoutMs > 0 ? timeoutMs : DEFAULT_TIMEOUT_MS);
-  return () => ({ timeoutMs: Math.max(1, Math.ceil(end - environment.monotonic())) });
+  return () => ({ timeoutMs: Math.max(1, Math.ceil(end - environment.monotonic())), origin: connection.transport });
 }
 
 /** The error fields for one item of a request, with the result of `work` if that succeeds. */

@@ -165,6 +165,7 @@ export const deleteGroups: Handler<typeof DeleteGroups> = async ({ groupsNames }
     try {
       const leader = await leaderFor(context, 'delete', groupId);
       const group = await storedId(leader.machine, groupId);
+      await context.connection.transport.requireAwaited();
       if (leader.machine.share(group)?.members.size === 0) {
         await leader.confirm();
         if (leader.machine.share(group)?.members.size === 0) await context.broker.hooks.deleteShareState?.(group);
@@ -183,6 +184,7 @@ export const offsetDelete: Handler<typeof OffsetDelete> = async ({ groupId, topi
   if (topics.some(({ name }) => context.node.cluster.view.topic(name) === undefined)) await coordinator.syncTopics();
   await leader.confirm();
   await coordinator.resolveTopics(leader, [groupId]);
+  await context.connection.transport.requireAwaited();
   const named = new Set(topics.map(({ name }) => name));
   const subscribed = leader.machine.groups.get(groupId)?.membership.subscribedTopics((name) => named.has(name));
   const doomed: [string, number[]][] = [];

@@ -1,4 +1,5 @@
 /** Kafka's groups for `varve group` and the lag metric. Any node serves these calls, by forwarding them to the coordinators. */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import { type GroupOffset, type GroupStore, type MachineHandle, type Node, VarveError } from '../../../main.js';
 import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { storedTopic } from '../../../topic-access/stored-topic.js';
@@ -32,7 +33,7 @@ export class KafkaGroupStore implements GroupStore {
     return this.#named((rows ?? []) as OffsetRow[]);
   }
 
-  async commit(group: string, offsets: readonly GroupOffset[]): Promise<void> {
+  async commit(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void> {
     if (!fitsString(group)) {
       throw new VarveError(
         'INVALID_ARGUMENT',
@@ -50,18 +51,22 @@ export class KafkaGroupStore implements GroupStore {
         partitions: [[partition, offset, isCopied ? COPIED_EPOCH : -1, metadata] as const],
       };
     });
-    await this.#submit(group, {
-      type: 'commit',
-      group: await this.#storedId(group),
-      memberId: '',
-      instanceId: null,
-      epoch: -1,
-      topics,
-    });
+    await this.#submit(
+      group,
+      {
+        type: 'commit',
+        group: await this.#storedId(group),
+        memberId: '',
+        instanceId: null,
+        epoch: -1,
+        topics,
+      },
+      origin,
+    );
   }
 
-  async delete(group: string): Promise<void> {
-    await this.#submit(group, { type: 'delete-group', group: await this.#storedId(group) });
+  async delete(group: string, origin?: Origin): Promise<void> {
+    await this.#submit(group, { type: 'delete-group', group: await this.#storedId(group) }, origin);
   }
 
   *led(): Iterable<[string, GroupOffset[]]> {
@@ -86,8 +91,8 @@ export class KafkaGroupStore implements GroupStore {
     return ids.includes(name) ? name : (ids.find((id) => shortName(id) === name) ?? name);
   }
 
-  async #submit(group: string, command: GroupCommand): Promise<void> {
-    const answer = await (await this.#handle(group))?.submit(command);
+  async #submit(group: string, command: GroupCommand, origin: Origin | undefined): Promise<void> {
+    const answer = await (await this.#handle(group))?.submitChange(command, origin);
     if (answer === Errors.NOT_COORDINATOR) throw coordinatorsAdded();
     if (answer === Errors.GROUP_ID_NOT_FOUND && command.type === 'commit')
       throw new VarveError('INVALID_ARGUMENT', `"${group}" is a share group: use the protocol "kafka-share"`);

@@ -111,5 +111,7 @@ function take(
 }
 
 export function store(changes: readonly AccessChange[], { node, connection }: RequestContext): Promise<Outcome> {
-  return outcomeOf(() => node.access.change(changes, { by: connection.transport.access }));
+  return outcomeOf(() =>
+    node.access.change(changes, { by: connection.transport.access, origin: connection.transport }),
+  );
 }

@@ -1,4 +1,5 @@
 /** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import { FEATURES, supports } from '../../../conventions/features.js';
 import { type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
@@ -79,7 +80,10 @@ export async function startOf(node: Node, groupId: string): Promise<Start> {
 /** The `GroupStore` of share groups, which combines members from the coordinator with progress from `shares`. */
 function storeOf(node: Node, shares: Shares): GroupStore {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
-  const submit = async (command: GroupCommand & { readonly group: string }): Promise<void> => {
+  const submit = async (
+    command: GroupCommand & { readonly group: string },
+    origin: Origin | undefined,
+  ): Promise<void> => {
     const { group } = command;
     if (!supports(node.cluster.view.featureLevel, 'share-groups'))
       throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${FEATURES['share-groups']}`);
@@ -88,7 +92,7 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     await coordinators.ensure().catch(({ message }: Error) => {
       throw new VarveError('TIMEOUT', message);
     });
-    const answer = await coordinators.handle(await coordinators.locate(group)).submit(command);
+    const answer = await coordinators.handle(await coordinators.locate(group)).submitChange(command, origin);
     if (answer === Errors.NOT_COORDINATOR) throw coordinatorsAdded();
     if (answer === Errors.NON_EMPTY_GROUP)
       throw new VarveError('GROUP_IN_USE', `share group "${group}" has members: stop its consumers first`);
@@ -107,16 +111,16 @@ function storeOf(node: Node, shares: Shares): GroupStore {
       const lists = await Promise.all(indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },
-    async commit(group, offsets) {
-      await submit({ type: 'share-create', group });
-      await store.commit(group, offsets);
+    async commit(group, offsets, origin) {
+      await submit({ type: 'share-create', group }, origin);
+      await store.commit(group, offsets, origin);
     },
-    async delete(group) {
+    async delete(group, origin) {
       // The group may be in a partition that this node does not know yet.
       await node.cluster.sync();
       if (coordinators.exists && (await registered(await coordinators.locate(group))).includes(group))
-        await submit({ type: 'delete-group', group });
-      await store.delete(group);
+        await submit({ type: 'delete-group', group }, origin);
+      await store.delete(group, origin);
     },
   };
 }

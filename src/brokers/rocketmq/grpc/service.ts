@@ -36,7 +36,7 @@ export class Service {
     this.leases = new Leases(node.environment);
     this.#members = node.channel('rocketmq-grpc-members');
     const store = this.shares.store((group) => this.#isInUse(group));
-    broker.grpcGroups = { ...store, commit: (group, offsets) => this.shares.reset(group, offsets) };
+    broker.grpcGroups = { ...store, commit: (group, offsets, origin) => this.shares.reset(group, offsets, origin) };
     this.#cleanups = [
       this.#members.serve((group) => [...this.peers].some((peer) => peer.group === group)),
       node.addGroupStore(store),

@@ -117,9 +117,11 @@ export const resetOffsets: Handler = async (broker, client, request) => {
   const entries =
     queueId < 0 ? await mapQueues(broker, client, topic, targetOf) : [await targetOf(topics.queue(topic, queueId))];
   await Promise.all(
-    entries.map(([, id, offset]) => groups.commitNow(group, topics.queue(topic, id).partition, offset)),
+    entries.map(([, id, offset]) =>
+      groups.commitNow(group, topics.queue(topic, id).partition, offset, client.transport),
+    ),
   );
-  await broker.grpcGroups.commit(group, grpcTargets);
+  await broker.grpcGroups.commit(group, grpcTargets, client.transport);
   const { body } = offsetTable(entries);
   const fields = { group, topic: name, queueId: `${queueId}`, timestamp: `${timestamp}`, isForce: `${isForce}` };
   const given = queueId < 0 ? {} : { offset: `${entries[0]![2]}` };
@@ -148,7 +150,11 @@ export const updateGroup: Handler = async (broker, client, request, budget) => {
     throw new RemotingError(Status.NotSupported, `the setting ${quote(unsupported)} of a group cannot be changed`);
   if (!isInteger(maxRetries, 2 ** 31 - 1)) throw invalid('retryMaxTimes must be an integer of at least 0');
   const backoffMs = backoffOf(config['groupRetryPolicy']);
-  await broker.groups.configure(group, { isOrdered: consumeMessageOrderly === true, maxRetries, backoffMs });
+  await broker.groups.configure(
+    group,
+    { isOrdered: consumeMessageOrderly === true, maxRetries, backoffMs },
+    client.transport,
+  );
   // Create the retry topic, since mqadmin finds a group's brokers through its route.
   await broker.ensureTopic(client, RETRY_PREFIX + group, 1);
   return {};
@@ -173,8 +179,8 @@ function backoffOf(policy: unknown): number[] | undefined {
 
 export const deleteGroup: Handler = async ({ groups, grpcGroups }, client, request) => {
   const group = client.group(request.text('groupName'));
-  if (request.optional('cleanOffset') !== 'true') await groups.configure(group, null);
-  else for (const store of [grpcGroups, groups]) await store.delete(group);
+  if (request.optional('cleanOffset') !== 'true') await groups.configure(group, null, client.transport);
+  else for (const store of [grpcGroups, groups]) await store.delete(group, client.transport);
   return {};
 };
 

@@ -132,15 +132,16 @@ export const createTopic: Handler = async (broker, client, request) => {
   const { cluster } = broker.node;
   // Catch up first: mqadmin repeats the request on every node, so another may have just created the topic.
   await cluster.sync();
+  await client.transport.requireAwaited();
   const topic = await broker.ensureTopic(client, name, queues);
   if (topic.partitions.length !== queues) {
-    await cluster.addPartitions(topic.name, queues);
+    await cluster.addPartitions(topic.name, queues, { origin: client.transport });
     client.access.changed?.('altered', { type: 'topic', name: topic.name }, { partitions: queues });
   }
   const type = attributes.find((attribute) => attribute.startsWith('+message.type='))?.split('=')[1];
   if (type !== undefined && type !== topic.properties[MESSAGE_TYPE]) {
     const changes = { properties: { [MESSAGE_TYPE]: type } };
-    await cluster.alterTopic(topic.name, changes);
+    await cluster.alterTopic(topic.name, changes, { origin: client.transport });
     client.access.changed?.('altered', { type: 'topic', name: topic.name }, changes);
   }
   return {};
@@ -148,10 +149,11 @@ export const createTopic: Handler = async (broker, client, request) => {
 
 export const deleteTopic: Handler = async ({ node, topics }, client, request) => {
   const name = client.topic('admin', request.text('topic'));
-  await node.cluster.sync();
+  const refuseReplaced = await node.cluster.syncFor([topics.known(name)?.name ?? name]);
   const topic = topics.known(name);
   if (topic === undefined) return {};
-  await node.cluster.deleteTopic(topic.name);
+  refuseReplaced(topic.name);
+  await node.cluster.deleteTopic(topic.name, { origin: client.transport });
   client.access.changed?.('deleted', { type: 'topic', name: topic.name });
   return {};
 };

@@ -2,6 +2,7 @@
  * A node's client of the group state machine. Commands take effect in call order, and queries see earlier commands,
  * because clients commit without waiting for a response and then unlock, leave or query.
  */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import { FEATURES, supports } from '../../../conventions/features.js';
 import {
   type Channel,
@@ -110,8 +111,8 @@ export class Groups implements GroupStore {
   }
 
   /** @param settings null removes the group's settings @throws RemotingError */
-  async configure(group: string, settings: GroupSettings | null): Promise<void> {
-    if (isUpgraded(this.#node)) await this.#submit({ type: 'configure', group, settings });
+  async configure(group: string, settings: GroupSettings | null, origin?: Origin): Promise<void> {
+    if (isUpgraded(this.#node)) await this.#change({ type: 'configure', group, settings }, origin);
     else if (settings !== null) throw notUpgraded();
   }
 
@@ -140,8 +141,8 @@ export class Groups implements GroupStore {
     return this.#ask({ type: 'offset', group, queue: refOf(partition), formerIds });
   }
 
-  commitNow(group: string, partition: Partition, offset: number): Promise<unknown> {
-    return this.#submit({ type: 'commit', group, offsets: [[refOf(partition), offset]] });
+  commitNow(group: string, partition: Partition, offset: number, origin?: Origin): Promise<unknown> {
+    return this.#change({ type: 'commit', group, offsets: [[refOf(partition), offset]] }, origin);
   }
 
   commitSoon(group: string, partition: Partition, offset: number): void {
@@ -176,16 +177,16 @@ export class Groups implements GroupStore {
     return this.#named(offsets);
   }
 
-  async commit(group: string, given: readonly GroupOffset[]): Promise<void> {
+  async commit(group: string, given: readonly GroupOffset[], origin?: Origin): Promise<void> {
     await this.#node.cluster.sync();
     const offsets = given.map(
       ({ topic, partition, offset }): Committed => [refOf(this.#node.partition(topic, partition)), offset],
     );
-    if (!(await this.#submit({ type: 'reset', group, offsets }))) throw inUse(group);
+    if (!(await this.#change({ type: 'reset', group, offsets }, origin))) throw inUse(group);
   }
 
-  async delete(group: string): Promise<void> {
-    if (!(await this.#submit({ type: 'delete', group }))) throw inUse(group);
+  async delete(group: string, origin?: Origin): Promise<void> {
+    if (!(await this.#change({ type: 'delete', group }, origin))) throw inUse(group);
   }
 
   *led(): Iterable<[string, GroupOffset[]]> {
@@ -238,6 +239,14 @@ export class Groups implements GroupStore {
   #submit<Answer>(command: GroupCommand): Promise<Answer> {
     this.#writeOffsets();
     return this.#send(command) as Promise<Answer>;
+  }
+
+  /** An administrator's change follows this node's earlier commands. It avoids the session, which would send it after its client has gone. */
+  async #change(command: GroupCommand, origin: Origin | undefined): Promise<unknown> {
+    if (origin === undefined) return this.#submit(command);
+    this.#writeOffsets();
+    await this.#lastCommand;
+    return this.#handle.submitChange(command, origin);
   }
 
   #send(command: GroupCommand): Promise<unknown> {

@@ -1,0 +1,61 @@
+/**
+ * Sends a client's administrative changes, each under one identity in all its attempts (concurrency/change-origin.ts). The identity is
+ * JSON in the frame's body, and a node below feature level 11 gets none.
+ */
+import { ChangeNumbers } from '../concurrency/change-numbers.js';
+import { supports } from '../conventions/features.js';
+import { VarveError } from '../errors/errors.js';
+import type { Reply } from '../rpc/connection.js';
+import { FrameType } from '../rpc/protocol.js';
+import type { Environment } from '../system/environment.js';
+import type { NodeLink } from './node-link.js';
+
+/** Makes one attempt at a request. */
+export type Send = (link: NodeLink, header: readonly unknown[], timeoutMs: number) => Promise<Reply>;
+
+export class ChangeSender {
+  readonly #environment: Environment;
+  readonly #numbers: ChangeNumbers;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+    this.#numbers = new ChangeNumbers(environment);
+  }
+
+  /** @param attempts sends the change as often as it likes, to any nodes */
+  run(type: number, attempts: (send: Send) => Promise<Reply>): Promise<Reply> {
+    const { monotonic } = this.#environment;
+    return this.#numbers.run(async (idAt) => {
+      let identity: Buffer[] | undefined;
+      const silent = new Set<NodeLink>();
+      const send: Send = async (link, header, timeoutMs) => {
+        const deadline = monotonic() + timeoutMs;
+        const leftMs = (): number => Math.max(1, deadline - monotonic());
+        // The node's feature level is known only from its handshake.
+        if (!link.isOpen && !(await link.opensWithin(timeoutMs)))
+          throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
+        const isIdentified = supports(link.featureLevel, 'change-identities');
+        if (isIdentified) identity ??= [Buffer.from(JSON.stringify(idAt(await timeOf(link, leftMs()))))];
+        return link.request(type, header, leftMs(), isIdentified ? identity : undefined).catch((error: VarveError) => {
+          if (error.code === 'TIMEOUT' || error.code === 'OUTCOME_UNKNOWN') silent.add(link);
+          throw error;
+        });
+      };
+      try {
+        return await attempts(send);
+      } catch (error) {
+        // No log may know this identity yet, so a node that still holds a copy must learn that nobody waits for it.
+        for (const link of silent)
+          link.reset(new VarveError('CONNECTION_LOST', `${link.address} has not answered a change`));
+        throw error;
+      }
+    });
+  }
+}
+
+/** The cluster's time, as one node knows it. The client's own clock may be wrong by any amount. */
+async function timeOf(link: NodeLink, timeoutMs: number): Promise<number> {
+  const [time] = (await link.request(FrameType.Clock, [], timeoutMs)).header;
+  if (Number.isSafeInteger(time)) return time as number;
+  throw new VarveError('PROTOCOL_ERROR', `${link.address} has not told its time`);
+}

@@ -1,0 +1,55 @@
+/** Numbers the administrative changes of one caller: a client, or a node that acts for clients without an identity. */
+import type { Environment } from '../system/environment.js';
+import { CHANGE_WINDOW, type ChangeId } from './change-origin.js';
+
+export class ChangeNumbers {
+  readonly #environment: Environment;
+  #caller: string | undefined;
+  #next = 0;
+  /** The changes that have begun and not ended, in ascending order. */
+  readonly #awaited = new Set<number>();
+  /** The changes that have failed while an earlier one is awaited. A copy of each may still be on its way. */
+  #failed: number[] = [];
+  /** The changes that wait for room in the window, in call order. */
+  readonly #waiting: (() => void)[] = [];
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  /** @param change makes all attempts at one change. It is given a function that completes the identity with the cluster's time. */
+  run<T>(change: (idAt: (since: number) => ChangeId) => Promise<T>): Promise<T> {
+    return new Promise((resolve) => {
+      this.#waiting.push(() => resolve(this.#begin(change)));
+      this.#admit();
+    });
+  }
+
+  get #firstAwaited(): number {
+    const [first = this.#next] = this.#awaited;
+    return first;
+  }
+
+  #admit(): void {
+    while (this.#waiting.length > 0 && this.#next - this.#firstAwaited < CHANGE_WINDOW) this.#waiting.shift()!();
+  }
+
+  async #begin<T>(change: (idAt: (since: number) => ChangeId) => Promise<T>): Promise<T> {
+    this.#caller ??= this.#environment.randomBytes(12).toString('hex');
+    const caller = this.#caller;
+    const firstAwaited = this.#firstAwaited;
+    this.#failed = this.#failed.filter((each) => each > firstAwaited);
+    const failed = [...this.#failed];
+    const sequence = this.#next++;
+    this.#awaited.add(sequence);
+    try {
+      return await change((since) => [caller, since, sequence, firstAwaited, failed]);
+    } catch (error) {
+      this.#failed.push(sequence);
+      throw error;
+    } finally {
+      this.#awaited.delete(sequence);
+      this.#admit();
+    }
+  }
+}

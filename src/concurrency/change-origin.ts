@@ -1,0 +1,97 @@
+/**
+ * Who has asked for an administrative change. A request can wait for long: in the socket of a frozen node, or in the retries of a node
+ * that is cut off. Meanwhile its caller gives up, repeats it elsewhere, and goes on. Two rules keep it from undoing what followed:
+ *
+ *   1. A node hands a change to a log only while its client is connected. It checks that last, after the log's leader has answered a
+ *      read, and again before each retry. This needs no clock, and serves every protocol.
+ *   2. Varve's own clients, and a node that retries, send a `ChangeId`. The replicated state then refuses the copies that have
+ *      already left a node: see machine/caller-table.ts.
+ */
+import { VarveError } from '../errors/errors.js';
+import { type Environment, turn } from '../system/environment.js';
+
+/** The most changes that a caller may begin while an earlier one is awaited. It bounds the answers that a machine keeps for it. */
+export const CHANGE_WINDOW = 1024;
+
+/** Identifies a change, and is the same in all its copies. Logs store it, so its fields cannot change. */
+export type ChangeId = readonly [
+  caller: string,
+  /** The cluster's time before the first copy was sent. It only decides what a full table forgets. */
+  since: number,
+  sequence: number,
+  /** The lowest sequence number that the caller still awaited when it began this change. */
+  firstAwaited: number,
+  /** The changes after `firstAwaited` that had failed by then. */
+  failed: readonly number[],
+];
+
+/** The client of a request. A listener's connection is one. */
+export interface Origin {
+  /** Whether the client is known to have closed its connection. After a freeze, that is known only a moment later. */
+  readonly isAbandoned: boolean;
+  readonly changeId?: ChangeId | undefined;
+}
+
+/**
+ * Resolves if the client is still connected. A process that wakes from a freeze runs its timers first, then reads what the client has
+ * sent, and finds the end of the connection with the next read. So this lets the event loop poll the sockets twice.
+ * @throws VarveError CHANGE_FAILED, which no caller retries
+ */
+export async function requireAwaited(environment: Environment, origin: Origin | undefined): Promise<void> {
+  if (origin === undefined) return;
+  await turn(environment);
+  await turn(environment);
+  refuseIfAbandoned(origin);
+}
+
+/** Like `requireAwaited`, by what is known now. It ends retries that fail before they come to that check. */
+export function refuseIfAbandoned(origin: Origin | undefined): void {
+  if (origin?.isAbandoned) throw new VarveError('CHANGE_FAILED', 'the change was dropped, since its client has gone');
+}
+
+/** Whether the peer has closed a socket. A paused one emits 'end' only after its buffered bytes, and no public field tells of it before. */
+export function hasEnded(socket: { readonly destroyed: boolean }): boolean {
+  return (
+    socket.destroyed || (socket as { _readableState?: { readonly ended?: boolean } })._readableState?.ended === true
+  );
+}
+
+/**
+ * Refuses a request for a topic or queue that was deleted and created again while this node caught up. The node cannot tell which of the
+ * two its client meant.
+ * @param atArrival the id that the name had in this node's view when the request arrived
+ * @throws VarveError CHANGE_FAILED
+ */
+export function refuseSuccessor<Id>(
+  type: 'topic' | 'queue',
+  name: string,
+  atArrival: Id | undefined,
+  now: Id | undefined,
+): void {
+  if (atArrival === undefined || now === undefined || atArrival === now) return;
+  const what = `${type} ${JSON.stringify(name)} was deleted and created again while this node was behind`;
+  throw new VarveError(
+    'CHANGE_FAILED',
+    `${what}, and nothing was changed. Repeat the request if it is meant for the new ${type}`,
+  );
+}
+
+/**
+ * Checks a change's identity that has arrived over a connection.
+ * @param now limits `since`, or a caller could make a table forget the future
+ * @throws VarveError PROTOCOL_ERROR
+ */
+export function readChangeId(value: unknown, now: number): ChangeId {
+  const [caller, since, sequence, firstAwaited, failed] = Array.isArray(value) ? value : [];
+  const isValid =
+    typeof caller === 'string' &&
+    /^[0-9a-f]{24}$/.test(caller) &&
+    Array.isArray(failed) &&
+    [since, sequence, firstAwaited].every(Number.isSafeInteger) &&
+    firstAwaited >= 0 &&
+    sequence - firstAwaited < CHANGE_WINDOW &&
+    failed.length <= sequence - firstAwaited &&
+    failed.every((each) => Number.isSafeInteger(each) && each > firstAwaited && each < sequence);
+  if (!isValid) throw new VarveError('PROTOCOL_ERROR', 'malformed identity of a change');
+  return [caller, Math.min(since, now), sequence, firstAwaited, failed];
+}

@@ -1,0 +1,133 @@
+/**
+ * What a machine remembers of the callers of administrative changes (concurrency/change-origin.ts). It is part of the replicated state,
+ * beside the sessions, and decides about each copy of a change:
+ *
+ *   the copy                                                     what happens
+ *   was applied before                                           it gets the first answer again
+ *   was given up before its caller began a change seen here      it is refused
+ *   began no later than a change of a caller that is forgotten   it is refused, since it may be either of the above
+ *   any other                                                    it is applied
+ *
+ * A session would not do (session-table.ts). It is opened on one machine and allows no gap, but a client does not know which machine
+ * its change will reach, and goes on after a change that never arrived.
+ */
+import type { ChangeId } from '../concurrency/change-origin.js';
+import { type ErrorCode, invariant, VarveError } from '../errors/errors.js';
+import { pack, unpack } from './values.js';
+
+/** The table forgets its oldest callers above this size, which is some 12,000 runs of the CLI. It is part of the log's format. */
+const MAX_BYTES = 2 * 1024 * 1024;
+const CALLER_BYTES = 128;
+const OUTCOME_BYTES = 32;
+
+/** The answer to a change record. It is plain data, unlike the errors that some machines answer with. */
+export type ChangeOutcome =
+  | readonly ['applied', answer: unknown]
+  | readonly ['refused', code: ErrorCode, message: string];
+
+const OUTDATED: ChangeOutcome = [
+  'refused',
+  'CHANGE_FAILED',
+  'the change was dropped, since its caller has made a later one',
+];
+const FORGOTTEN: ChangeOutcome = [
+  'refused',
+  'OUTCOME_UNKNOWN',
+  'the change is older than those that the cluster remembers, and may have been applied: check that, and repeat it',
+];
+
+interface Caller {
+  /** The latest `since` of the caller's changes. */
+  since: number;
+  /** Changes below this sequence number have ended for the caller. */
+  firstAwaited: number;
+  /** The encoded outcomes by sequence number, as Latin-1 text, which keeps no buffer alive. Empty for a change that was given up. */
+  readonly outcomes: Map<number, string>;
+}
+
+export type CallerSnapshot = readonly [
+  forgottenUpTo: number,
+  callers: readonly (readonly [name: string, since: number, firstAwaited: number, outcomes: [number, string][]])[],
+];
+
+export class CallerTable {
+  readonly #callers = new Map<string, Caller>();
+  /** The latest `since` of any forgotten caller. */
+  #forgottenUpTo: number;
+  #bytes = 0;
+
+  constructor([forgottenUpTo, callers]: CallerSnapshot = [-1, []]) {
+    this.#forgottenUpTo = forgottenUpTo;
+    for (const [name, since, firstAwaited, outcomes] of callers)
+      this.#add(name, { since, firstAwaited, outcomes: new Map(outcomes) });
+  }
+
+  /** Undefined while no change has been applied, so that the snapshots of other machines stay as they are. */
+  snapshot(): CallerSnapshot | undefined {
+    if (this.#callers.size === 0 && this.#forgottenUpTo < 0) return undefined;
+    const callers = Array.from(this.#callers, ([name, { since, firstAwaited, outcomes }]) => {
+      return [name, since, firstAwaited, [...outcomes]] satisfies CallerSnapshot[1][number];
+    });
+    return [this.#forgottenUpTo, callers];
+  }
+
+  /** @param apply applies the command, and returns the machine's answer */
+  once([name, since, sequence, firstAwaited, failed]: ChangeId, apply: () => unknown): ChangeOutcome {
+    const known = this.#callers.get(name);
+    const earlier = known?.outcomes.get(sequence);
+    if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
+    if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
+    if (since <= this.#forgottenUpTo) return FORGOTTEN;
+
+    const answer = apply();
+    const outcome: ChangeOutcome =
+      answer instanceof VarveError ? ['refused', answer.code, answer.message] : ['applied', answer];
+    const outcomes = new Map(known?.outcomes);
+    for (const each of failed) outcomes.set(each, '');
+    outcomes.set(sequence, pack(outcome, 'answer').toString('latin1'));
+    const caller: Caller = {
+      since: Math.max(since, known?.since ?? since),
+      firstAwaited: Math.max(firstAwaited, known?.firstAwaited ?? 0),
+      outcomes,
+    };
+    for (const each of outcomes.keys()) if (each < caller.firstAwaited) outcomes.delete(each);
+    this.#remove(name);
+    this.#add(name, caller);
+    while (this.#bytes > MAX_BYTES) this.#forgetOldest();
+    return outcome;
+  }
+
+  /** Forgets by `since`, not by the order of arrival: a caller that was stamped by a clock in the future would lock out all others. */
+  #forgetOldest(): void {
+    let oldest: [string, Caller] | undefined;
+    for (const row of this.#callers) if (oldest === undefined || row[1].since < oldest[1].since) oldest = row;
+    invariant(oldest !== undefined, 'an empty table of callers takes no bytes');
+    const [name, { since }] = oldest;
+    this.#forgottenUpTo = Math.max(this.#forgottenUpTo, since);
+    this.#remove(name);
+  }
+
+  #add(name: string, caller: Caller): void {
+    this.#callers.set(name, caller);
+    this.#bytes += bytesOf(caller);
+  }
+
+  #remove(name: string): void {
+    const caller = this.#callers.get(name);
+    if (caller === undefined) return;
+    this.#callers.delete(name);
+    this.#bytes -= bytesOf(caller);
+  }
+}
+
+/** @returns the machine's answer @throws VarveError the refusal of the machine, or of the table */
+export function answerOf(outcome: ChangeOutcome): unknown {
+  if (outcome[0] === 'applied') return outcome[1];
+  throw new VarveError(outcome[1], outcome[2]);
+}
+
+function bytesOf({ outcomes }: Caller): number {
+  let bytes = CALLER_BYTES;
+  for (const outcome of outcomes.values()) bytes += OUTCOME_BYTES + outcome.length;
+  return bytes;
+}
