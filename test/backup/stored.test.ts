@@ -16,7 +16,7 @@ import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { varve } from '../cli/varve.js';
 import { type TestCluster, until } from '../cluster/harness.js';
 import { keysOf } from '../objects/store-contract.js';
-import { sized } from '../size.js';
+import { seedsOf, sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { adminOf, brokersOf, consume, produce } from './clients.js';
 import { smallCluster } from './small-cluster.js';
@@ -401,7 +401,7 @@ describe('without a cluster', () => {
 
   test('no order of concurrent backups and prunings leaves a manifest without its chunks', async () => {
     const [shared, other] = [[batchAt(0, 1)], [batchAt(0, 2)]];
-    for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? sized(40, 200)); seed++) {
+    for (const seed of seedsOf(process.env['PRUNE_SEEDS'] ?? sized(40, 200))) {
       const prng = new Prng(seed);
       // Object store calls take effect one at a time, after random delays of which some are long.
       const due: { turn: number; task: () => void }[] = [];

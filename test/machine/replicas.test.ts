@@ -14,6 +14,7 @@ import { forEachRecord } from '../../src/record/decode.js';
 import { isControlAt } from '../../src/record/record-batch.js';
 import { Ledger } from './ledger.js';
 import { ModelClock, ModelGroup } from './model-group.js';
+import { seedsOf } from '../size.js';
 
 const SIZE = 3;
 const STEPS = 120;
@@ -150,7 +151,7 @@ const seeds = one === undefined ? Number(process.env['MACHINE_SEEDS'] ?? 40) : 1
 
 test(`all replicas reach the state that the log implies, over ${seeds} random histories`, async () => {
   const total = { elections: 0, restarts: 0, resets: 0, snapshots: 0, trimmed: 0 };
-  for (let seed = Number(one ?? 1); seed < Number(one ?? 1) + seeds; seed++) {
+  for (const seed of one === undefined ? seedsOf(seeds) : [Number(one)]) {
     const happened = await check(seed);
     for (const what of Object.keys(total) as (keyof typeof total)[]) total[what] += happened[what];
   }

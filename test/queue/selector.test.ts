@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { type PropertyValue, parseSelector, type SelectorDialect } from '../../src/queue/main.js';
-import { sized } from '../size.js';
+import { FIRST_SEED, sized } from '../size.js';
 
 const { QUEUE_SEEDS = sized(1, 5) } = process.env;
 const RANDOM = { timeout: 120_000 * +QUEUE_SEEDS };
@@ -103,7 +103,7 @@ test('long lists do not count as nesting, and the work of a pattern is bounded',
 });
 
 test('LIKE agrees with a regular expression', RANDOM, () => {
-  const random = new Prng(1);
+  const random = new Prng(FIRST_SEED);
   const word = (letters: string[]) => Array.from({ length: random.below(7) }, () => random.pick(letters)).join('');
   for (let i = 0; i < 1000 * +QUEUE_SEEDS; i++) {
     const [s, pattern] = [word(['a', 'b', '😀', '\n']), word(['a', 'b', '😀', '%', '%', '_'])];
@@ -113,7 +113,7 @@ test('LIKE agrees with a regular expression', RANDOM, () => {
 });
 
 test('random text is refused as an invalid argument, or gives a selector that never throws', RANDOM, () => {
-  const random = new Prng(2);
+  const random = new Prng(FIRST_SEED + 1);
   const values = [...Object.keys(TYPED), 'no', '0', '09', '1e999', '.5', '0xffffffffffffffff', "'a%'", 'NULL', 'TRUE'];
   const joints = [
     '=',

@@ -15,7 +15,7 @@ import { SequenceArchive } from '../../src/queue/shard/sequence-archive.js';
 import type { ShardCommand } from '../../src/queue/shard/shard-commands.js';
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { ModelledShard, ShardOracle } from '../../torture/queue/modelled-shard.js';
-import { sized } from '../size.js';
+import { seedsOf, sized } from '../size.js';
 
 const { QUEUE_SEEDS = sized(2, 5) } = process.env;
 
@@ -98,7 +98,7 @@ function randomSettings(random: Prng): QueueSettings {
 test('random commands have the effect that the model says, also after snapshots', {
   timeout: 60_000 * +QUEUE_SEEDS,
 }, async () => {
-  for (let seed = 1; seed <= +QUEUE_SEEDS; seed++) {
+  for (const seed of seedsOf(QUEUE_SEEDS)) {
     const random = new Prng(seed);
     const oracle = new ShardOracle(0);
     const driver = new Driver([new ModelledShard(oracle, 1024), new ModelledShard(oracle, 1024)]);

@@ -1,8 +1,9 @@
 /** One of three nodes stops responding with its connections open. Time is simulated, so every run is the same. */
 import { expect, test } from 'vitest';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
+import { seedsOf } from '../size.js';
 
-const SEEDS = Array.from({ length: Number(process.env.SEEDS ?? 1) }, (_, i) => i + 1);
+const SEEDS = seedsOf(process.env.SEEDS ?? 1);
 const body = (text: unknown) => ({ body: Buffer.from(`${text}`) });
 const topologyLeader = (cluster: SimulatedCluster) => cluster.sim(1).node.machine('__queue_topology', 0).leader;
 

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { Offer } from '../../src/share/offer.js';
 import { type Settlement, ShareState } from '../../src/share/share-state.js';
-import { sized } from '../size.js';
+import { seedsOf, sized } from '../size.js';
 
 const SEEDS = Number(process.env['SHARE_SEEDS'] ?? sized(3, 6));
 const RECORDS = 300;
@@ -112,7 +112,7 @@ function run(seed: number): void {
 }
 
 test('every record is finished, held by one consumer at a time, has its deliveries counted, and is delivered in key order', () => {
-  for (let seed = 1; seed <= SEEDS; seed++) run(seed);
+  for (const seed of seedsOf(SEEDS)) run(seed);
 });
 
 test("a record's last allowed delivery is not batched with other records", () => {

@@ -4,9 +4,9 @@ import { Prng } from '../../../harness/prng.js';
 import { appenderOf } from '../../../src/listener/kit.js';
 import { BatchBuilder, decodeRead, isTransient, type Node, retry, VarveError } from '../../../src/main.js';
 import { NO_QUEUES, SimulatedCluster } from '../../cluster/simulated-cluster.js';
-import { sized } from '../../size.js';
+import { seedsOf, sized } from '../../size.js';
 
-const SEEDS = Array.from({ length: Number(process.env.APPENDER_SEEDS ?? 1) }, (_, i) => i + 1);
+const SEEDS = seedsOf(process.env.APPENDER_SEEDS ?? 1);
 const FAULTS = process.env.APPENDER_SEEDS === undefined ? 4 : 20;
 const KILLS = process.env.APPENDER_SEEDS === undefined ? sized(2, 4) : 20;
 const IDS = [1, 2, 3];

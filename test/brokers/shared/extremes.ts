@@ -3,10 +3,11 @@ import { expect, vi } from 'vitest';
 import { randomFrom } from '../../../harness/statistics.js';
 import { MAX_REQUEST_BYTES, MAX_REQUEST_STEPS } from '../../../src/listener/request-budget.js';
 import { type Node, Pacer } from '../../../src/main.js';
+import { seedsOf } from '../../size.js';
 
-/** Returns the seeds from 1 to `count`, or to `VARVE_EXTREME_SEEDS`. */
+/** Returns `count` seeds, or as many as `VARVE_EXTREME_SEEDS` says. */
 export function seeds(count: number): number[] {
-  return Array.from({ length: Number(process.env['VARVE_EXTREME_SEEDS'] ?? count) }, (_, i) => i + 1);
+  return seedsOf(process.env['VARVE_EXTREME_SEEDS'] ?? count);
 }
 
 export function extremes(seed: number) {

@@ -7,13 +7,13 @@ import { seeded } from '../../../torture/images/random.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
-import { sized } from '../../size.js';
+import { seedsOf, sized } from '../../size.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000, journalFileBytes: MIB };
 const LOG = { replicated: true, segmentBytes: 6 * MIB, retentionMs: -1 };
-const SEEDS = Array.from({ length: Number(process.env['MARK_SEEDS'] ?? sized(2, 4)) }, (_, i) => i + 1);
+const SEEDS = seedsOf(process.env['MARK_SEEDS'] ?? sized(2, 4));
 
 /** A log of one-record batches, and their timestamps as its model. */
 class Subject {

@@ -15,8 +15,9 @@ import { smallCluster } from '../../backup/small-cluster.js';
 import { varve, varveWithInput } from '../../cli/varve.js';
 import { clientTable, del, keysOf, MIB, put } from '../tables.js';
 import { contentOf, filesOf, fingerprint, folderWith, hashOf, inFolder, newPath } from './folders.js';
+import { seedsOf } from '../../size.js';
 
-const SEEDS = Array.from({ length: Number(process.env['SALVAGE_SEEDS'] ?? 1) }, (_, i) => i + 1);
+const SEEDS = seedsOf(process.env['SALVAGE_SEEDS'] ?? 1);
 const ONE_SEGMENT = { segmentBytes: 32 * MIB };
 const segmentsOf = (folder) => filesOf(folder, /\.log$/).filter((path) => statSync(path).size > 0);
 const hashed = (values) => Object.fromEntries(Object.entries(values).map(([key, value]) => [key, hashOf(value)]));
