@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
+import DurationReporter from './scripts/checks/duration-reporter.mjs';
 import { SOURCE_FOLDERS } from './test/global-setup.js';
 import { SkipReporter } from './test/skip-reporter.js';
 import { memoryFlags } from './torture/memory-flags.js';
@@ -78,7 +79,7 @@ export default defineConfig({
   test: {
     // Tests often wait for a disk, a timer or an election, so one worker for each core would leave the cores idle.
     maxWorkers: availableParallelism() + 2,
-    reporters: ['minimal', new SkipReporter()],
+    reporters: ['minimal', new SkipReporter(), new DurationReporter()],
     globalSetup: 'test/global-setup.ts',
     projects: [...projects('product', ['test/**/*.test.ts'], TOOLS), ...projects('tools', TOOLS, [])],
   },

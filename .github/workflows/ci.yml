@@ -26,6 +26,12 @@ jobs:
         with:
           node-version: 20
       - run: sudo chown -R root . && sudo env "PATH=$PATH" bash .ci/run
+      - name: Keep each check's log, and the durations of the test files
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: checks
+          path: out/checks
 
   test:
     strategy:

@@ -33,3 +33,9 @@ jobs:
           name: release
           path: out/release
           if-no-files-found: error
+      - name: Keep each check's log
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: release-checks
+          path: out/checks
