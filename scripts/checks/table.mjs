@@ -719,6 +719,11 @@ const REAL_PROCESSES = tier(
       run: 'node test/operations/run.mjs grow',
     },
     {
+      name: 'stalls',
+      about: 'a frozen process undoes nothing that clients of any interface have done since they gave up on it',
+      run: 'node test/stalls/run.mjs',
+    },
+    {
       name: 'self-healing',
       about: 'five processes under load lose a disk and a node, and one disk fills',
       run: 'node test/deploy/self-healing.mjs',

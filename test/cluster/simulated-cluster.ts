@@ -175,8 +175,8 @@ export class SimulatedCluster {
     return [{ brokers, ...options }, runtime] as const;
   }
 
-  admin(): Admin {
-    return new Admin(...this.client());
+  admin(options?: object): Admin {
+    return new Admin(...this.client(options));
   }
 
   /** What the commands use that `Admin` does not offer. */

@@ -1,7 +1,9 @@
 // A cluster with TLS and ACLs, as "varve cluster init" sets it up, used through a node that does not lead.
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
+import { connect } from 'node:tls';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { apiRoutes } from '../../src/http/api/routes.js';
@@ -25,7 +27,8 @@ let ports: { http: number; amqp: number };
 beforeAll(async () => {
   authority = new Authority(folder);
   const accessFile = join(folder, 'access.yaml');
-  writeFileSync(accessFile, 'rules:\n  - { who: "CN:admin", may: [admin, produce, consume] }\n');
+  const rules = ['admin', 'leaver'].map((name) => `  - { who: "CN:${name}", may: [admin, produce, consume] }\n`);
+  writeFileSync(accessFile, `rules:\n${rules.join('')}`);
   const shared = { accessFile, machines: amqpMachines, queueShards: 1, heartbeatMs: 200, electionMs: 2000 };
   cluster = await TestCluster.start(3, (id) => ({ ...shared, tls: authority.node(id) }));
   const amqps = await Promise.all(cluster.nodes.map((each) => listenAmqp(each)));
@@ -36,10 +39,24 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.close());
 
-function sender(client: string) {
+function serverFor(client: string) {
   const { certFile, keyFile, caFile } = authority.client(client);
   const [cert, key, ca] = [certFile, keyFile, caFile].map((path) => readFileSync(path));
-  const server = { host: '127.0.0.1', port: ports.http, servername: `node-${node.options.nodeId}.test`, cert, key, ca };
+  return { host: '127.0.0.1', port: ports.http, servername: `node-${node.options.nodeId}.test`, cert, key, ca };
+}
+
+/** The node gets the request and the end of its connection together, as it does when it wakes from a freeze. */
+async function sendAndLeave(server: object, method: string, path: string, body: object = {}) {
+  const socket = connect(server).on('error', () => {});
+  await once(socket, 'secureConnect');
+  const text = JSON.stringify(body);
+  const headers = `Host: node\r\nContent-Type: application/json\r\nContent-Length: ${text.length}`;
+  socket.end(`${method} ${path} HTTP/1.1\r\n${headers}\r\n\r\n${text}`).resume();
+  await once(socket, 'close');
+}
+
+function sender(client: string) {
+  const server = serverFor(client);
   return (method: string, path: string, body?: object) =>
     new Promise<{ status: number; text: string }>((resolve, reject) => {
       const headers = body && { 'content-type': 'application/json' };
@@ -57,13 +74,20 @@ const allRoutes = () =>
     .filter(({ method, path }) => method !== 'ALL' && !path.endsWith('/'))
     .map(({ method, path }) => `${method} ${path}`);
 
-test('every HTTP route works', async () => {
-  const called = await callEveryRoute(sender('admin'), {
+test('every HTTP route works, and none changes anything for a client that has left', async () => {
+  const [send, leaver] = [sender('admin'), serverFor('leaver')];
+  const sendTwice = async (method: string, path: string, body?: object) => {
+    if (method !== 'GET') await sendAndLeave(leaver, method, path, body);
+    return send(method, path, body);
+  };
+  const called = await callEveryRoute(sendTwice, {
     asked: node.options.nodeId,
     amqpPort: ports.amqp,
     eventually,
   });
   expect(allRoutes().filter((route) => !called.has(route))).toEqual([]);
+  const changers = cluster.events.filter(({ event }) => event === 'http-change').map(({ details }) => details.user);
+  expect(new Set(changers)).toEqual(new Set(['CN:admin']));
 });
 
 test('clients that get only a node reach its peers with its certificate', async () => {

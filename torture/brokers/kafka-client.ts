@@ -225,6 +225,10 @@ export function frameLength(bytes: Buffer): number {
   return bytes.length < 4 ? 0 : 4 + bytes.readInt32BE(0);
 }
 
+export function errorNameOf(response: unknown): ErrorName {
+  return NAMES.get(errorOf(response))!;
+}
+
 /** The first error code in a response. */
 function errorOf(value: unknown, depth = 9): number {
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array || depth < 0) return Errors.NONE;

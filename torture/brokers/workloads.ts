@@ -77,6 +77,7 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   kafka: async () => (await import('./kafka-workload.js')).kafkaWorkload,
   mqtt: async () => (await import('./mqtt-workload.js')).mqttWorkload,
   openwire: async () => (await import('./openwire-workload.js')).openWireWorkload,
+  operators: async () => (await import('./operators-workload.js')).operatorsWorkload,
   outages: async () => (await import('./outages-workload.js')).outagesWorkload,
   queues: async () => (await import('./queues-workload.js')).queueWorkload,
   rocketmq: async () => (await import('./rocketmq-workload.js')).rocketmqWorkload,

@@ -18,7 +18,7 @@ import { checkPartitionSettings, MAX_REPLICAS, PARTITION_SETTING_NAMES, splitSet
 type Type = ControllerCommand['type'];
 type Check = (value: unknown) => void;
 
-const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
+export const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
   'create-topic',
   'delete-topic',
   'alter-topic',

@@ -1,0 +1,112 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { ChangeNumbers } from '../../src/concurrency/change-numbers.js';
+import { CHANGE_WINDOW, readChangeId } from '../../src/concurrency/change-origin.js';
+import { VarveError } from '../../src/errors/errors.js';
+import { CallerTable } from '../../src/machine/caller-table.js';
+import { pack, unpack } from '../../src/machine/values.js';
+import { systemEnvironment } from '../../src/system/environment.js';
+
+const restored = (table: CallerTable) => new CallerTable(unpack(pack(table.snapshot())));
+const callerOf = (number: number) => `${number}`.padStart(24, '0');
+const never = () => expect.unreachable('the command was applied');
+
+/** Begins a change that the test ends. */
+function begin(numbers: ChangeNumbers) {
+  const change = { id: undefined, succeed: undefined, fail: undefined, ended: undefined };
+  change.ended = numbers
+    .run((idAt) => {
+      change.id = idAt(1000);
+      return new Promise((resolve, reject) => Object.assign(change, { succeed: resolve, fail: reject }));
+    })
+    .catch(() => {});
+  return change;
+}
+
+test('a repeat gets the first answer or refusal, also from a snapshot', () => {
+  const table = new CallerTable();
+  expect(table.snapshot()).toBeUndefined();
+  const [first, second] = [0, 1].map((sequence) => [callerOf(1), 1000, sequence, 0, []]);
+  expect(table.once(first, () => ({ ready: 3 }))).toEqual(['applied', { ready: 3 }]);
+  table.once(second, () => new VarveError('TOPIC_EXISTS', 'taken'));
+  expect(restored(table).once(first, never)).toEqual(['applied', { ready: 3 }]);
+  expect(restored(table).once(second, never)).toEqual(['refused', 'TOPIC_EXISTS', 'taken']);
+});
+
+test('in any order of copies, a change is applied once, and never after one that was begun when it had ended', async () => {
+  const step = fc.tuple(fc.constantFrom('begin', 'deliver', 'give up', 'acknowledge', 'snapshot'), fc.nat());
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { maxLength: 80, size: 'max' }), async (steps) => {
+      const numbers = new ChangeNumbers(systemEnvironment);
+      const changes = [];
+      let table = new CallerTable();
+      for (const [what, choice] of steps) {
+        const change = changes[choice % changes.length];
+        if (what === 'begin') {
+          changes.push({ ...begin(numbers), follows: changes.filter(({ isOver }) => isOver), applied: 0 });
+        } else if (what === 'snapshot') {
+          table = restored(table);
+        } else if (change !== undefined && what === 'deliver') {
+          const isOutdated = changes.some(({ applied, follows }) => applied > 0 && follows.includes(change));
+          const expected = isOutdated ? change.applied : 1;
+          table.once(readChangeId(change.id, 1000), () => change.applied++);
+          expect(change.applied).toBe(expected);
+        } else if (change !== undefined && (what === 'give up' || change.applied > 0)) {
+          change.isOver = true;
+          (what === 'give up' ? change.fail : change.succeed)();
+          await change.ended;
+        }
+      }
+    }),
+    { seed: 1, numRuns: 300 },
+  );
+});
+
+test('a full table forgets its oldest callers and refuses their copies, but a wrong clock locks nobody out', () => {
+  const table = new CallerTable();
+  const idOf = (caller: number, since = caller) => [callerOf(caller), since, 0, 0, []];
+  const answer = () => 'x'.repeat(10_000);
+  table.once(idOf(0, 1e15), answer);
+  for (let caller = 1; caller <= 1000; caller++) expect(table.once(idOf(caller), answer)[0]).toBe('applied');
+  expect(table.snapshot()[1].length).toBeLessThan(210);
+  expect(restored(table).once(idOf(1), never)).toEqual([
+    'refused',
+    'OUTCOME_UNKNOWN',
+    expect.stringContaining('may have been'),
+  ]);
+  expect(restored(table).once(idOf(1000), never)[0]).toBe('applied');
+});
+
+test('a caller keeps at most a window of answers, and its changes wait behind one that hangs', async () => {
+  const numbers = new ChangeNumbers(systemEnvironment);
+  const table = new CallerTable();
+  const hanging = begin(numbers);
+  let applied = 0;
+  const all = Array.from({ length: 2 * CHANGE_WINDOW }, () =>
+    numbers.run(async (idAt) => table.once(readChangeId(idAt(1000), 1000), () => applied++)),
+  );
+  await Promise.all(all.slice(0, CHANGE_WINDOW - 1));
+  expect(applied).toBe(CHANGE_WINDOW - 1);
+  hanging.fail();
+  await Promise.all(all);
+  expect(applied).toBe(2 * CHANGE_WINDOW);
+  expect(table.snapshot()[1][0][3].length).toBeLessThanOrEqual(CHANGE_WINDOW);
+});
+
+test.each(
+  [
+    null,
+    ['short', 1, 0, 0, []],
+    [callerOf(1), 1.5, 0, 0, []],
+    [callerOf(1), 1, 0, 1, []],
+    [callerOf(1), 1, CHANGE_WINDOW, 0, []],
+    [callerOf(1), 1, 5, 0, [5]],
+    [callerOf(1), 1, 2, 0, [1, 1, 1]],
+  ].map((id) => [id]),
+)('the identity %j is refused', (id) => {
+  expect(() => readChangeId(id, 1)).toThrow('malformed');
+});
+
+test('an identity cannot claim a time in the future', () => {
+  expect(readChangeId([callerOf(1), 9e15, 0, 0, []], 1000)[1]).toBe(1000);
+});

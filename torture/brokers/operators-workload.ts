@@ -1,0 +1,231 @@
+/**
+ * Operators change settings while a node is frozen or cut off from its peers, for less and for more than each time-out. Each asks that
+ * node, gives up, and goes on elsewhere with changes that conflict. The history of every setting must be linearizable, and a change that
+ * was given up may not follow its operator's next one in two cases:
+ *
+ *   - both came from the same client of Varve's own, whenever the stall began;
+ *   - the first went only to a node that was already stalled, and its connection was closed before the stall ended.
+ *
+ * In any other case a copy may have left the node, and then nothing can tell that it is old.
+ */
+import { kafkaMachines, listenKafka } from '../../src/brokers/kafka/listener.js';
+import { decodeResponse, encodeRequest } from '../../src/brokers/kafka/protocol/frames.js';
+import { changeQueue } from '../../src/client/admin/queues.js';
+import { createTopic, listTopics } from '../../src/client/admin/topics.js';
+import { ClusterClient } from '../../src/client/cluster-client.js';
+import { resolveClientOptions } from '../../src/client/resolved-options.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
+import type { ListenerOptions } from '../../src/listener/listener.js';
+import { type Node, VarveError } from '../../src/main.js';
+import { openQueues, queueMachines } from '../../src/queue/main.js';
+import { errorNameOf, frameLength } from './kafka-client.js';
+import { brokersOf, type ModelClient, Outage } from './model-client.js';
+import { type Change, KEPT, SETTINGS, type Setting } from './operator-changes.js';
+import { checkRegister, type RegisterCall } from './register-history.js';
+import type { Workload, WorkloadFactory, World } from './workloads.js';
+
+const OPERATORS = 8;
+const LEAST_ROUNDS = 3;
+/** Below and above an election, a session's time-out, a client's attempt, and a node's own retries. */
+const STALLS_MS = [300, 800, 2000, 2000, 4000, 7000, 7000, 12_000, 40_000];
+const PATIENCE_MS = [200, 600, 2000, 8000];
+/** A stall may begin this long after the requests, which is about the time that a change takes. */
+const LATE_STALL_MS = 6;
+/** The end of a connection reaches the node within this time. */
+const CLOSE_MS = 5;
+/** A node that is back has carried out what it held after this time. */
+const SETTLE_MS = 3000;
+/** Errors that no stall explains. */
+const MISTAKES = ['PROTOCOL_ERROR', 'INVALID_ARGUMENT', 'NOT_AUTHORIZED', 'UNSUPPORTED_VERSION'];
+
+interface Operator {
+  readonly process: ModelClient;
+  /** A client that lives as long as the operator. The others run one command each, as the CLI does. */
+  readonly lasting: ClusterClient;
+  readonly patienceMs: number;
+  /** The changes that were given up, and must not follow this operator's next change of the same setting. */
+  unsettled: { readonly setting: Setting; readonly call: RegisterCall; readonly needsLasting: boolean }[];
+}
+
+export const operatorsWorkload: WorkloadFactory = (world) => new OperatorsWorkload(world);
+
+class OperatorsWorkload implements Workload {
+  readonly nodeOptions = { machines: { ...kafkaMachines, ...queueMachines() }, enforceAcls: 'off' } as const;
+  readonly faults = [];
+  readonly #world: World;
+  readonly #histories = new Map<Setting, RegisterCall[]>(SETTINGS.map((setting) => [setting, []]));
+  #watcher!: ModelClient;
+  #lastNumber = 0;
+
+  constructor(world: World) {
+    this.#world = world;
+    for (const what of ['changes given up', 'freezes', 'cuts']) world.count(what, 0);
+    for (const { via, command } of SETTINGS.flatMap(({ changes }) => changes)) world.count(`${via} ${command}`, 0);
+  }
+
+  listen(node: Node, options: ListenerOptions): Promise<unknown> {
+    return Promise.all([listenKafka(node, options), openQueues(node, { shards: 2 })]);
+  }
+
+  waitsFor(): string {
+    return `the operators' last reads (${this.#world.outages})`;
+  }
+
+  async run(): Promise<void> {
+    const world = this.#world;
+    this.#watcher = world.client('watcher');
+    while (!world.nodeIds.every((id) => world.node(id)?.cluster.view.featureLevel === FEATURE_LEVEL))
+      await this.#watcher.sleep(100);
+    await this.#persist(world.nodeIds, async (cluster) => {
+      if ((await listTopics(cluster, [KEPT])).length === 0) await createTopic(cluster, KEPT, { offsets: 'dense' });
+      await changeQueue(cluster, ['create', KEPT, {}]);
+    });
+    const operators = Array.from({ length: OPERATORS }, (_, i): Operator => {
+      const process = world.client(`operator ${i + 1}`);
+      const patienceMs = world.random.pick(PATIENCE_MS);
+      return { process, patienceMs, lasting: clientOf(process, world.nodeIds, patienceMs), unsettled: [] };
+    });
+    for (let round = 0; round < LEAST_ROUNDS || !world.isStopped; round++) await this.#round(operators);
+    for (const { lasting } of operators) lasting.close();
+  }
+
+  async probe(healthyIds: readonly number[]): Promise<void> {
+    await this.#persist(healthyIds, (cluster) => listTopics(cluster));
+  }
+
+  async #round(operators: readonly Operator[]): Promise<void> {
+    const world = this.#world;
+    const settings = operators.map(() => world.random.pick(SETTINGS));
+    const victim = world.random.pick(world.nodeIds);
+    // These changes also open the lasting clients' connections, and create the topics that the groups need.
+    await Promise.all(operators.map((operator, i) => this.#change(operator, settings[i]!, victim)));
+    const stall = this.#stall(victim, world.random.chance(0.5) ? 0 : world.random.next() * LATE_STALL_MS);
+    const others = world.nodeIds.filter((id) => id !== victim);
+    const work = operators.map(async (operator, i) => {
+      await this.#change(operator, settings[i]!, victim);
+      for (let tries = 0, made = 0; tries < 12 && made < 2 && this.#isStalled(victim); tries++) {
+        if (await this.#change(operator, settings[i]!, world.random.pick(others))) made++;
+        else await operator.process.sleep(200);
+      }
+    });
+    await Promise.all([stall, ...work]);
+    await this.#watcher.sleep(SETTLE_MS);
+    for (const setting of new Set(settings)) {
+      const beganAt = world.now;
+      const value = await this.#persist(world.nodeIds, setting.read);
+      this.#record(setting, { what: `read ${value}`, beganAt, step: (now) => (now === value ? now : undefined) });
+      checkRegister(setting.name, this.#histories.get(setting)!);
+    }
+  }
+
+  async #stall(victim: number, afterMs: number): Promise<void> {
+    const world = this.#world;
+    if (afterMs > 0) await this.#watcher.sleep(afterMs);
+    const { process } = world.simNode(victim).machine;
+    const isFreeze = world.random.chance(0.5);
+    const stallMs = world.random.pick(STALLS_MS);
+    world.count(isFreeze ? 'freezes' : 'cuts');
+    world.note(`node ${victim} is ${isFreeze ? 'frozen' : 'cut off'} for ${stallMs} ms`);
+    if (isFreeze) process!.pause();
+    else for (const link of this.#linksOf(victim)) link.isCut = true;
+    await this.#watcher.sleep(stallMs);
+    process!.resume();
+    for (const link of this.#linksOf(victim)) link.isCut = false;
+  }
+
+  #linksOf(id: number): { isCut: boolean }[] {
+    const { network, nodeIds } = this.#world;
+    const { machine } = this.#world.simNode(id);
+    const peers = nodeIds.filter((peer) => peer !== id).map((peer) => this.#world.simNode(peer).machine);
+    return peers.flatMap((peer) => [network.link(machine, peer), network.link(peer, machine)]);
+  }
+
+  #isStalled(id: number): boolean {
+    return this.#world.simNode(id).machine.process!.isPaused || this.#linksOf(id).every(({ isCut }) => isCut);
+  }
+
+  /** Makes a random change of the setting, beginning at this node if the client lets it choose. @returns whether it was acknowledged */
+  async #change(operator: Operator, setting: Setting, nodeId: number): Promise<boolean> {
+    const world = this.#world;
+    const change = world.random.pick(setting.changes);
+    const isLasting = change.via === 'native' && world.random.chance(0.6);
+    const number = ++this.#lastNumber;
+    const beganAt = world.now;
+    const wasStalled = this.#isStalled(nodeId);
+    const error = await this.#send(operator, change, number, nodeId, isLasting);
+    const via = isLasting ? 'its lasting client' : `node ${nodeId}`;
+    const what = `${operator.process.name}, through ${via}: ${change.command} to ${change.to(number, 0)}: ${error ?? 'done'}`;
+    const step = (value: number): number => change.to(number, value);
+    world.note(what);
+    const shown = error === undefined ? undefined : change.shows?.[error];
+    if (shown !== undefined) {
+      this.#record(setting, { what, beganAt, step: (value) => (value === shown ? value : undefined) });
+    } else if (error === undefined) {
+      world.count('acknowledged');
+      world.count(`${change.via} ${change.command}`);
+      this.#record(setting, { what, beganAt, step });
+      const ended = operator.unsettled.filter((each) => each.setting === setting && (isLasting || !each.needsLasting));
+      for (const { call } of ended) call.endsAt = world.now;
+      operator.unsettled = operator.unsettled.filter((each) => !ended.includes(each));
+    } else {
+      world.count('changes given up');
+      const call = { what, beganAt, endsAt: Number.POSITIVE_INFINITY, isGivenUp: true, step };
+      this.#histories.get(setting)!.push(call);
+      await operator.process.sleep(CLOSE_MS);
+      const wasLeft = change.via === 'kafka' && wasStalled && this.#isStalled(nodeId);
+      if (isLasting || wasLeft) operator.unsettled.push({ setting, call, needsLasting: isLasting });
+    }
+    return error === undefined;
+  }
+
+  /** @returns the name of the error, if there is one */
+  async #send(
+    operator: Operator,
+    change: Change,
+    number: number,
+    nodeId: number,
+    isLasting: boolean,
+  ): Promise<string | undefined> {
+    const { process, patienceMs, lasting } = operator;
+    try {
+      if (change.via === 'kafka') {
+        const { api, version } = change;
+        const connection = await process.connect(nodeId, frameLength);
+        const header = { version, correlationId: 0, clientId: process.name };
+        connection.write(Buffer.concat(encodeRequest(api, header, change.request(number))));
+        const response = decodeResponse(api, version, await connection.next(patienceMs));
+        connection.close();
+        const name = errorNameOf(response);
+        return name === 'NONE' ? undefined : name;
+      }
+      const order = [nodeId, ...this.#world.nodeIds.filter((id) => id !== nodeId)];
+      const cluster = isLasting ? lasting : clientOf(process, order, patienceMs);
+      await change.send(cluster, number).finally(() => isLasting || cluster.close());
+      return undefined;
+    } catch (error) {
+      if (error instanceof Outage) return error.message;
+      if (error instanceof VarveError && !MISTAKES.includes(error.code)) return error.code;
+      throw error;
+    }
+  }
+
+  #record(setting: Setting, call: Pick<RegisterCall, 'what' | 'beganAt' | 'step'>): void {
+    this.#histories.get(setting)!.push({ ...call, endsAt: this.#world.now, isGivenUp: false });
+  }
+
+  /** Repeats a call with a new client until it succeeds. */
+  #persist<T>(ids: readonly number[], call: (cluster: ClusterClient) => Promise<T>): Promise<T> {
+    return this.#watcher.retry(() => {
+      const cluster = clientOf(this.#watcher, ids, 2000);
+      return call(cluster)
+        .catch((error: unknown) => {
+          throw error instanceof VarveError ? new Outage(error.message) : error;
+        })
+        .finally(() => cluster.close());
+    });
+  }
+}
+
+function clientOf(process: ModelClient, ids: readonly number[], requestTimeoutMs: number): ClusterClient {
+  return new ClusterClient(resolveClientOptions({ brokers: brokersOf(ids), requestTimeoutMs }), process);
+}
