@@ -60,6 +60,8 @@ export class PeerReports {
   readonly #peers = new WeakMap<object, Peer>();
   #own: Report = { works: true, writeDelayMs: 0 };
   #hasNewLinks = false;
+  /** The peers that the last report named as connected. */
+  #reportedLinks: readonly NodeId[] = [];
 
   constructor(parts: PeerReportsParts) {
     this.#parts = parts;
@@ -152,9 +154,13 @@ export class PeerReports {
     });
   }
 
-  /** Called when a peer has connected or disconnected. */
+  /**
+   * Called when a peer has connected or disconnected. A lost link is reported at once, since the controller would meanwhile place new
+   * partitions across it. New links wait for the next tick, so that one report covers many.
+   */
   onLinks(): void {
     this.#hasNewLinks = true;
+    if (this.#reportedLinks.some((id) => this.of(id) === undefined)) this.sendNewLinks();
   }
 
   /** Reports changed links without waiting for the next check, since the placement of new partitions waits for them. */
@@ -166,6 +172,7 @@ export class PeerReports {
   #tell(check: (link: PeerLink, peer: Peer) => { readonly isStuck: boolean; readonly isDue: boolean }): void {
     this.#hasNewLinks = false;
     const hears = this.where();
+    this.#reportedLinks = hears;
     const { works, accessChangedBefore, isFull, isSlow, writeDelayMs } = this.#own;
     const standing = [works, accessChangedBefore, isFull, isSlow, hears].join();
     for (const link of this.#parts.links.values()) {

@@ -208,6 +208,17 @@ test('a pause outlasts the controller, shows its plan, and is a warning on every
     await cluster.until(() => !/self-healing/.test(warningsOf(cluster, wiped)));
   }));
 
+test('a partition that is created just after two nodes have lost their link is not placed on both', () =>
+  simulate(5, async (cluster, admin) => {
+    const cut = [1, 2, 3, 4, 5].filter((id) => id !== controllerOf(cluster)).slice(0, 2);
+    for (const [a, b] of [cut, cut.toReversed()]) cluster.link(a, b).isRefusing = true;
+    cluster.disconnect(...cut);
+    await cluster.sleep(5);
+    await admin.createTopic('late', { partitions: 10, replicas: 3 });
+    const { partitions } = cluster.sim(controllerOf(cluster)).node.cluster.view.topic('late');
+    expect(partitions.filter(({ replicas }) => cut.every((id) => replicas.includes(id)))).toEqual([]);
+  }));
+
 test('nothing moves without the setting', () => {
   const scenario = async (cluster, admin) => {
     await wipe(cluster, 3);
