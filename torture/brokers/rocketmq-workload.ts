@@ -3,6 +3,7 @@
  * any duplicate is the broker's fault. What must hold:
  *
  * - An acknowledged send is at its offset, once, and after the earlier sends of its connection.
+ * - A pull's `maxOffset` is beyond every message that was acknowledged or delivered before it began.
  * - A half message is delivered once if committed and otherwise never, whether its producer decides at once or in a transaction check.
  * - Timers and retries fire, and not early, unless most clocks have jumped. A message that fails too often is a dead letter.
  * - A group's offset is the last that it committed, or one whose commit got no answer. A queue's lock has one holder.
@@ -268,7 +269,7 @@ class RocketmqWorkload implements Workload {
       for (const earlier = unanswered.length; !this.#isDrained; ) {
         unanswered.push(offset);
         const flags = { sysFlag: 3, commitOffset: offset, suspendTimeoutMillis: POLL_MS };
-        const { messages, next } = await pull(client, queue, offset, flags);
+        const { messages, next } = await this.#pull(client, queue, offset, flags);
         for (const message of messages) this.#observe(queue, message);
         for (const message of messages) await this.#process(client, message);
         offset = next;
@@ -279,6 +280,14 @@ class RocketmqWorkload implements Workload {
         unanswered.length = earlier;
       }
     });
+  }
+
+  async #pull(client: RocketmqClient, queue: Queue, offset: number, more?: Fields): ReturnType<typeof pull> {
+    const known = [...this.#expected.values()].flatMap((each) => (each.queue === queue ? [...each.offsets] : []));
+    const page = await pull(client, queue, offset, more);
+    const beyond = known.find((each) => each >= page.end);
+    check(beyond === undefined, `stale: ${queue.topic} ${queue.queueId} ends at ${page.end}, but has offset ${beyond}`);
+    return page;
   }
 
   async #process(client: RocketmqClient, message: Delivered): Promise<void> {
@@ -313,7 +322,7 @@ class RocketmqWorkload implements Workload {
     const hasDeadLetters = [...this.#expected.values()].some(({ queue, isOwed }) => queue === DEAD_LETTERS && isOwed);
     for (const queue of [...QUEUES, RETRIES, ...(hasDeadLetters ? [DEAD_LETTERS] : [])]) {
       for (let page = { messages: [] as Delivered[], next: 0, end: 1 }; page.next < page.end; ) {
-        page = await client.retry(() => pull(client, queue, page.next));
+        page = await client.retry(() => this.#pull(client, queue, page.next));
         for (const message of page.messages) {
           this.#observe(queue, message);
           stored.add(`${keyOf(message)}@${message.offset}`);

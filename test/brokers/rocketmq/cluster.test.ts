@@ -28,6 +28,31 @@ test('a send needs the in-sync replicas of its topic, unless its replication is 
   await soon('its clients are sent away', async () => (await client.request(105, { topic: 'orders' })).code === -1);
 });
 
+test("a pull's maxOffset covers every acknowledged message, although a follower or the cache serves it", async () => {
+  const { start, hurry } = hurriedClock();
+  const cluster = await start(3, { machines: rocketmqMachines, heartbeatMs: 400, electionMs: 2000 });
+  onTestFinished(() => cluster.close());
+  await hurry(4000, Promise.all(cluster.nodes.map((each) => openQueues(each))));
+  await cluster.node(1).cluster.createTopic('orders', { offsets: 'dense' });
+  await cluster.leader('orders');
+  const listeners = await Promise.all(cluster.nodes.map((node) => listenRocketmq(node)));
+  onTestFinished(() => Promise.all(listeners.map((each) => each.close())));
+  const clients = listeners.map(({ port }) => new TestClient(port));
+  const send = () => clients[0].call(310, sendFields('orders'), Buffer.from('x'));
+  const endsAt = (offset) =>
+    Promise.all(
+      clients.map(async (each) => (await each.pull('orders', offset, { maxMsgNums: 1 })).extFields.maxOffset),
+    );
+  for (let i = 0; i < 3; i++) await send();
+  await until('all replicas can serve', () => cluster.nodes.every((n) => n.partition('orders', 0).highWatermark === 3));
+  // A follower learns of a commit with the next append.
+  await send();
+  expect(await endsAt(0)).toEqual(['4', '4', '4']);
+  // Each node has cached the rest of its page.
+  await send();
+  expect(await endsAt(1)).toEqual(['5', '5', '5']);
+});
+
 test('a member leaves when no heartbeat has named its group for two minutes, although its connection is in use', async () => {
   const { start, skip } = hurriedClock();
   const cluster = await start(1, { machines: rocketmqMachines });

@@ -6,11 +6,6 @@ export default [
     notice: 'The commit is stored, where RocketMQ refuses it for a group that has never consumed',
   },
   {
-    difference: 'A follower may serve a pull',
-    notice:
-      'It can miss the newest messages for a moment, also in its `maxOffset`. To read a queue to its end, pull until `NO_NEW_MSG`',
-  },
-  {
     difference: 'Messages are kept until you set a retention',
     notice: 'The disks fill, where RocketMQ deletes messages after 72 hours',
   },

@@ -74,6 +74,10 @@ export const pull: Handler = async (broker, client, request, budget) => {
       const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
       return pulled(Status.PullOffsetMoved, offset < start ? start : Math.min(offset, end), { start, end });
     }
+    // Applications read until `maxOffset`, so it must cover all that was stored before the pull. Only the leader gives an empty page, and a
+    // long poll has begun with one.
+    const mayBeStale = arrived === undefined && page.nextOffset > offset;
+    const bounds = { start: page.start, end: mayBeStale ? await queue.endAfter(page) : page.end };
     const number = queue.number ?? (await broker.groups.numberOf(queue));
     const { messages, used } = await select(queue, page, choice, { maxCount, maxBytes }, budget);
     if (!transport.mayDeliver) return 'again';
@@ -88,10 +92,10 @@ export const pull: Handler = async (broker, client, request, budget) => {
       const origin = { topic: request.text('topic'), queueId: queue.partition.index, number, storeHost };
       const content = encodePulled(origin, messages);
       for (const { length } of [content.body, ...(content.more ?? [])]) transport.quota.count('consume', length);
-      return { ...pulled(Status.Success, offset, page), ...content };
+      return { ...pulled(Status.Success, offset, bounds), ...content };
     }
-    if (offset < page.end || (isFirst && used > 0)) return pulled(Status.PullRetryImmediately, offset, page);
-    return environment.monotonic() >= deadline ? pulled(Status.PullNotFound, offset, page) : 'wait';
+    if (offset < bounds.end || (isFirst && used > 0)) return pulled(Status.PullRetryImmediately, offset, bounds);
+    return environment.monotonic() >= deadline ? pulled(Status.PullNotFound, offset, bounds) : 'wait';
   };
 
   let arrival: Promise<PartitionRead | undefined> | undefined;

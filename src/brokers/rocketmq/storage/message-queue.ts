@@ -8,6 +8,7 @@ import {
   type Record,
   retry,
   type TopicView,
+  VarveError,
 } from '../../../main.js';
 import { IdempotentAppender } from '../../../topic-access/appender.js';
 import { LARGE_BODY_BYTES, type Message, type StoredMessage } from '../protocol/message.js';
@@ -210,6 +211,22 @@ export class MessageQueue {
   async bound(at: 'start' | 'end'): Promise<number> {
     return (await retry(this.#node.environment, RETRY_POLICY, () => this.partition.offsetFor(at, 'read_committed')))
       .offset;
+  }
+
+  /**
+   * The queue's present end, for a page that may have come from a follower or from the cache. The leader finds it by a read, which saves
+   * the round of heartbeats that `bound` costs. From another node, that read would fetch a whole batch.
+   */
+  async endAfter({ end }: Page): Promise<number> {
+    if (this.partition.leader !== this.#node.options.nodeId) return this.bound('end');
+    const limits = { maxBytes: 0, minBytes: 0, isolation: 'read_committed' } as const;
+    try {
+      const read = await retry(this.#node.environment, RETRY_POLICY, () => this.partition.read(end, limits));
+      return Math.max(end, read.lastStableOffset);
+    } catch (error) {
+      if (error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE') return this.bound('end');
+      throw error;
+    }
   }
 
   /** The first message that was stored at or after a time. */
