@@ -8,12 +8,27 @@ const comesLater = (line, laterLines) => laterLines.slice(0, -1).some((each) => 
 /** Gives Varve's messages the delivery count of ActiveMQ's where Varve's is higher. A missing mark stays a difference. */
 function withoutExtraDeliveries(line, { isReference, expected }) {
   if (isReference) return line;
-  const DELIVERY = /(m\d+ \S+?(?: from=\S+)?) delivery=(\d+)/g;
-  const counts = new Map(Array.from(expected.matchAll(DELIVERY), ([, message, count]) => [message, Number(count)]));
-  return line.replace(DELIVERY, (own, message, count) => {
-    if (!counts.has(message)) return message;
-    return count > counts.get(message) ? `${message} delivery=${counts.get(message)}` : own;
-  });
+  const DELIVERY = /\b(m\d+)( \S+(?: from=\S+)?) delivery=(\d+)/g;
+  const counts = new Map(Array.from(expected.matchAll(DELIVERY), ([, id, , count]) => [id, Number(count)]));
+  return line.replace(DELIVERY, (_, id, origin, count) =>
+    counts.has(id) ? `${id}${origin} delivery=${Math.min(count, counts.get(id))}` : id + origin,
+  );
+}
+
+/** Whether a connection that had two consumers has closed after a receive. Its one last sequence number leaves messages in doubt. */
+function hasClosedInDoubt(steps) {
+  const open = new Set();
+  let hasReceived = false;
+  for (const { op, consumer } of steps) {
+    if (op === 'open') open.add(consumer);
+    if (op === 'close') open.delete(consumer);
+    if (op === 'receive') hasReceived = true;
+    if (op !== 'reconnect') continue;
+    if (hasReceived && open.size > 0 && steps.some((step) => step.consumer === 1)) return true;
+    open.clear();
+    hasReceived = false;
+  }
+  return false;
 }
 
 /** The order of a queue: by priority, and then as sent. */
@@ -56,7 +71,7 @@ export default [
       const { earlier } = place;
       const first = earlier.findIndex(({ op, mode }) => op === 'undo' || mode === 'individual');
       const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');
-      return hasClosed ? withoutExtraDeliveries(line, place) : line;
+      return hasClosed || hasClosedInDoubt(earlier) ? withoutExtraDeliveries(line, place) : line;
     },
   },
   {
