@@ -223,6 +223,7 @@ test('the tag "monitoring" shows queues and nodes but no message, and a user who
   for (const route of [
     'GET /definitions',
     'GET /users',
+    'GET /permissions',
     'DELETE /queues/watched/jobs/contents',
     'DELETE /connections/username/root',
   ])

@@ -4,7 +4,13 @@ import { join } from 'node:path';
 import amqp from 'amqplib';
 import { Kafka, logLevel } from 'kafkajs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { AlterUserScramCredentials } from '../../src/brokers/kafka/protocol/apis/security.js';
+import {
+  AlterUserScramCredentials,
+  DescribeAcls,
+  DescribeUserScramCredentials,
+  SaslAuthenticate,
+  SaslHandshake,
+} from '../../src/brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
@@ -130,6 +136,44 @@ test("a credential from Kafka's tools logs in over AMQP, and deleting it removes
   expect(await alter({ deletions: [credential] })).toBe(Errors.NONE);
   await expect(connect('java:hunter2', 'limits')).rejects.toThrow('ACCESS');
   expect(await alter({ deletions: [credential] })).toBe(Errors.RESOURCE_NOT_FOUND);
+});
+
+test("the right to monitor lists users and rules on Kafka's listener, as in Kafka, and the tag does not", async () => {
+  const own = await startCluster(1, { machines });
+  const listener = await listenKafka(own.node(1), { requireLogin: true });
+  onTestFinished(() => listener.close());
+  await own.node(1).access.change([
+    { type: 'set-user', name: 'by-rule', password: 'secret' },
+    { type: 'set-user', name: 'by-tag', password: 'secret', tags: ['monitoring'] },
+  ]);
+  const rule = 'acl add --who User:by-rule --may describe --cluster'.split(' ');
+  expect((await varveWithInput('', ...rule, '--broker', own.brokers[0]!)).code).toBe(0);
+  const listedTo = async (user: string) => {
+    const client = await RawClient.connect(listener.port);
+    onTestFinished(() => client.close());
+    await client.send(SaslHandshake, 1, { mechanism: 'PLAIN' });
+    await client.send(SaslAuthenticate, 2, { authBytes: Buffer.from(`\0${user}\0secret`) });
+    const { errorCode, results } = await client.send(DescribeUserScramCredentials, 0, { users: null });
+    const any = { resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1 };
+    const { resources } = await client.send(DescribeAcls, 3, {
+      ...any,
+      resourceNameFilter: null,
+      principalFilter: null,
+      hostFilter: null,
+    });
+    const principals = resources.flatMap(({ acls }) => acls.map(({ principal }) => principal));
+    return { errorCode, users: results.map((each) => each.user), principals };
+  };
+  expect(await listedTo('by-rule')).toEqual({
+    errorCode: 0,
+    users: ['by-rule', 'by-tag'],
+    principals: ['User:by-rule'],
+  });
+  expect(await listedTo('by-tag')).toEqual({
+    errorCode: Errors.CLUSTER_AUTHORIZATION_FAILED,
+    users: [],
+    principals: [],
+  });
 });
 
 test('no access change is stored while a node is below feature level 5', async () => {
