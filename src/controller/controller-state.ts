@@ -183,6 +183,12 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#placements.of(topicId, partition);
   }
 
+  /** Whether the node, while it has no replicas, is to get none unasked. Below feature level 11, any node but a new one may be drained. */
+  staysEmpty(node: number): boolean {
+    const { drained, newcomers } = this.#moves;
+    return !newcomers.has(node) && (drained.has(node) || !supports(this.#begunLevel, 'recorded-drains'));
+  }
+
   /** The replica moves that are wanted. Restoring a snapshot replaces this object. */
   get moves(): Moves {
     return this.#moves;
@@ -360,7 +366,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'end-reassignment':
       case 'end-healing':
       case 'pause-healing':
+        return this.#moves.apply(command);
       case 'end-share':
+        if (!command.isServed && supports(this.#begunLevel, 'recorded-drains')) this.#moves.drained.add(command.node);
         return this.#moves.apply(command);
       case 'fence-partition':
         return this.#fence(command);
@@ -394,7 +402,19 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const isNew = (feature: Feature): boolean => !supports(before, feature) && supports(this.#begunLevel, feature);
     if (isNew('cluster-identity') && 'identity' in command) this.#identity = command.identity;
     if (isNew('implied-settings')) this.#implySettings();
+    if (isNew('recorded-drains')) this.#adoptDrains();
     return null;
+  }
+
+  /** Earlier levels kept no record, so an empty node counts as drained if it had replicas once, or was added and is due no share. */
+  #adoptDrains(): void {
+    const initial = new Set(
+      [...this.#topics.values()].flatMap(({ partitions }) => partitions.flat().map(([id]) => id)),
+    );
+    for (const id of this.#nodes.keys()) {
+      const wasInUse = initial.has(id) || (this.#members.has(id) && initial.size > 0);
+      if (wasInUse && !this.#replicaCounts.has(id) && !this.#moves.newcomers.has(id)) this.#moves.drained.add(id);
+    }
   }
 
   /** Gives each topic the settings that its properties imply, except for unaltered configured topics. */

@@ -1,6 +1,6 @@
 /**
  * The controller's table of the replica moves that are wanted and not finished, with the pause of self-healing, the nodes that are
- * due a share of the replicas, and the operators' choices that it must not undo. Pure.
+ * due a share of the replicas or were drained, and the operators' choices that it must not undo. Pure.
  *
  * A partition has at most one **request**, which names all of its replicas, and one **healing move**, which replaces one of them.
  * Commands and snapshots keep the form of feature level 7, so that old and new nodes carry out each other's moves. Level 8 adds
@@ -84,11 +84,12 @@ export type MoveCommand =
   | (HealingMove & { readonly type: 'start-healing' })
   | (HealingMove & { readonly type: 'end-healing' })
   | { readonly type: 'pause-healing'; readonly isPaused: boolean }
-  /** The node has its share of the replicas, or is being drained. */
-  | { readonly type: 'end-share'; readonly node: number };
+  /** The node has its share of the replicas if `isServed` is set. Otherwise it is being drained: the clients of every release send this. */
+  | { readonly type: 'end-share'; readonly node: number; readonly isServed?: true };
 
 export interface MovesSnapshot {
   readonly chosen?: readonly Choice[];
+  readonly drained?: readonly number[];
   readonly reassignments?: readonly (Target & Pick<Move, 'from'> & Partial<Move>)[];
   readonly healing?: {
     readonly isPaused: boolean;
@@ -101,12 +102,15 @@ export class Moves {
   isHealingPaused: boolean;
   /** The nodes that were added, or whose replicas were moved away in their absence. */
   readonly newcomers: Set<number>;
+  /** The nodes that an operator has drained, and has not moved a replica to since. Kept from feature level 11 on. */
+  readonly drained: Set<number>;
   readonly #requests: Map<string, Move>;
   readonly #healing: Map<string, Move>;
   /** The voters that an operator has last asked for, where the cluster would change them by itself. */
   readonly #chosen: Map<string, Choice>;
 
-  constructor({ reassignments = [], healing, chosen = [] }: MovesSnapshot = {}) {
+  constructor({ reassignments = [], healing, chosen = [], drained }: MovesSnapshot = {}) {
+    this.drained = new Set(drained);
     this.#chosen = new Map(chosen.map((row) => [partitionKey(row), row]));
     this.isHealingPaused = healing?.isPaused ?? false;
     this.newcomers = new Set(healing?.newcomers);
@@ -155,6 +159,7 @@ export class Moves {
 
   forgetNode(node: number): void {
     this.newcomers.delete(node);
+    this.drained.delete(node);
     for (const [key, choice] of this.#chosen) {
       if (!choice.declined.includes(node)) continue;
       const declined = choice.declined.filter((id) => id !== node);
@@ -170,7 +175,8 @@ export class Moves {
   snapshot(): Required<MovesSnapshot> {
     const moves = Array.from(this.#healing.values(), toHealing);
     const healing = { isPaused: this.isHealingPaused, newcomers: [...this.newcomers], moves };
-    return { reassignments: [...this.#requests.values()], healing, chosen: [...this.#chosen.values()] };
+    const chosen = [...this.#chosen.values()];
+    return { reassignments: [...this.#requests.values()], healing, chosen, drained: [...this.drained] };
   }
 
   apply(command: MoveCommand): VarveError | null {
@@ -183,6 +189,7 @@ export class Moves {
         if ((details?.reason === 'growth' || details?.reason === 'spare-voters') && (request ?? healing) !== undefined)
           return alreadyMoving();
         const { from } = request ?? command;
+        if (isByOperator(details)) for (const id of to ?? []) if (!from.includes(id)) this.drained.delete(id);
         this.#requests.set(key, withDetails({ topicId, partition, from, to: to ?? from, ...details }));
         break;
       }

@@ -112,6 +112,8 @@ export const FEATURES = {
   'change-identities': 11,
   /** A full queue drops its oldest message, whatever its priority. */
   'shard-version-6': 11,
+  /** The controller records which nodes were drained, so other empty nodes can take replicas. */
+  'recorded-drains': 11,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

@@ -45,6 +45,38 @@ test('the initial voters of existing partitions do not change when a node regist
   expect(partitions[2]).toContainEqual([3, idOf('second disk')]);
 });
 
+const stayingEmpty = (state: ControllerState) => state.nodes.map(({ id }) => id).filter((id) => state.staysEmpty(id));
+
+test('a drain is recorded until an operator moves a replica to the node, or removes it', () => {
+  const state = withNodes(1, 2, 3, 4, 5, 6);
+  state.apply({ type: 'begin-level-11' });
+  create(state, 'events', 'a');
+  state.apply({ type: 'end-share', node: 6, isServed: true });
+  for (const node of [4, 5]) state.apply({ type: 'end-share', node });
+  const restored = new ControllerState();
+  restored.restore(state.snapshot());
+  expect(stayingEmpty(restored)).toEqual([4, 5]);
+  restored.apply({ type: 'reassign', topicId: idOf('a'), partition: 0, from: [1, 2, 3], to: [1, 2, 4] });
+  restored.apply({ type: 'remove-node', node: 5 });
+  expect(restored.snapshot().drained).toEqual([]);
+});
+
+test('an empty node that was in use before level 11 counts as drained, and one that never was does not', () => {
+  const state = withNodes(1, 2, 3, 4);
+  state.apply({ type: 'begin-level-10' });
+  create(state, 'events', 'a', { partitions: 1 });
+  for (const node of [5, 6]) {
+    state.apply({ type: 'add-node', node, host: '127.0.0.1', port: 9100 + node });
+    register(state, node, `disk ${node}`);
+  }
+  const replicas = state.nodes.filter(({ id }) => [1, 2, 6].includes(id)).map(({ id, directory }) => [id, directory]);
+  state.apply({ type: 'place-replicas', topicId: idOf('a'), partition: 0, term: 1, offset: 9, replicas });
+  for (const node of [3, 5]) state.apply({ type: 'end-share', node });
+  expect([stayingEmpty(state), state.snapshot().drained]).toEqual([[1, 2, 3, 4, 5], []]);
+  state.apply({ type: 'begin-level-11' });
+  expect(stayingEmpty(state)).toEqual([3, 5]);
+});
+
 test('one command alters all its topics or none', () => {
   const state = withNodes(1, 2, 3);
   for (const [name, owner] of ['ax', 'bx', 'cy']) create(state, name, name, { properties: { owner } });

@@ -11,7 +11,7 @@ const GONE = { state: 'gone', disk: null };
 function factsOf(size, changes, partitions, rest = {}) {
   const ids = Array.from({ length: size }, (_, i) => i + 1);
   const usual = { rack: '', state: 'up', reaches: ids, isNewcomer: false, releasable: new Map(), ...free(50) };
-  const nodes = ids.map((id) => ({ id, directory: `d${id}`, ...usual, ...changes[id] }));
+  const nodes = ids.map((id) => ({ id, directory: `d${id}`, ...usual, staysEmpty: false, ...changes[id] }));
   const described = partitions.map(({ voters, lost = [], ...own }, partition) => {
     const inSync = voters.filter((id) => nodes[id - 1].state === 'up' && !lost.includes(id));
     const place = { topic: 't', topicId: 't', partition, bytes: GIB, leader: inSync[0] ?? 0 };
@@ -65,9 +65,8 @@ test('a crowded partition is spread, unless that is unsafe or not wanted', () =>
   expect(obstaclesOf(onThirdHost(free(19)))).toMatch(/^t-0 .* node 3 lacks room/);
   expect(obstaclesOf(onThirdHost({ state: 'alive' }))).toMatch(/node 3 is not ready/);
   expect(obstaclesOf(onThirdHost({ reaches: [1, 4] }))).toMatch(/nodes 2, 3 do not hear each other/);
-  expect(obstaclesOf(onThirdHost({}), crowded.slice(0, 1))).toMatch(
-    /node 3 has no replicas, and may have been drained/,
-  );
+  expect(plan(6, onThirdHost({}), crowded.slice(0, 1)).moves).toMatchObject([{ to: 3, reason: 'crowded' }]);
+  expect(obstaclesOf(onThirdHost({ staysEmpty: true }), crowded.slice(0, 1))).toMatch(/node 3 counts as drained/);
   expect(obstaclesOf(onThirdHost({}), [{ ...crowded[0], inSync: [1, 4] }, crowded[1]])).toBe('');
 });
 
@@ -133,9 +132,9 @@ test('running moves count against the room of their target', () => {
   expect(movesOf(4, { 3: GONE, 4: free(4.5) }, on123(3), { running })).toEqual(['1: 3>4']);
 });
 
-test('a node that the leader cannot reach gets nothing, and an empty one comes last', () => {
+test('a node that the leader cannot reach gets nothing, and a drained one comes last', () => {
   expect(movesOf(5, { 1: { reaches: [2, 5] }, 3: GONE }, on123(1))).toEqual(['0: 3>5']);
-  expect(movesOf(5, { 3: GONE }, [...on123(1), { voters: [1, 2, 5] }])).toEqual(['0: 3>5']);
+  expect(movesOf(5, { 3: GONE, 4: { staysEmpty: true } }, [...on123(1), { voters: [1, 2, 5] }])).toEqual(['0: 3>5']);
 });
 
 test('many missing nodes stop everything, unless their replicas have been replaced', () => {

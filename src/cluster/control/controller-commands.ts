@@ -130,7 +130,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'start-healing': HEALING_MOVE,
   'end-healing': HEALING_MOVE,
   'pause-healing': { isPaused: (value) => must(typeof value === 'boolean') },
-  'end-share': { node },
+  'end-share': { node, isServed: (value) => must(value === undefined || value === true) },
   'fence-partition': {
     topicId: id,
     partition: integer(0, MAX_PARTITIONS - 1),

@@ -179,7 +179,7 @@ export class Healer {
       if (supports(controller.state.begunLevel, 'recovery-attempts'))
         await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
     });
-    for (const node of plan.served) await controller.submit({ type: 'end-share', node });
+    for (const node of plan.served) await controller.submit({ type: 'end-share', node, isServed: true });
   }
 
   async #takeOver({ topicId, partition, from, to }: Takeover): Promise<unknown> {
@@ -249,6 +249,7 @@ export class Healer {
         disk,
         reaches,
         isNewcomer,
+        staysEmpty: this.#controller.state.staysEmpty(id),
         releasable: new Map(),
       };
     });

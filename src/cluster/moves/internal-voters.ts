@@ -48,8 +48,8 @@ export function votersToKeep(
 }
 
 /**
- * The voters and as many more as make five. A node without replicas may have been drained, and one that misses a link would cut other
- * nodes off from the controller whenever it leads, so neither is added.
+ * The voters and as many more as make five. A drained node is not added, nor is one that misses a link, which would cut other
+ * nodes off from the controller whenever it leads.
  * @param able the nodes that could take a replica now
  * @returns undefined if there are too few, or the best five do not pass the check of a replica set
  */
@@ -62,7 +62,7 @@ export function votersToGrowTo(
   const counts = state.replicaCounts();
   const missingLinks = countMissingLinks(state, links);
   const spare = able.filter(({ id }) => {
-    const isInUse = counts.has(id) || state.moves.newcomers.has(id);
+    const isInUse = counts.has(id) || !state.staysEmpty(id);
     return isInUse && missingLinks.get(id) === 0;
   });
   if (voters.length + spare.length < MAX_INTERNAL_VOTERS) return undefined;

@@ -206,14 +206,14 @@ export class Cluster {
   growShards(topic: string, rule: ShardRule): void {
     const addShards = (topicId: string, shards: number): Promise<void> =>
       this.#submit({}, async () => ({ type: 'add-shards', topicId, shards }));
-    const isNewcomer = (node: number): boolean => this.#plane.controller.state.moves.newcomers.has(node);
+    const staysEmpty = (node: number): boolean => this.#plane.controller.state.staysEmpty(node);
     const { onEvent } = this.#options;
     growShards(
       {
         environment: this.#environment,
         view: this.#view,
         closing: this.#closing.signal,
-        isNewcomer,
+        staysEmpty,
         addShards,
         onEvent,
       },

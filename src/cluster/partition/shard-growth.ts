@@ -3,7 +3,7 @@
  * (queue/shards.ts, kafka/coordinator/homes.ts), so nothing is copied.
  *
  * Shards cannot be removed, and stay where they are placed. Growth therefore waits until all nodes are up, no more are being added, and none
- * looks drained.
+ * is drained.
  */
 import type { Environment } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -20,8 +20,8 @@ interface GrowthParts {
   readonly environment: Environment;
   readonly view: ClusterView;
   readonly closing: AbortSignal;
-  /** Whether a node was added, and has since been neither given its share nor drained. */
-  isNewcomer(node: number): boolean;
+  /** @see ControllerState.staysEmpty */
+  staysEmpty(node: number): boolean;
   addShards(topicId: string, shards: number): Promise<void>;
   onEvent(event: NodeEvent): void;
 }
@@ -54,9 +54,9 @@ export function growShards(parts: GrowthParts, name: string, rule: ShardRule): v
 }
 
 /** A drained node would get the new shards, being the least loaded, and may be about to be switched off. */
-function hasDrainedNode({ view: { nodes, topics }, isNewcomer }: GrowthParts): boolean {
+function hasDrainedNode({ view: { nodes, topics }, staysEmpty }: GrowthParts): boolean {
   const replicas = topics.flatMap(({ partitions }) => partitions.flatMap((partition) => partition.replicas));
   const holders = new Set(replicas);
   // With fewer replicas than nodes, some nodes must be empty.
-  return replicas.length >= nodes.length && nodes.some(({ id }) => !holders.has(id) && !isNewcomer(id));
+  return replicas.length >= nodes.length && nodes.some(({ id }) => !holders.has(id) && staysEmpty(id));
 }

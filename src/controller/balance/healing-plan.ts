@@ -244,8 +244,7 @@ class Planner {
     const obstacleTo = ({ from, to }: Improvement): string | undefined => {
       const node = this.#nodes.get(to)!;
       if (node.state !== 'up') return `node ${to} is not ready. Start it`;
-      if (!this.#isInUse(node))
-        return `node ${to} has no replicas, and may have been drained. If not, run "varve cluster balance"`;
+      if (!this.#isInUse(node)) return `node ${to} counts as drained. To use it again, run "varve cluster balance"`;
       const objection = this.#survey.objectionTo(slot.replicas, from, to);
       if (objection !== undefined) return `${describeObjection(objection)}. Check the network`;
       return this.#canTake(slot, node, AMPLE_FREE)
@@ -291,7 +290,7 @@ class Planner {
     }
     const isSettled = this.#layout.slots.every((slot) => slot.source.isFixed || this.#isSound(slot));
     const isWaiting = teams.flat().some(({ id }) => this.#receivers.has(id));
-    // A node that has no replicas and is not new any more would pass for drained, so it stays new while a crowded partition needs it.
+    // Below feature level 11, an empty node that is not new any more passes for drained, so it stays new while a crowded partition needs it.
     const isDone = (id: number): boolean => !this.#wanted.has(id) || this.#holders.has(id);
     return isSettled && !isWaiting ? [...targets].filter(isDone) : [];
   }
@@ -322,9 +321,8 @@ class Planner {
     );
   }
 
-  /** A node without replicas may have been drained, unless it is new. */
-  #isInUse({ id, isNewcomer }: NodeFacts): boolean {
-    return isNewcomer || this.#holders.has(id);
+  #isInUse({ id, staysEmpty }: NodeFacts): boolean {
+    return !staysEmpty || this.#holders.has(id);
   }
 
   #candidateOf(id: number): Candidate {

@@ -15,6 +15,8 @@ export interface NodeFacts extends SitedNode {
   /** The peers that this node can send records to. */
   readonly reaches: readonly number[];
   readonly isNewcomer: boolean;
+  /** @see ControllerState.staysEmpty */
+  readonly staysEmpty: boolean;
   /** On a filling disk: the bytes that the removal of each replica would free, by `partitionKey`. */
   readonly releasable: ReadonlyMap<string, number>;
 }

@@ -165,6 +165,32 @@ test('an added node gets its share, and stays empty after a drain', () =>
     expect(heldBy(cluster, 4)).toEqual([]);
   }));
 
+test.each([
+  ['spreads crowded partitions onto an empty node', false, 4],
+  ['leaves a drained node empty, although partitions are crowded', true, 0],
+])('healing %s', (_, isDrained, held) => {
+  const racks = ['', 'a', 'b', 'c', 'd'];
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    await cluster.grow(admin);
+    await cluster.until(() => running(cluster)[0].cluster.view.nodes.length === 4);
+    await cluster.sleep(2 * AFTER_MS);
+    // Node 4 is not new any more, and gets none of these partitions.
+    cluster.sim(4).kill();
+    await cluster.sleep(1000);
+    await admin.createTopic('orders', { partitions: 4, replicas: 3 });
+    cluster.sim(4).start();
+    if (isDrained) await admin.drainNode(4);
+    cluster.sim(2).kill();
+    cluster.sim(2).changedOptions = { rack: 'a' };
+    cluster.sim(2).start();
+    await cluster.sleep(5 * AFTER_MS);
+    expect(heldBy(cluster, 4).length).toBe(held);
+    expect(/node 4 counts as drained/.test(warningsOf(cluster, 1))).toBe(isDrained);
+  };
+  return SimulatedCluster.run(1, scenario, (id) => ({ ...HEALING, rack: racks[id] }));
+});
+
 test('a filling disk gives replicas away, and only to disks with room', () =>
   simulate(5, async (cluster) => {
     const verify = load(cluster);
