@@ -32,7 +32,7 @@ export function offsetRowOf({
 
 /**
  * The consumer groups of one protocol. Every method but `led` covers the whole cluster, from any node. The caller is
- * already authorized, may repeat a call, and receives any `VarveError` that a method throws. `origin` is for Varve's own stores.
+ * already authorized, may repeat a call, and receives any `VarveError` that a method throws.
  */
 export interface GroupStore {
   /** The protocol name shown with each group, such as 'kafka': lowercase letters, digits and "-". */
@@ -42,8 +42,12 @@ export interface GroupStore {
   /** A group's committed offsets; empty if it does not exist. */
   offsets(group: string): Promise<readonly GroupOffset[]>;
   /** Commits offsets, creating the group if necessary. @throws VarveError GROUP_IN_USE while it has members */
+  commit(group: string, offsets: readonly GroupOffset[]): Promise<void>;
+  /** For a client's change: see concurrency/change-origin.ts. @internal */
   commit(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void>;
   /** Deletes a group, if it exists. @throws VarveError GROUP_IN_USE while it has members */
+  delete(group: string): Promise<void>;
+  /** For a client's change: see concurrency/change-origin.ts. @internal */
   delete(group: string, origin?: Origin): Promise<void>;
   /** The groups whose lag this node reports. Each group should be reported by one node. */
   led(): Iterable<readonly [group: string, offsets: readonly GroupOffset[]]>;

@@ -135,8 +135,8 @@ export class Shares {
       protocol,
       names: () => this.groups(),
       offsets: async (group) => offsetsOf(await this.describe(group)),
-      commit: (group, offsets, origin) => checkIdle(group).then(() => this.reset(group, offsets, origin)),
-      delete: (group, origin) => checkIdle(group).then(() => this.delete(group, undefined, origin)),
+      commit: (group, offsets, origin?: Origin) => checkIdle(group).then(() => this.reset(group, offsets, origin)),
+      delete: (group, origin?: Origin) => checkIdle(group).then(() => this.delete(group, undefined, origin)),
       led: () => this.#led().map(([group, rows]) => [group, offsetsOf(rows)]),
     };
   }

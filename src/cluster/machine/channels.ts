@@ -25,13 +25,11 @@ import { TIMEOUT_MS } from './machine-route.js';
 export type ChannelHandler<Request, Response> = (
   request: Request,
   from: number,
-  client?: Pick<FullClientAccess, 'isDenied' | 'denied'> & {
-    /** @internal */
-    readonly origin?: Origin;
-  },
+  client?: Pick<FullClientAccess, 'isDenied' | 'denied'>,
 ) => Response | Promise<Response>;
 
-type ClientDenials = Parameters<ChannelHandler<never, never>>[2];
+/** Varve's own handlers also get the client's `Origin`. */
+type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & { readonly origin?: Origin };
 
 /** Settings of `Channel.serve`. */
 export interface ChannelServeOptions {

@@ -101,7 +101,7 @@ export class Streams {
     router.engine.keepInTopics({
       topicOf: (queue) => (isStream(queue) ? topicNameOf(queue) : undefined),
       count: (stream) => this.count(stream, 0),
-      delete: (stream, conditions, origin) => this.delete(stream, conditions, undefined, origin),
+      delete: (stream, conditions, origin?: Origin) => this.delete(stream, conditions, undefined, origin),
       authorize: (requester, operation, queue) =>
         operation === 'consume'
           ? authorizeReader(requester, router.engine.topology, queue)

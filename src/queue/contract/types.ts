@@ -433,12 +433,16 @@ export interface QueueEngine {
   /** Creates a queue unless the name exists. @throws VarveError INVALID_ARGUMENT */
   declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
+  delete(queue: Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
+  /** For a client's change: see concurrency/change-origin.ts. @internal */
   delete(
     queue: Queue,
     options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
     origin?: Origin,
   ): Promise<number>;
   /** Drops the ready and delayed messages, and dead letters that wait for a target. @returns how many */
+  purge(queue: Queue): Promise<number>;
+  /** For a client's change: see concurrency/change-origin.ts. @internal */
   purge(queue: Queue, origin?: Origin): Promise<number>;
   /** The counts of a queue. */
   stats(queue: Queue): Promise<QueueStats>;
@@ -530,6 +534,8 @@ export interface TopicQueues {
   /** Counts the messages in the queue's topic, without waiting for a leader. */
   count(queue: Queue): Promise<number>;
   /** Deletes the queue; called instead of `QueueEngine.delete`. */
+  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
+  /** For a client's change: see concurrency/change-origin.ts. @internal */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }, origin?: Origin): Promise<number>;
   /** Checks the rights beyond that on the queue, such as on its topic. @throws the requester's refusal @internal */
   authorize?(requester: Requester, operation: Operation, queue: Queue): void;

@@ -98,7 +98,7 @@ test('a move or a removal of a node does not follow a later change of its caller
       cluster
         .sim(1)
         .node.status()
-        .peers.map(({ node }) => node),
+        .peers.map(({ nodeId }) => nodeId),
     ).toContain(7);
   };
   await SimulatedCluster.run(1, scenario, OPTIONS);

@@ -111,11 +111,11 @@ function storeOf(node: Node, shares: Shares): GroupStore {
       const lists = await Promise.all(indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },
-    async commit(group, offsets, origin) {
+    async commit(group, offsets, origin?: Origin) {
       await submit({ type: 'share-create', group }, origin);
       await store.commit(group, offsets, origin);
     },
-    async delete(group, origin) {
+    async delete(group, origin?: Origin) {
       // The group may be in a partition that this node does not know yet.
       await node.cluster.sync();
       if (coordinators.exists && (await registered(await coordinators.locate(group))).includes(group))

@@ -1,4 +1,5 @@
 /** What the gRPC connections of a listener share. */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import { type Channel, type MemberActivity, type Metric, sleep, VarveError } from '../../../main.js';
 import { Shares } from '../../../share/main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
@@ -36,7 +37,10 @@ export class Service {
     this.leases = new Leases(node.environment);
     this.#members = node.channel('rocketmq-grpc-members');
     const store = this.shares.store((group) => this.#isInUse(group));
-    broker.grpcGroups = { ...store, commit: (group, offsets, origin) => this.shares.reset(group, offsets, origin) };
+    broker.grpcGroups = {
+      ...store,
+      commit: (group, offsets, origin?: Origin) => this.shares.reset(group, offsets, origin),
+    };
     this.#cleanups = [
       this.#members.serve((group) => [...this.peers].some((peer) => peer.group === group)),
       node.addGroupStore(store),
