@@ -143,7 +143,8 @@ export class Controller {
   /** Resolves once the leader has answered this node, if the client still waits then. @throws VarveError as `submit` */
   async confirm(origin: Origin): Promise<void> {
     refuseIfAbandoned(origin);
-    await this.query(() => {});
+    // The local state is not needed, and a node that lags or has a full disk may take long to apply it.
+    await (this.#leads ? this.replica.readIndex() : this.#leader.ask(FrameType.ControllerIndex, [], ANSWER_TIMEOUT_MS));
     await requireAwaited(this.#parts.environment, origin);
   }
 

@@ -121,7 +121,7 @@ async function createMissing(request: Request, context: RequestContext): Promise
           ...topicOptionsFor(new Map(), view.maxBatchBytes, defaultConfigsOf(view)),
           partitions: broker.options.defaultPartitions,
         },
-        { timeoutMs: WAIT_MS },
+        { timeoutMs: WAIT_MS, origin: context.connection.transport },
       );
       context.connection.transport.access.changed?.('created', { type: 'topic', name });
     } catch (error) {
