@@ -124,6 +124,25 @@ test.each(['OVERLOADED', 'DISK_FULL'])('a client gets its backlog while puts fai
   await eventually(() => expect(got()).toEqual(['x']));
 });
 
+test.each(['OVERLOADED', 'DISK_FULL'])(
+  'a client with a will gets its backlog during %s, and the will is stored later',
+  async (code) => {
+    const { a, b } = await start();
+    await a.persistence.addSubscriptions({ id: 'c' }, [{ topic: 't', qos: 1 }]);
+    await a.publish('x');
+    const refusals = ['put', 'batchIf'].map((name) =>
+      spyOn(Table.prototype, name).mockRejectedValue(new VarveError(code, 'no room')),
+    );
+    const { got } = await b.join('c', { will: { topic: 'status', payload: 'offline' } });
+    await eventually(() => expect(got()).toEqual(['x']));
+    expect(await a.persistence.getWill({ id: 'c' })).toBeUndefined();
+    for (const spy of refusals) spy.mockRestore();
+    await expect
+      .poll(() => a.persistence.getWill({ id: 'c' }))
+      .toMatchObject({ topic: 'status', brokerId: b.aedes.id });
+  },
+);
+
 test('with all message ids taken, an acknowledgement removes the oldest packet that has its id', async () => {
   const removed = [];
   const deliveries = new Deliveries({ remove: async (_, id) => removed.push(id) }, async () => {}, expect.unreachable);

@@ -60,11 +60,11 @@ export async function startBroker(where: object, options = {}, { createEmitter, 
   const close = () => new Promise((resolve) => aedes.close(() => resolve(persistence.destroy())));
   onTestFinished(close);
   /** Subscribes to 't' if `qos` is given. */
-  const join = async (clientId: string, { clean = false, qos = undefined, withheld = [] } = {}) => {
+  const join = async (clientId: string, { clean = false, qos = undefined, withheld = [], will = undefined } = {}) => {
     const packets = [];
     const client = new MqttClient(aedes, (packet) => packet.cmd === 'publish' && packets.push(packet));
     client.withheld = withheld;
-    await client.send({ cmd: 'connect', clientId, clean });
+    await client.send({ cmd: 'connect', clientId, clean, will });
     if (qos !== undefined) await client.send({ cmd: 'subscribe', subscriptions: [{ topic: 't', qos }] });
     const leave = async () => {
       await client.send({ cmd: 'disconnect' });

@@ -64,7 +64,7 @@ export class Handover {
 }
 
 /** Clients must be able to connect when memory or disk is full, since only their acknowledgements free it. */
-function ignoreAlarm(error: VarveError): false {
+export function ignoreAlarm(error: VarveError): false {
   if (error.code !== 'OVERLOADED' && error.code !== 'DISK_FULL') throw error;
   return false;
 }

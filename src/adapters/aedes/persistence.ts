@@ -10,9 +10,10 @@ import { Table, type TableOptions } from '../../table/main.js';
 import { type Report, reportTo } from '../error-reports.js';
 import { decode, encode } from '../host-values.js';
 import { Deliveries } from './deliveries.js';
-import { Handover } from './handover.js';
+import { Handover, ignoreAlarm } from './handover.js';
 import { type Broker, type Client, type Connection, idOf, isConnection, type Packet, storedForm } from './host.js';
 import { keyOf, within } from './keys.js';
+import { LateWills } from './late-wills.js';
 import { hookPublish } from './publish-hook.js';
 import { Publisher } from './publisher.js';
 import { Retained } from './retained.js';
@@ -54,6 +55,7 @@ class TablePersistence implements Persistence {
   readonly #incoming = new WeakMap<Client, Map<number | undefined, Packet>>();
   /** The payloads of the wills of dead brokers, by which their packets are recognized. */
   readonly #orphans = new WeakSet<object>();
+  readonly #lateWills: LateWills;
   #publisher: Publisher | undefined;
   #onError: Report = reportTo();
   #lastEnqueue: Promise<unknown> = Promise.resolve();
@@ -65,6 +67,7 @@ class TablePersistence implements Persistence {
     this.#retained = new Retained(table);
     this.#queues = new SessionQueues(table);
     this.#deliveries = new Deliveries(this.#queues, this.#published, this.#report);
+    this.#lateWills = new LateWills(table, this.#report);
   }
 
   async setup(broker: Broker): Promise<void> {
@@ -212,8 +215,11 @@ class TablePersistence implements Persistence {
     return this.#table.clear(within(keyOf('i', id)));
   }
 
-  putWill({ id }: Client, will: Packet): Promise<void> {
-    return this.#table.put(keyOf('w', id), Object.assign(will, { brokerId: this.broker.id, clientId: id }));
+  async putWill(client: Client, will: Packet): Promise<void> {
+    const { id } = client;
+    const put = this.#table.put(keyOf('w', id), Object.assign(will, { brokerId: this.broker.id, clientId: id }));
+    if (!isConnection(client)) return put;
+    if (!(await put.then(() => true, ignoreAlarm))) this.#lateWills.add(client);
   }
 
   getWill({ id }: Client): Promise<unknown> {
