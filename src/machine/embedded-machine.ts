@@ -100,7 +100,14 @@ export class EmbeddedMachineLog implements MachineLog {
   }
 
   append(batch: Buffer, onLost: (error: VarveError) => void): number {
-    const { baseOffset } = this.#log.appendProduced(batch, 0, batch.length);
+    const baseOffset = this.#log.end;
+    try {
+      this.#log.appendProduced(batch, 0, batch.length);
+    } catch (cause) {
+      if (this.#log.end === baseOffset) throw cause;
+      // The store has failed after the batch reached its segment, where the next opening may find it.
+      throw new VarveError('OUTCOME_UNKNOWN', `${this.name}: ${(cause as Error).message}`, { cause });
+    }
     this.#log.flush().then(
       () => this.#onChange(),
       (error: VarveError) => {

@@ -249,7 +249,9 @@ export class CallQueue {
       return Buffer.concat([...chunks, writer.take()]);
     };
     const onFailure = ({ code }: VarveError): void => {
-      if (session !== undefined && !WITHOUT_EFFECT.has(code)) session.isInDoubt = true;
+      // A local store says OUTCOME_UNKNOWN if it fails during a write.
+      const isRefused = WITHOUT_EFFECT.has(code) || (code === 'DISK_FAILED' && this.link.isLocal);
+      if (session !== undefined && !isRefused) session.isInDoubt = true;
     };
     return this.link.send(request, { encode, onFailure });
   }

@@ -132,6 +132,8 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       throw new VarveError('DIRECTORY_MISMATCH', `${name} holds logs that are not a table's: choose another folder`);
     checkPresence(name, logs.length > 0, options);
     const log = await store.openLog(LOCAL_TOPIC, 0, logSettingsOf(options));
+    // On a full disk, even the first deletion needs the headroom.
+    await store.keepHeadroom([LOCAL_TOPIC]);
     const environment = systemEnvironment;
     const machine = new TableMachine({
       name,
@@ -152,13 +154,9 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     void running.stopped.then((reason) => reason.code !== 'CLOSED' && warn(reason));
     // These are the sessions of a process that crashed, perhaps within a large batch. If the disk is full, they expire later.
     for (const { id, nonce } of running.sessions.rows) running.endSession([id, nonce]).catch(() => {});
-    const send = sender(
-      name,
-      environment,
-      options,
-      (request, encode) => machine.respond(request, encode),
-      () => running.ended === undefined,
-    );
+    // No other replica can take over from a failed store.
+    const mayRecover = (): boolean => running.ended === undefined && store.failed === undefined;
+    const send = sender(name, environment, options, (request, encode) => machine.respond(request, encode), mayRecover);
     const close = async (): Promise<void> => {
       if (running.isLeading) await machine.beforeClose();
       running.close();
@@ -187,7 +185,9 @@ async function openOnNode(node: Node, name: string, options: LinkOptions): Promi
   const close = async (): Promise<void> => {
     isOpen = false;
   };
-  return { name, environment, send: sender(name, environment, options, attempt, () => isOpen), close };
+  const repeated = sender(name, environment, options, attempt, () => isOpen && route.diskFailure === undefined);
+  const send: TableLink['send'] = (request, sendOptions) => repeated(request, sendOptions).catch(route.blameDisk);
+  return { name, environment, send, close };
 }
 
 async function openAsClient(name: string, options: LinkOptions, runtime?: ClientRuntime): Promise<TableLink> {
@@ -240,10 +240,10 @@ function sender(
   environment: Environment,
   options: LinkOptions,
   attempt: (request: Request, encode: () => Buffer) => Promise<unknown>,
-  isOpen: () => boolean,
+  mayRecover: () => boolean,
 ): TableLink['send'] {
   // A write that waited for a full disk would hold back the deletions after it.
-  const when = ({ code }: VarveError): boolean => REPEATABLE.has(code) && code !== 'DISK_FULL' && isOpen();
+  const when = ({ code }: VarveError): boolean => REPEATABLE.has(code) && code !== 'DISK_FULL' && mayRecover();
   const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
   return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
     const timedOut = (cause: VarveError): VarveError =>

@@ -1,7 +1,10 @@
 // A failed write or sync fails the store permanently, but the store recovers from a full disk by itself.
 import { expect, test } from 'vitest';
+import { Trace } from '../../src/disk/trace.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore } from '../../src/store/store.js';
+import { Table } from '../../src/table/main.js';
+import { requireAddon } from '../requirements.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 import { Faults, openFailing } from '../log/failing-disk.js';
 
@@ -35,6 +38,18 @@ test('after a failed sync pending and later appends fail, reads go on, and nothi
   expect(found.recovery.clean).toBe(false);
   expect(String((await found.read(0)).records[0]!.value)).toBe('kept');
   await again.close();
+});
+
+test('a local table reports a failure that its checkpoint has met', async () => {
+  requireAddon();
+  const [directory, trace] = [temporaryDirectory({ onDisk: false }), new Trace()];
+  const table = new Table({ directory, store: { trace, checkpointIntervalMs: 5 } });
+  await table.open();
+  trace.fail({ error: 'EIO', call: 1, repeat: true, kinds: ['write'], path: 'checkpoint' });
+  await expect.poll(() => table.put('a', 'b').catch(({ code }) => code)).toBe('DISK_FAILED');
+  for (const call of [() => table.put('a', 'c'), () => table.del('a'), () => table.clear()])
+    await expect(call()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+  await table.close().catch(() => {});
 });
 
 test('an append without space for a new segment is refused without effect, and succeeds when space returns', async () => {

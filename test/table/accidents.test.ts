@@ -108,6 +108,18 @@ test('an outage fails the waiting calls, and says which may have been applied', 
     expect(await table.values().all()).toEqual([OLD, 'later']);
   }));
 
+test('the handles of a node whose disk has failed report that, and clients go on', () =>
+  simulate(async (cluster, table, leader) => {
+    const sim = cluster.sim(leader);
+    const own = new Table({ node: sim.node, name: 'kv' });
+    await own.put('a', '');
+    const machine = sim.node.machine('kv', 0);
+    sim.faults = ({ operation }) => (operation === 'sync' ? 'EIO' : undefined);
+    await table.put('b', '');
+    const calls = [own.put('c', ''), own.get('a'), machine.ask('anything')];
+    expect(await Promise.all(calls.map(codeOf))).toEqual(['DISK_FAILED', 'DISK_FAILED', 'DISK_FAILED']);
+  }));
+
 test('a client with a short timeout leaves a frozen leader', () =>
   simulate(async (cluster, _, leader) => {
     cluster.sim(leader).machine.process.pause();

@@ -133,14 +133,27 @@ export class MachineRoute implements BatchTarget {
 
   /** Like `retry`, for any attempt. */
   repeat<T>(codes: ReadonlySet<string>, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
-    const when = ({ code }: VarveError): boolean => codes.has(code);
+    // A session has no time limit, and waits until its node stops.
+    const when = ({ code }: VarveError): boolean =>
+      codes.has(code) && (this.diskFailure === undefined || timeoutMs === Number.POSITIVE_INFINITY);
     const timedOut = (cause: VarveError): VarveError =>
       new VarveError('TIMEOUT', `${this.name}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
         cause,
       });
     const policy = { when, timeoutMs, timedOut, signal: this.#options.closing };
-    return retry(this.environment, policy, attempt);
+    return retry(this.environment, policy, attempt).catch(this.blameDisk);
   }
+
+  /** The failure of this node's disk, after which it hears of no leader until it is restarted. */
+  get diskFailure(): VarveError | undefined {
+    const stopped = this.partition.found?.stopped;
+    return stopped?.code === 'DISK_FAILED' ? stopped : undefined;
+  }
+
+  /** Throws the error, or the disk's failure if that is why there is no leader. */
+  readonly blameDisk = (error: VarveError): never => {
+    throw (error.code === 'NOT_LEADER' && this.diskFailure) || error;
+  };
 
   /** @throws VarveError CLOSED */
   pause(attempt: number): Promise<void> {

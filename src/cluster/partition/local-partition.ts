@@ -410,7 +410,7 @@ export class LocalPartition implements Partition, FetchSource {
     return this.#leaderLog.producerState.describe();
   }
 
-  protected get found(): Replica | undefined {
+  get found(): Replica | undefined {
     return this.host.partitions.find(this.topicId, this.index);
   }
 
