@@ -70,6 +70,12 @@ export function shortageOf(error: unknown): Shortage | undefined {
   return ((error as Error).cause as SystemError | undefined)?.code === 'ENOMEM' ? 'address-space' : 'space';
 }
 
+/** Whether a call has found no disk space. Accepts a system error or a VarveError. */
+export function isOutOfSpace(error: unknown): boolean {
+  const { code } = error as SystemError;
+  return code === 'ENOSPC' || code === 'EDQUOT' || shortageOf(error) === 'space';
+}
+
 export const SHORTAGE_TEXT: Readonly<Record<Shortage, string>> = {
   space: 'the disk is full',
   descriptors: 'the process is out of file descriptors',

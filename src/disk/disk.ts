@@ -47,6 +47,7 @@ export interface WriteOptions {
   readonly unreferenced?: boolean;
   readonly syncLater?: boolean;
   readonly anew?: boolean;
+  readonly isOptional?: boolean;
 }
 
 export interface NewFile {
@@ -72,6 +73,11 @@ export interface Disk {
   readDirectory(path: string): Promise<DirectoryEntry[]>;
   /** Set by the disk's owner. Called when a disk or segment operation runs out of descriptors or address space. */
   onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
+  /**
+   * Set by the disk's owner, which may repeat a call that finds no space. It gets each system call that creates, writes or renames a
+   * file, except those of segments and the journal.
+   */
+  lender?: (<T>(call: () => Promise<T>, bytes: number) => Promise<T>) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
   /** Bytes of a file from `position`, at most `length` of them; undefined when the file does not exist. */
@@ -94,6 +100,7 @@ export interface Disk {
    * - `syncLater`: `syncFile` makes the bytes durable. Such calls on one file must not overlap.
    * - `anew`: an earlier process may have failed to write these bytes. The rest of their folio (folio-size.ts)
    *   may be dropped from the page cache, so it must be on disk or be written next.
+   * - `isOptional`: the write can wait for free space, and does not go to `lender`.
    */
   writeFile(path: string, position: number, bytes: Uint8Array, options?: WriteOptions): Promise<void>;
   /** Shortens or extends a file that is not mapped, and syncs it. `syncLater` defers the sync, as in `writeFile`. */
@@ -116,11 +123,11 @@ export interface Disk {
   syncDirectory(path: string): Promise<void>;
   freeSpace(): Promise<FreeSpace>;
   /**
-   * Resizes a placeholder file to `bytes` of allocated space. Not synced.
+   * Resizes a placeholder file to `bytes` of allocated space. The addon syncs it.
    * @throws VarveError DISK_FULL: the file keeps the space that it had
    */
   allocateFile(path: string, bytes: number): Promise<void>;
-  /** Like `allocateFile`, but synchronous, for space that an append must have before it is accepted. */
+  /** Like `allocateFile`, but synchronous and not synced, for space that an append must have before it is accepted. */
   allocateFileSync(path: string, bytes: number): void;
   /** Removes a placeholder file if it exists, without a sync. */
   dropFile(path: string): void;

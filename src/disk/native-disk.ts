@@ -94,6 +94,7 @@ class DirectoryDisk implements Disk {
   readonly #directorySyncs = new SharedCalls((directory) => this.#syncDirectory(directory));
   readonly #unsynced: UnsyncedFiles;
   onShortage: Disk['onShortage'];
+  lender: Disk['lender'];
   #journal: BackendJournal | undefined;
   #closing: Promise<void> | undefined;
 
@@ -208,7 +209,7 @@ class DirectoryDisk implements Disk {
       }
       // Between the two renames only `.previous` exists; readers fall back to it.
       if (keepPrevious) await this.#renameIfPresent(target, `${target}.previous`);
-      await this.#files.rename(temporary, target);
+      await this.#rename(temporary, target);
     } catch (error) {
       throw diskError(error, target);
     }
@@ -218,18 +219,20 @@ class DirectoryDisk implements Disk {
     path: string,
     position: number,
     bytes: Uint8Array,
-    { unreferenced = false, syncLater = false, anew = false }: WriteOptions = {},
+    { unreferenced = false, syncLater = false, anew = false, isOptional = false }: WriteOptions = {},
   ): Promise<void> {
     const created = (await this.fileSize(path)) === undefined;
     const target = this.#locate(path);
     const { writeAnew } = this.#backend;
     const isPastCache = anew && !created && writeAnew !== undefined;
     // Write before opening the file for the sync, or that descriptor would report earlier write-back errors.
-    if (isPastCache) await this.#finally(target, () => writeAnew(target, position, bytes));
+    if (isPastCache)
+      await this.#finally(target, () => this.#lent(() => writeAnew(target, position, bytes), bytes.length));
     await this.#change(path, created ? 'wx' : 'r+', syncLater, async (file) => {
       if (isPastCache) return;
-      if (unreferenced) await writeUnreferenced(file, bytes, position, target);
-      else await writeAll(file, bytes, position);
+      const write = (): Promise<void> =>
+        unreferenced ? writeUnreferenced(file, bytes, position, target) : writeAll(file, bytes, position);
+      await (isOptional ? write() : this.#lent(write, bytes.length));
     });
     if (created) await this.#syncDirectories([dirname(target)]);
   }
@@ -253,7 +256,7 @@ class DirectoryDisk implements Disk {
     const source = this.#locate(from);
     const target = this.#locate(to);
     try {
-      await this.#files.rename(source, target);
+      await this.#rename(source, target);
     } catch (error) {
       throw diskError(error, source);
     }
@@ -433,7 +436,15 @@ class DirectoryDisk implements Disk {
   }
 
   #open(path: string, flags: OpenFlags): Promise<OpenFile> {
-    return this.#withDescriptor(() => this.#files.open(path, flags));
+    return this.#withDescriptor(() => this.#lent(() => this.#files.open(path, flags)));
+  }
+
+  #rename(from: string, to: string): Promise<void> {
+    return this.#lent(() => this.#files.rename(from, to));
+  }
+
+  #lent<T>(call: () => Promise<T>, bytes = 0): Promise<T> {
+    return this.lender === undefined ? call() : this.lender(call, bytes);
   }
 
   /** Retries `run` for a while if the process is out of file descriptors, as after a burst of client connections. */
@@ -451,7 +462,7 @@ class DirectoryDisk implements Disk {
 
   async #renameIfPresent(from: string, to: string): Promise<void> {
     try {
-      await this.#files.rename(from, to);
+      await this.#rename(from, to);
     } catch (error) {
       if (!isMissing(error)) throw error;
     }
@@ -460,7 +471,7 @@ class DirectoryDisk implements Disk {
   /** Writes a temporary file. A full disk only abandons the file, and does not fail the store. */
   async #writeTemporary(file: OpenFile, bytes: Uint8Array, path: string): Promise<void> {
     try {
-      await writeUnreferenced(file, bytes, 0, path);
+      await this.#lent(() => writeUnreferenced(file, bytes, 0, path), bytes.length);
     } catch (error) {
       if (isDiskFull(error)) await this.#files.unlink(path).catch(() => {});
       throw error;

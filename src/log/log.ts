@@ -356,7 +356,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    */
   saveHighWatermark(): Promise<void>;
   /**
-   * Advances the log start to `offset` (≤ high watermark), and deletes the whole segments below it.
+   * Advances the log start to `offset` (≤ high watermark), and deletes the whole segments below it. An embedded log
+   * that is left without records also frees its active segment, from 1 MiB on.
    * @throws VarveError OFFSET_OUT_OF_RANGE, DISK_FAILED, CLOSED
    */
   deleteBefore(offset: number): Promise<void>;

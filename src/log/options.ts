@@ -73,7 +73,7 @@ export interface StoreOptions {
   /**
    * Disk space reserved for a checkpoint, one journal file and truncations on a full disk. Appends fail with DISK_FULL
    * before any of it is used. With 0, pending writes on a full disk wait for space. Default: from 1 to 66 MiB, following the
-   * load; or a given `journalFileBytes` plus 2 MiB.
+   * load; or a given `journalFileBytes` plus 2 MiB. A default grows further while the pending appends need that.
    */
   readonly reserveBytes: number;
 }

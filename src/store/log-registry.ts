@@ -47,6 +47,8 @@ export interface LogName {
 export interface LogRegistryParts {
   readonly disk: Disk;
   readonly host: LogHost;
+  /** Repeats a call with reserved space while the disk is full. */
+  readonly lend: <T>(run: () => Promise<T>) => Promise<T>;
   readonly mapped: MappedSegments;
   readonly overtake: <T>(run: () => Promise<T>) => Promise<T>;
   /** Called when a log was opened with this state. */
@@ -182,7 +184,9 @@ export class LogRegistry {
     const parts = { disk, directory, options, maxRunBytes: MAX_RUN_BYTES, mapped, budget, environment, clock };
     const listing = this.#listings.get(key) ?? (await disk.readDirectory(directory));
     this.#listings.delete(key);
-    const segments = await LogSegments.open(parts, state, listing);
+    const openSegments = (): Promise<LogSegments> => LogSegments.open(parts, state, listing);
+    // A log that has been in use may need a new segment before its records can be read or deleted.
+    const segments = await (state.segments.length > 0 ? this.#parts.lend(openSegments) : openSegments());
     const context = {
       disk,
       directory,

@@ -4,14 +4,14 @@
  *
  *   store-opening   up to the first checkpoint      log-registry   which logs there are
  *   commit-queue    who waits for the journal       checkpointer   one checkpoint
- *   disk-reserve    space kept for a full disk      compactor      compactions, one at a time
+ *   disk-space      who gets the last space         compactor      compactions, one at a time
  *   reclaimer       frees deleted, mapped segments  space-plan     sizes the journal and the reserve
  *
  * Opening may throw DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL or CORRUPT_LOG
  * (missing files). Later, the first failed write or sync fails the store permanently: `failed` is set, appends are refused with
  * DISK_FAILED, reads continue, and nothing is retried. Reopening recovers what is really on disk.
  */
-import type { Journal, JournalSpace, JournalStats, SegmentStats, Shortage } from '../disk/disk.js';
+import type { Journal, JournalStats, SegmentStats, Shortage } from '../disk/disk.js';
 import { DiskBudget } from '../disk/disk-budget.js';
 import { systemEnvironment, type Timer } from '../system/environment.js';
 import { invariant, VarveError } from '../errors/errors.js';
@@ -22,26 +22,27 @@ import { Checkpointer } from './checkpointer.js';
 import { CommitQueue } from '../log/partition/commit-queue.js';
 import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
-import { DiskReserve, outOfDescriptors } from './disk-reserve.js';
+import { DiskSpace, outOfDescriptors } from './disk-space.js';
 import type { Log } from '../log/log.js';
-import { checkAccepting, type LogHost } from '../log/partition/log-host.js';
+import { checkAccepting, type LogHost, type SpaceClaim } from '../log/partition/log-host.js';
 import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
 import type { StoreOptions } from '../log/options.js';
 import type { PartitionLog } from '../log/partition/partition-log.js';
 import type { ProducerMemory } from '../log/producers/producer-memory.js';
 import { directFlushThresholds, resolveStoreOptions } from '../log/resolved-options.js';
 import { StoreClock } from '../log/segments/store-clock.js';
-import { type DiskRoom, Headroom } from './headroom.js';
+import type { DiskRoom } from './headroom.js';
 import { Reclaimer } from './reclaimer.js';
 import { trimSegments } from './segment-trimming.js';
 import { SideFiles } from './side-files.js';
-import { isFixed, type SpaceBounds, SpacePlan, spaceBoundsOf } from './space-plan.js';
+import { journalLimit, type SpaceBounds, SpacePlan, spaceBoundsOf } from './space-plan.js';
 import { type OpenedDirectory, openDirectory, type ResolvedRuntime, type StoreRuntime } from './store-opening.js';
 import { SerialQueue } from '../concurrency/serial-queue.js';
 import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { CompactionStats } from '../log/compaction-report.js';
 
-const OWN_SPACE = { pollMs: 10, maxMs: 500 };
+/** How long appends wait for a checkpoint that frees space, before they are refused. */
+const OWN_SPACE_MS = 500;
 /**
  * No checkpoint ends without descriptors, and a journal at `journalMaxBytes` makes even elections wait. So appends are refused at these
  * shares of it.
@@ -98,8 +99,7 @@ export class Store {
   readonly #turns = new SerialQueue();
   readonly #queue: CommitQueue;
   readonly #mapped: MappedSegments;
-  readonly #reserve: DiskReserve;
-  readonly #headroom: Headroom;
+  readonly #space: DiskSpace;
   readonly #plan: SpacePlan;
   readonly #reclaimer: Reclaimer;
   readonly #journal: Journal;
@@ -119,6 +119,8 @@ export class Store {
   #closing: Promise<void> | undefined;
   /** The kind of checkpoint that is queued, if any. */
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
+  /** The journal limit in effect. Beside a headroom on a small disk, it is below the option. */
+  #journalMaxBytes: number;
   /** `#watchJournal` is due when the commit queue's `journalledBytes` reach this. */
   #watchAtBytes = 0;
   /** The journal file during which appends last waited for the store to free space, and whether they still do. */
@@ -127,13 +129,14 @@ export class Store {
   #watchedPlanBytes = 0;
   /** While the journal has no descriptor for its next file: the `journalledBytes` at which it has grown by a file of the largest size. */
   #lengthenToBytes = Infinity;
-  /** Set while the store waits for the journal's first file. */
-  #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
+  /** Ends a wait of the journal. Set while the store waits for the journal's first file, and once it is closing. */
+  #giveUp: ((shortage: Shortage) => void) | undefined;
 
   private constructor(
     runtime: ResolvedRuntime,
     options: StoreOptions,
     bounds: SpaceBounds,
+    space: DiskSpace,
     { meta, found, files }: OpenedDirectory,
   ) {
     const { disk, environment } = runtime;
@@ -146,49 +149,17 @@ export class Store {
     this.clock = new StoreClock(environment, found.states.values());
     this.#queue = new CommitQueue(options, environment.monotonic);
     this.#mapped = new MappedSegments(options.maxMappedSegments);
-    this.#reserve = new DiskReserve({
-      environment,
-      disk,
-      path: runtime.path,
-      bytes: bounds.reserveBytes.min,
-      isResizable: !isFixed(bounds.reserveBytes),
-      journalNeeds: () =>
-        Math.max(
-          bounds.journalFileBytes.min,
-          Math.min(this.#journal.stats().pendingBytes, options.journalGroupMaxBytes),
-        ),
-      releaseUnused: () => this.#releaseUnused(),
-      releaseHeadroom: (claim, bytes) => this.#headroom.release(claim, bytes),
-      onJournalRoom: () => this.#journal.retry(),
-      onFailure: (error) => this.#fail(error),
-      onLack: () => {
-        const hasFreed = this.#releaseUnused();
-        if (hasFreed) this.#journal.retry();
-        if (hasFreed || this.#checkpointer.holdsOldFiles) this.#awaitOwnSpace();
-        // A checkpoint may free old journal files.
-        this.#queueCheckpoint();
-      },
-    });
-    const logs = () => this.#registry.logs.values();
-    const storesOnDisk = (): number => this.storesOnDisk;
-    this.#headroom = new Headroom({
-      disk,
-      path: runtime.path,
-      options,
-      reserve: this.#reserve,
-      plan: () => this.#plan,
-      logs,
-      storesOnDisk,
-    });
-    const isUrgent = (): boolean => this.#reserve.isFull || this.#headroom.level !== 'ample';
+    this.#space = space;
+    this.#journalMaxBytes = options.journalMaxBytes;
+    const isUrgent = (): boolean => space.shortage !== undefined || space.headroom.level !== 'ample';
     this.#reclaimer = new Reclaimer({ environment, disk, mapped: this.#mapped, isUrgent });
     disk.onShortage = (shortage) => {
-      this.#reserve.noteShortage(shortage);
+      space.noteShortage(shortage);
       if (shortage === 'address-space') this.#reclaimer.needAddressSpace();
       // This may run waiting appends, and the call that has failed may itself be an append.
       if (this.#queue.journalFull) environment.nextTurn(() => this.#stopAwaitingCheckpoint());
     };
-    this.sideFiles = new SideFiles(disk, this.#turns, this.#reserve, (error) => this.#fail(error));
+    this.sideFiles = new SideFiles(disk, this.#turns, (error) => this.#fail(error));
     this.#journal = disk.openJournal({
       path: JOURNAL_DIRECTORY,
       directoryId: Buffer.from(meta.directoryId, 'hex'),
@@ -207,23 +178,23 @@ export class Store {
       nextTurn: (task) => environment.nextTurn(task),
       onDurable: (ticket, directBytes) => this.#queue.onDurable(ticket, directBytes),
       onFailure: (error) => this.#fail(error),
-      onSpace: (space) => {
-        if (this.#noSpaceToStart !== undefined && space !== 'enough') this.#noSpaceToStart(space);
-        else this.#reserve.journalSpace = space;
-        if (space === 'enough') this.#lengthenToBytes = Infinity;
-        else if (space === 'no-descriptor' && this.#lengthenToBytes === Infinity)
+      onSpace: (journalSpace) => {
+        space.journalSpace = journalSpace;
+        if (journalSpace === 'enough') this.#lengthenToBytes = Infinity;
+        else if (journalSpace === 'no-descriptor' && this.#lengthenToBytes === Infinity)
           this.#lengthenToBytes = this.#queue.journalledBytes + bounds.journalFileBytes.max;
       },
     });
     this.#plan = new SpacePlan({
       environment,
       disk,
+      options,
       bounds,
       journal: this.#journal,
       queue: this.#queue,
-      reserve: this.#reserve,
-      logs,
-      storesOnDisk,
+      space,
+      logs: () => this.#registry.logs.values(),
+      storesOnDisk: () => this.storesOnDisk,
       uncoveredBytes: () => this.#checkpointer.uncoveredBytes,
     });
     this.#compactor = new Compactor({
@@ -238,6 +209,7 @@ export class Store {
       {
         disk,
         host: this.#host,
+        lend: (run) => space.lend(run, 0),
         mapped: this.#mapped,
         overtake: (run) => this.#turns.overtake(run),
         opened: (log, state) => this.#checkpointer.opened(log, state),
@@ -261,7 +233,15 @@ export class Store {
       journalFile: found.nextJournalFile,
       logs: this.#registry.logs,
       states: this.#registry.states,
-      journalMaxBytes: () => this.#headroom.journalMaxBytes,
+      journalMaxBytes: () => this.#journalMaxBytes,
+    });
+    space.attach({
+      journal: this.#journal,
+      journalBytes: (bytes) => this.#plan.journalBytes(bytes),
+      releaseUnused: () => this.#releaseUnused(),
+      onLack: () => this.#freeOwnSpace(),
+      giveUp: (shortage) => this.#giveUp?.(shortage),
+      fail: (error) => this.#fail(error),
     });
     this.#queue.onAlarm = () => this.#onJournalAlarm();
     this.#watchJournal();
@@ -272,16 +252,19 @@ export class Store {
   /** Opens the data directory that the runtime's disk has locked. On failure, the disk is closed. */
   static async open(standsOn: StoreRuntime, given: Partial<StoreOptions> = {}): Promise<Store> {
     const runtime = { environment: systemEnvironment, ...standsOn };
+    let space: DiskSpace | undefined;
     try {
       const options = resolveStoreOptions(given);
       const bounds = spaceBoundsOf(given, options);
+      space = await DiskSpace.adopt(runtime, bounds);
       const opened = await openDirectory(runtime, options, bounds);
-      const store = new Store(runtime, options, bounds, opened);
+      const store = new Store(runtime, options, bounds, space, opened);
       await store.#start(opened.markStarted);
-      await store.#reserve.restore();
+      await space.start();
       await store.#plan.start(opened.found.journalFiles.length > 1);
       return store;
     } catch (error) {
+      await space?.stop();
       await runtime.disk.close().catch(() => undefined);
       throw error;
     }
@@ -291,11 +274,10 @@ export class Store {
   async #start(mark: () => Promise<void>): Promise<void> {
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#noSpaceToStart = (space) =>
-          reject(noSpaceToStart(this.#runtime.path, this.#plan.journalFileBytes, space));
+        this.#giveUp = (shortage) => reject(noSpaceToStart(this.#runtime.path, this.#plan.journalFileBytes, shortage));
         this.#journal.started.then(resolve, reject);
       });
-      this.#noSpaceToStart = undefined;
+      this.#giveUp = undefined;
       await this.#turns.run(mark);
     } catch (error) {
       this.#fail(error);
@@ -354,6 +336,7 @@ export class Store {
 
   /** The store's counters since it was opened. */
   stats(): StoreStats {
+    const shortage = this.#space.shortage ?? (this.#space.headroom.isInUse ? 'space' : undefined);
     return {
       journal: this.#journal.stats(),
       openLogs: this.#registry.logs.size,
@@ -369,8 +352,8 @@ export class Store {
         evictions: this.#mapped.evictions,
       },
       compaction: this.#compactor.stats(),
-      full: this.#reserve.isFull || this.#headroom.refusal !== undefined,
-      shortage: this.#reserve.shortage ?? (this.#headroom.refusal && 'space'),
+      full: shortage !== undefined,
+      shortage,
     };
   }
 
@@ -396,15 +379,26 @@ export class Store {
    */
   async whenSpace(): Promise<void> {
     checkAccepting(this.#host);
-    return this.#reserve.whenSpace();
+    return this.#space.whenSpace();
   }
 
   /** See `Node.keepHeadroom`. @throws VarveError DISK_FAILED, CLOSED @internal */
   async keepHeadroom(topics: readonly string[]): Promise<DiskRoom> {
     checkAccepting(this.#host);
-    const { journalMaxBytes } = this.#headroom;
-    const room = await this.#headroom.check(topics);
-    if (this.#headroom.journalMaxBytes !== journalMaxBytes) this.#watchJournal();
+    const space = this.#space;
+    const { headroom } = space;
+    for (const topic of topics) headroom.topics.add(topic);
+    const room = await headroom.check(() => {
+      let logBytes = 0;
+      for (const log of this.#registry.logs.values()) if (headroom.topics.has(log.topic)) logBytes += log.sizeBytes;
+      const lacksSpace = space.shortage === 'space';
+      const sizes = { journalFileBytes: this.#plan.journalFileBytes, reserveBytes: space.wholeBytes, logBytes };
+      return { ...sizes, storesOnDisk: this.storesOnDisk, lacksSpace, lacksReserve: lacksSpace && space.isSpent };
+    });
+    const { journalFileBytes } = this.#plan;
+    const before = this.#journalMaxBytes;
+    this.#journalMaxBytes = journalLimit({ ...this.options, journalFileBytes }, room.totalBytes / this.storesOnDisk);
+    if (this.#journalMaxBytes !== before) this.#watchJournal();
     return room;
   }
 
@@ -415,8 +409,8 @@ export class Store {
 
   /** Makes the store fail on a full disk from now on, instead of waiting for space. This is the first step of closing. @internal */
   stopWaiting(): void {
-    this.#reserve.beforeClose();
-    this.#journal.stopWaiting();
+    this.#giveUp = () => this.#journal.stopWaiting();
+    this.#space.stopWaiting();
   }
 
   /**
@@ -463,7 +457,9 @@ export class Store {
       this.#fail(error);
       return;
     }
-    this.#enforceRetention().catch((error) => {
+    // The headroom's owners may be idle or deleted, and other logs refuse records until a check ends its use.
+    const checking = this.#space.headroom.isInUse ? this.keepHeadroom([]) : undefined;
+    Promise.all([checking, this.#enforceRetention()]).catch((error) => {
       if (this.#refusal === undefined) this.#fail(error);
     });
   }
@@ -474,7 +470,7 @@ export class Store {
     if (surplus.length === 0) return;
     const remove = async (): Promise<void> => {
       await this.#runtime.disk.removeFiles(surplus);
-      this.#reserve.noteFreed();
+      void this.#space.review();
     };
     this.#turns.run(remove).catch((error: unknown) => {
       // The next opening deletes what is left.
@@ -500,31 +496,28 @@ export class Store {
     }
   }
 
-  /** Notes that an append found no space. */
-  #noteFull(): void {
-    this.#reserve.noteLack();
-    if (this.#checkpointer.holdsOldFiles) this.#awaitOwnSpace();
-  }
-
   /**
-   * Throttles appends for a moment, in which a checkpoint frees the journal's old files and the journal finds that space. Otherwise all
-   * that are waiting would be refused. It happens once for each journal file, so a disk that stays full delays nothing.
+   * Answers a lack of space with a checkpoint, if that frees the journal's old files. Appends wait for it, or all that are throttled
+   * would be refused. It happens once for each journal file, so a disk that stays full delays nothing.
    */
-  #awaitOwnSpace(): void {
+  #freeOwnSpace(): void {
+    if (this.#refusal !== undefined) return;
+    this.#plan.minimize();
+    if (this.#releaseUnused()) this.#journal.retry();
     const file = this.#journal.currentFileNumber;
-    if (this.#ownSpace.isAwaited || this.#ownSpace.file === file) return;
-    this.#ownSpace = { file, isAwaited: true };
+    if (!this.#checkpointer.holdsOldFiles || this.#ownSpace.file === file) return;
+    const wait = { file, isAwaited: true };
+    this.#ownSpace = wait;
     this.#queue.journalFull = true;
     this.#queueCheckpoint();
-    const poll = (waitedMs: number): void => {
-      if (waitedMs < OWN_SPACE.maxMs && this.#reserve.isFull && this.#refusal === undefined) {
-        this.#runtime.environment.after(OWN_SPACE.pollMs, () => poll(waitedMs + OWN_SPACE.pollMs));
-      } else {
-        this.#ownSpace.isAwaited = false;
-        this.#stopAwaitingCheckpoint();
-      }
+    const { environment } = this.#runtime;
+    const end = (): void => {
+      environment.cancel(timer);
+      wait.isAwaited = false;
+      this.#stopAwaitingCheckpoint();
     };
-    this.#runtime.environment.nextTurn(() => poll(0));
+    const timer = environment.after(OWN_SPACE_MS, end);
+    void this.#turns.run(async () => {}).then(end);
   }
 
   /** @returns whether a checkpoint has something to do even if nothing was appended */
@@ -549,13 +542,13 @@ export class Store {
   /** Partial checkpoints are written while the journal is half full, or larger than planned. When it is full, appends wait. */
   #watchJournal(): void {
     const queue = this.#queue;
-    const { journalMaxBytes } = this.#headroom;
+    const journalMaxBytes = this.#journalMaxBytes;
     const { checkpointAtBytes, waitAtBytes } = this.#plan;
     this.#watchedPlanBytes = Math.min(journalMaxBytes, checkpointAtBytes);
     const due = Math.min(journalMaxBytes / 2, checkpointAtBytes);
     const planned = this.keepsJournalSmall ? 2 * due : Math.min(journalMaxBytes, Math.max(due, waitAtBytes));
     // On a full disk checkpoints may fail, and deletions must not wait for them.
-    const max = this.#reserve.isFull ? journalMaxBytes : planned;
+    const max = this.#space.shortage !== undefined ? journalMaxBytes : planned;
     const uncovered = this.#checkpointer.uncoveredBytes;
     const covered = queue.journalledBytes - uncovered;
     this.#watchAtBytes = uncovered < due ? covered + due : uncovered < max ? covered + max : Infinity;
@@ -566,7 +559,7 @@ export class Store {
 
   /** A checkpoint cannot end during a shortage, and deletions must not wait for it unless the journal is at its limit. */
   #stopAwaitingCheckpoint(): void {
-    const isAtLimit = this.#checkpointer.uncoveredBytes >= this.#headroom.journalMaxBytes;
+    const isAtLimit = this.#checkpointer.uncoveredBytes >= this.#journalMaxBytes;
     this.#queue.journalFull = isAtLimit || this.#ownSpace.isAwaited;
   }
 
@@ -575,22 +568,27 @@ export class Store {
   }
 
   async #runCheckpoint(inPart: boolean): Promise<void> {
+    const space = this.#space;
+    // A checkpoint recycles old journal files, and deletes the segments that a truncation or compaction has set aside.
+    const deletes = [...this.#registry.logs.values()].some((log) => log.segments.writeback.hasSetAside);
+    if (!deletes && !this.#checkpointer.holdsOldFiles) space.fileClaim = 'upkeep';
     try {
-      // A checkpoint deletes the segments that a truncation or compaction has set aside.
-      const deletes = [...this.#registry.logs.values()].some((log) => log.segments.writeback.hasSetAside);
-      await this.#reserve.lend(() => this.#checkpointer.run({ inPart }), deletes ? 'deletion' : 'upkeep');
+      await this.#checkpointer.run({ inPart });
     } catch (error) {
       // On a full disk the old checkpoint stays valid, and the timer retries.
       if (!isDiskFull(error)) this.#fail(error);
       else this.#stopAwaitingCheckpoint();
       return;
+    } finally {
+      space.fileClaim = 'freeing';
     }
-    if (this.#reserve.shortage === 'space' || this.#headroom.refusal !== undefined) this.#releaseUnused();
+    if (space.shortage === 'space' || space.headroom.isInUse) this.#releaseUnused();
+    this.#journal.retry();
     this.#mapped.trim();
     this.#reclaimer.check();
     this.#watchJournal();
     this.#compactor.wake();
-    void this.#reserve.restore();
+    await space.review();
   }
 
   #makeHost(witness: TailWitness): LogHost {
@@ -607,17 +605,12 @@ export class Store {
       environment: this.#runtime.environment,
       clock: this.clock,
       whyRefusing: () => this.#refusal,
-      whyFull: (topic) => this.#headroom.refusalFor(topic),
-      coverAppend: (topic, bytes, mayDelete) => this.#coverAppend(topic, bytes, mayDelete),
-      usesHeadroom: (topic) => this.#headroom.isFor(topic),
-      isDiskLow: () => this.#headroom.level !== 'ample',
-      releaseUnused: () => this.#releaseUnused(),
-      releaseSpace: (claim, bytes) => this.#reserve.release(claim, bytes),
+      space: this.#space,
+      admit: (claim, bytes, mayDelete) => this.#admit(claim, bytes, mayDelete),
       spaceFreed: () => {
         this.#reclaimer.check();
-        this.#reserve.noteFreed();
+        void this.#space.review();
       },
-      noteFull: () => this.#noteFull(),
       fail: (error) => this.#fail(error),
       exclusive: (run) => this.#turns.run(run),
       shared: (run) => this.#turns.share(run),
@@ -627,42 +620,29 @@ export class Store {
   }
 
   /** Whether an append may lengthen a journal that has no descriptor for its next file. */
-  #mayLengthen(topic: string, mayDelete: boolean): boolean {
-    const share = this.#checkpointer.uncoveredBytes / this.#headroom.journalMaxBytes;
-    if (mayDelete && this.#headroom.isFor(topic)) return share < LENGTHENED_SHARE.deletions;
+  #mayLengthen(claim: SpaceClaim, mayDelete: boolean): boolean {
+    const share = this.#checkpointer.uncoveredBytes / this.#journalMaxBytes;
+    if (mayDelete && claim !== 'records') return share < LENGTHENED_SHARE.deletions;
     return share < LENGTHENED_SHARE.records && this.#queue.journalledBytes < this.#lengthenToBytes;
   }
 
-  #coverAppend(topic: string, bytes: number, mayDelete: boolean): VarveError | undefined {
-    if (this.#lengthenToBytes < Infinity && !this.#mayLengthen(topic, mayDelete))
-      return new VarveError('DISK_FULL', outOfDescriptors(this.#runtime.path));
+  #admit(claim: SpaceClaim, bytes: number, mayDelete: boolean): VarveError | undefined {
+    if (this.#lengthenToBytes < Infinity && !this.#mayLengthen(claim, mayDelete))
+      return outOfDescriptors(this.#runtime.path);
     try {
-      // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.
-      let shortage = this.#plan.cover(bytes);
-      if (shortage === 'space' && this.#releaseUnused()) shortage = this.#plan.cover(bytes);
-      if (shortage !== 'space' || this.#headroom.standsIn(topic)) return undefined;
+      return this.#space.admit(claim, bytes);
     } catch (error) {
       throw this.#fail(error);
     }
-    this.#noteFull();
-    return new VarveError(
-      'DISK_FULL',
-      `${this.#runtime.path}: ${SHORTAGE_TEXT.space}: the journal would have no room for ${bytes} more bytes. Nothing was appended, and nothing is lost; free some space (delete records, or other files), and appends resume`,
-    );
   }
 
   async #makeDurable(log: PartitionLog): Promise<LogState | undefined> {
     if (this.#failed !== undefined) return undefined;
-    let state: LogState | undefined;
-    // Closing a log may use the reserve, since a full disk would otherwise fail the store.
-    await this.#reserve.lend(async () => {
-      // A reopened log may reuse the names of removed segments, so neither checkpoint file may still refer to them.
-      const { writeback } = log.segments;
-      if (writeback.hasSetAside) await this.#checkpointer.run();
-      if (writeback.holdsNames) await this.#checkpointer.run();
-      state = await this.#checkpointer.closeLog(log);
-    });
-    return state;
+    // A reopened log may reuse the names of removed segments, so neither checkpoint file may still refer to them.
+    const { writeback } = log.segments;
+    if (writeback.hasSetAside) await this.#checkpointer.run();
+    if (writeback.holdsNames) await this.#checkpointer.run();
+    return this.#checkpointer.closeLog(log);
   }
 
   /** Fails the store permanently. Only the first failure is kept. */
@@ -684,7 +664,7 @@ export class Store {
     this.#runtime.environment.cancel(this.#timer);
     this.#compactor.halt();
     this.#queue.fail(error);
-    this.#reserve.fail(error);
+    this.#space.fail(error);
     for (const log of this.#registry.logs.values()) log.storeFailed(error);
     this.onFailure?.(error);
     return error;
@@ -698,16 +678,14 @@ export class Store {
     this.stopWaiting();
     this.#reclaimer.stop();
     await this.#compactor.stop();
-    this.#reserve.fail(closed);
-    await this.#reserve.stop();
-    await this.#headroom.idle();
+    this.#space.fail(closed);
     await this.#turns.run(async () => {
       try {
         if (accepting) {
-          await this.#reserve.lend(() => this.#checkpointer.run({ closing: true }), 'deletion');
+          await this.#checkpointer.run({ closing: true });
           await this.#journal.close();
           if (this.#failed === undefined) {
-            await this.#reserve.lend(() => writeCleanMark(this.#runtime.disk, this.#checkpointer.sequence), 'deletion');
+            await writeCleanMark(this.#runtime.disk, this.#checkpointer.sequence);
             this.#runtime.disk.volatileFile.remove();
           }
         }
@@ -719,6 +697,10 @@ export class Store {
         this.#queue.fail(closed);
         if (accepting && this.#failed === undefined)
           await trimSegments(this.#runtime.disk, this.#registry.states.values());
+        // Take back what a stalled journal has not used, and what the close has freed.
+        this.#space.journalSpace = 'enough';
+        await this.#space.review();
+        await this.#space.stop();
         await this.#runtime.disk.close().catch((error: unknown) => {
           if (this.#failed === undefined) throw error;
         });
@@ -728,8 +710,8 @@ export class Store {
   }
 }
 
-function noSpaceToStart(path: string, journalFileBytes: number, space: JournalSpace): VarveError {
-  if (space === 'no-descriptor') {
+function noSpaceToStart(path: string, journalFileBytes: number, shortage: Shortage): VarveError {
+  if (shortage === 'descriptors') {
     return new VarveError(
       'DISK_FULL',
       `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing is lost; raise the limit (ulimit -n), then open it again`,

@@ -1,16 +1,19 @@
 /**
- * A file that only keeps disk space allocated, for the reserve and the headroom. It gives that space back in slices, and
- * synchronously, so that the caller can use a slice before another writer on the same disk takes it.
+ * A file that only keeps disk space allocated, for the allocator (disk-space.ts). It gives space up and takes it back synchronously,
+ * which leaves another writer on the same disk the least time to take it.
  */
 import { shortageOf } from '../disk/disk-errors.js';
 import type { Disk, Shortage } from '../disk/disk.js';
+
+const BLOCK_BYTES = 4096;
 
 export class Placeholder {
   /** The bytes that the file holds. */
   bytes = 0;
   readonly #disk: Disk;
   readonly #path: string;
-  #releases = 0;
+  /** Set while `growLater` runs. */
+  #growing: { wasReleased: boolean } | undefined;
 
   constructor(disk: Disk, path: string) {
     this.#disk = disk;
@@ -22,57 +25,85 @@ export class Placeholder {
     this.bytes = (await this.#disk.fileSize(this.#path)) ?? 0;
   }
 
-  /** Frees up to `bytes`, and never the last `keptBytes`. @returns the bytes that it has freed */
-  release(bytes: number, keptBytes = 0): number {
+  /** Allocates the holes that a copied data directory may have. If they do not fit, the file is emptied, and so counts truly. */
+  fillHoles(): void {
+    if (this.bytes > 0 && this.#allocate(this.bytes) === 'space') this.release(this.bytes);
+  }
+
+  /**
+   * Frees up to `bytes`.
+   * @param mayDrop whether the whole file goes if there is no descriptor with which to shorten it
+   * @returns the bytes that it has freed
+   */
+  release(bytes: number, mayDrop = false): number {
     const before = this.bytes;
-    if (before <= keptBytes) return 0;
-    this.#releases++;
-    this.#shrinkTo(Math.max(keptBytes, before - bytes), keptBytes === 0);
+    if (bytes <= 0) return 0;
+    if (this.#growing !== undefined) this.#growing.wasReleased = true;
+    this.#shrinkTo(Math.max(0, before - bytes), mayDrop);
     return before - this.bytes;
   }
 
-  /** Calls must not overlap. @returns what was lacking, if the file has kept its size */
-  async resize(bytes: number): Promise<Shortage | undefined> {
-    const releases = this.#releases;
-    let shortage: Shortage | undefined;
-    try {
-      await this.#disk.allocateFile(this.#path, bytes);
-    } catch (error) {
-      shortage = shortageOf(error);
-      if (shortage === undefined) throw error;
+  /** Makes the file hold at least `bytes`, or leaves it as it is. @returns what was lacking */
+  grow(bytes: number): Shortage | undefined {
+    if (bytes <= this.bytes) return undefined;
+    return this.#growing === undefined ? this.#allocate(bytes) : 'space';
+  }
+
+  /** Grows towards `bytes` as far as the disk allows. @returns what was lacking for the rest */
+  regain(bytes: number): Shortage | undefined {
+    for (
+      let blocks = Math.ceil((bytes - this.bytes) / BLOCK_BYTES);
+      this.bytes < bytes;
+      blocks = Math.ceil(blocks / 2)
+    ) {
+      const shortage = this.grow(Math.min(bytes, this.bytes + blocks * BLOCK_BYTES));
+      if (shortage !== undefined && (shortage !== 'space' || blocks === 1)) return shortage;
     }
-    if (releases === this.#releases) {
+    return undefined;
+  }
+
+  /** Like `grow`, but off the event loop, and durably: a power cut must not give the space away. Calls must not overlap. */
+  async growLater(bytes: number): Promise<Shortage | undefined> {
+    const growing = { wasReleased: false };
+    this.#growing = growing;
+    const shortage = await this.#disk
+      .allocateFile(this.#path, bytes)
+      .then(() => undefined, shortageOrThrow)
+      .finally(() => (this.#growing = undefined));
+    if (!growing.wasReleased) {
       if (shortage === undefined) this.bytes = bytes;
       return shortage;
     }
     // The allocation may have taken back a slice that somebody is about to use.
-    this.#shrinkTo(Math.min(this.bytes, bytes), false);
+    this.#shrinkTo(this.bytes, false);
     return shortage ?? 'space';
   }
 
-  /** Like `resize`, with which it must not overlap. */
-  resizeSync(bytes: number): Shortage | undefined {
+  #allocate(bytes: number): Shortage | undefined {
     try {
       this.#disk.allocateFileSync(this.#path, bytes);
-      this.bytes = bytes;
-      return undefined;
     } catch (error) {
-      const shortage = shortageOf(error);
-      if (shortage === undefined) throw error;
-      return shortage;
-    }
-  }
-
-  /** @param mayDrop whether the whole file goes if there is no descriptor with which to shorten it */
-  #shrinkTo(bytes: number, mayDrop: boolean): void {
-    try {
-      if (bytes === 0) this.#disk.dropFile(this.#path);
-      else this.#disk.shrinkFile(this.#path, bytes);
-    } catch (error) {
-      if (shortageOf(error) !== 'descriptors') throw error;
-      if (mayDrop && bytes > 0) this.#shrinkTo(0, false);
-      return;
+      return shortageOrThrow(error);
     }
     this.bytes = bytes;
+    return undefined;
   }
+
+  #shrinkTo(bytes: number, mayDrop: boolean): void {
+    try {
+      this.#disk.shrinkFile(this.#path, bytes);
+      this.bytes = bytes;
+    } catch (error) {
+      if (shortageOf(error) !== 'descriptors') throw error;
+      if (!mayDrop) return;
+      this.#disk.dropFile(this.#path);
+      this.bytes = 0;
+    }
+  }
+}
+
+function shortageOrThrow(error: unknown): Shortage {
+  const shortage = shortageOf(error);
+  if (shortage === undefined) throw error;
+  return shortage;
 }

@@ -5,20 +5,17 @@
 import type { Disk } from '../disk/disk.js';
 import { VarveError } from '../errors/errors.js';
 import { META_FILE } from './recovery/data-directory.js';
-import type { DiskReserve } from './disk-reserve.js';
 import type { SerialQueue } from '../concurrency/serial-queue.js';
 
 export class SideFiles {
   readonly #disk: Disk;
   readonly #turns: SerialQueue;
-  readonly #reserve: DiskReserve;
   readonly #fail: (error: unknown) => Error;
 
   /** @param fail fails the store after a disk failure */
-  constructor(disk: Disk, turns: SerialQueue, reserve: DiskReserve, fail: (error: unknown) => Error) {
+  constructor(disk: Disk, turns: SerialQueue, fail: (error: unknown) => Error) {
     this.#disk = disk;
     this.#turns = turns;
-    this.#reserve = reserve;
     this.#fail = fail;
   }
 
@@ -31,7 +28,7 @@ export class SideFiles {
   async replace(name: string, bytes: Uint8Array): Promise<void> {
     const file = checkName(name);
     try {
-      await this.#turns.run(() => this.#reserve.lend(() => this.#disk.replaceFile(file, bytes)));
+      await this.#turns.run(() => this.#disk.replaceFile(file, bytes));
     } catch (error) {
       throw error instanceof VarveError && error.code === 'DISK_FAILED' ? this.#fail(error) : error;
     }

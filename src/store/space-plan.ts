@@ -5,21 +5,22 @@
  *   a quiet window. Spare files that such a window would not have used are deleted.
  * - Checkpoints keep the journal in proportion to the data.
  * - Whatever the options, the journal takes only a share of the free space, or it would fill the disk before the records do.
- * - The reserve covers the recent peak of pending bytes, and a checkpoint of the open logs.
- *
- * Invariant: the reserve can take all accepted appends into the journal, up to its largest size. Otherwise a full disk would stall the
- * journal, and every deletion behind it. So the reserve grows before the append that needs it (`cover`), as a segment does.
+ * - The reserve covers a checkpoint of the open logs. The allocator (disk-space.ts) adds what the pending appends need.
  */
-import type { Disk, Journal, Shortage } from '../disk/disk.js';
+import type { Disk, Journal } from '../disk/disk.js';
 import type { Environment } from '../system/environment.js';
 import type { StoreOptions } from '../log/options.js';
-import type { CommitQueue } from '../log/partition/commit-queue.js';
-import type { DiskReserve } from './disk-reserve.js';
+import { type CommitQueue, RECORD_OVERHEAD_BYTES } from '../log/partition/commit-queue.js';
+import type { DiskSpace } from './disk-space.js';
 import { JOURNAL_DIRECTORY } from './recovery/data-directory.js';
 
 const KIB = 1024;
-const MIB = 1024 * KIB;
+export const MIB = 1024 * KIB;
 const MIN_JOURNAL_FILE_BYTES = 256 * KIB;
+/** How many journal files are in use in steady state. */
+export const JOURNAL_FILES = 3;
+/** The fraction of the disk that the journal may take beside a headroom. Checkpoints keep it smaller. */
+const JOURNAL_SHARE = 1 / 8;
 const WINDOW_MS = 10_000;
 /** The journal bytes at which a checkpoint begins. Each log costs a checkpoint an fsync, so more logs make them rarer. */
 const CHECKPOINT = {
@@ -33,8 +34,6 @@ const CHECKPOINT = {
 const WAIT_AT_SHARES = 2;
 /** `shareOfData` covers the indexes of segments that are not sealed yet. */
 const RESERVE = { bytes: MIB, bytesPerLog: 32 * KIB, shareOfData: 1 / 64, shareOfDisk: 1 / 16, shareOfFree: 1 / 8 };
-/** What the journal may need besides the pending bytes: the rest of its current file, and the end of its next one. */
-const UNUSED_JOURNAL_BYTES = 2 * MIN_JOURNAL_FILE_BYTES;
 
 /** A size that an option fixes has equal bounds. */
 interface Bounds {
@@ -45,6 +44,9 @@ interface Bounds {
 export interface SpaceBounds {
   readonly journalFileBytes: Bounds;
   readonly reserveBytes: Bounds;
+  readonly journalGroupMaxBytes: number;
+  /** Whether `reserveBytes` was given. Otherwise the reserve grows beyond its bounds while the pending appends need that. */
+  readonly isReserveGiven: boolean;
   /** Whether a small disk may lower `pendingMaxBytes`, so that the reserve need not outgrow its share. */
   readonly limitsPending: boolean;
 }
@@ -56,43 +58,39 @@ export function spaceBoundsOf(given: Partial<StoreOptions>, options: StoreOption
   return {
     journalFileBytes: { min: isJournalFixed ? journalFileBytes : MIN_JOURNAL_FILE_BYTES, max: journalFileBytes },
     reserveBytes: { min: isReserveFixed ? reserveBytes : RESERVE.bytes, max: reserveBytes },
+    journalGroupMaxBytes: options.journalGroupMaxBytes,
+    isReserveGiven: temporary === true || given.reserveBytes !== undefined,
     limitsPending: !isReserveFixed && given.pendingMaxBytes === undefined,
   };
 }
 
-export function isFixed({ min, max }: Bounds): boolean {
+function isFixed({ min, max }: Bounds): boolean {
   return min === max;
 }
 
 export interface SpacePlanParts {
   readonly environment: Environment;
   readonly disk: Disk;
+  readonly options: StoreOptions;
   readonly bounds: SpaceBounds;
   readonly journal: Journal;
   readonly queue: CommitQueue;
-  readonly reserve: DiskReserve;
+  readonly space: DiskSpace;
   readonly logs: () => Iterable<{ readonly sizeBytes: number }>;
   readonly storesOnDisk: () => number;
   /** The journal bytes that no checkpoint covers. */
   readonly uncoveredBytes: () => number;
 }
 
-/** The journal's use in one window of time. */
-interface Use {
-  journalledBytes: number;
-  peakPendingBytes: number;
-}
-
 export class SpacePlan {
   journalFileBytes: number;
-  reserveBytes: number;
   /** A checkpoint is due when this many journal bytes are not covered by one. */
   checkpointAtBytes = Number.POSITIVE_INFINITY;
   /** `grow` is due when the commit queue's `journalledBytes` reach this. */
   growAtBytes = 0;
   readonly #parts: SpacePlanParts;
-  #window: Use = { journalledBytes: 0, peakPendingBytes: 0 };
-  #lastWindow: Use = { journalledBytes: 0, peakPendingBytes: 0 };
+  /** The bytes that were journalled in the last window of time, and so far in this one. */
+  #journalled = { last: 0, current: 0 };
   #windowBegan: { readonly atMs: number; readonly atBytes: number };
   /** This store's share of its disk. */
   #diskBytes = Number.POSITIVE_INFINITY;
@@ -102,7 +100,6 @@ export class SpacePlan {
   constructor(parts: SpacePlanParts) {
     this.#parts = parts;
     this.journalFileBytes = parts.bounds.journalFileBytes.min;
-    this.reserveBytes = parts.bounds.reserveBytes.min;
     this.#windowBegan = { atMs: parts.environment.monotonic(), atBytes: 0 };
   }
 
@@ -132,31 +129,31 @@ export class SpacePlan {
     await this.#measure();
   }
 
-  /** Grows the reserve if an append of this length needs it. @returns what was lacking for that */
-  cover(bytes: number): Shortage | undefined {
-    const { queue, reserve, bounds } = this.#parts;
-    const { min, max } = bounds.reserveBytes;
-    const neededBytes = Math.min(max, UNUSED_JOURNAL_BYTES + queue.unsyncedBytes + bytes);
-    if (min === max || neededBytes <= reserve.heldBytes) return undefined;
-    // Double it if that fits, so that a burst takes few calls.
-    const shortage = reserve.grow(Math.min(max, wholeMib(2 * neededBytes))) && reserve.grow(neededBytes);
-    this.reserveBytes = Math.max(this.reserveBytes, reserve.heldBytes);
-    this.#window.peakPendingBytes = Math.max(this.#window.peakPendingBytes, queue.unsyncedBytes + bytes);
-    return shortage;
+  /** @see SpaceUser.journalBytes */
+  journalBytes(bytes: number): number {
+    const { queue, options, bounds } = this.#parts;
+    if (queue.unsyncedBytes + bytes === 0) return 0;
+    // Appends that nobody waits for count as unsynced long after the journal has written them.
+    const pendingBytes = Math.max(queue.pendingBytes, Math.min(queue.unsyncedBytes, options.pendingMaxBytes));
+    const recordBytes = pendingBytes + bytes + RECORD_OVERHEAD_BYTES * (queue.pendingTickets + 1);
+    const fileBytes = bounds.journalFileBytes.min;
+    // On a full disk, an adaptive journal lengthens a file of the least size for each group. Only its last file has room left.
+    if (this.isAdaptive) return recordBytes + fileBytes;
+    // A group that does not fit leaves the rest of a fixed file unused. An append that is longer than a file lengthens it.
+    const usedBytes = Math.max(fileBytes / 2, fileBytes - options.journalGroupMaxBytes);
+    const excessBytes = Math.max(0, bytes - fileBytes);
+    return excessBytes + fileBytes * Math.ceil((recordBytes - excessBytes) / usedBytes);
   }
 
   /** Follows a rise in use. */
   grow(): void {
-    const { journal, queue, reserve, uncoveredBytes } = this.#parts;
+    const { journal, queue, space, uncoveredBytes } = this.#parts;
     const { journalFileBytes, reserveBytes } = this.#wanted();
     if (journalFileBytes > this.journalFileBytes) {
       this.journalFileBytes = journalFileBytes;
       journal.resize(journalFileBytes);
     }
-    if (reserveBytes > this.reserveBytes) {
-      this.reserveBytes = reserveBytes;
-      reserve.resize(reserveBytes);
-    }
+    if (reserveBytes > space.wholeBytes) space.resize(reserveBytes);
     this.growAtBytes = queue.journalledBytes + Math.max(this.journalFileBytes, MIN_JOURNAL_FILE_BYTES) / 8;
     // Fixed sizes need the free space only for the journal's share, which is never less than this.
     if (this.isAdaptive || uncoveredBytes() >= MIB) void this.#measure();
@@ -167,28 +164,32 @@ export class SpacePlan {
    * @returns the journal files to delete
    */
   shrink(): string[] {
-    if (!this.isAdaptive) return [];
-    const { environment, journal, queue, reserve } = this.#parts;
-    this.grow();
+    const { environment, journal, queue, space } = this.#parts;
+    if (this.isAdaptive) this.grow();
     const now = environment.monotonic();
     if (now - this.#windowBegan.atMs >= WINDOW_MS) {
-      this.#lastWindow = this.#window;
-      this.#window = { journalledBytes: 0, peakPendingBytes: 0 };
+      this.#journalled = { last: this.#journalled.current, current: 0 };
       this.#windowBegan = { atMs: now, atBytes: queue.journalledBytes };
+      space.trim();
     }
+    if (!this.isAdaptive) return [];
     const { journalFileBytes, reserveBytes } = this.#wanted();
     if (journalFileBytes <= this.journalFileBytes / 4 || journalFileBytes === MIN_JOURNAL_FILE_BYTES) {
       this.journalFileBytes = journalFileBytes;
       journal.resize(journalFileBytes);
     }
-    if (reserveBytes <= this.reserveBytes / 4 || (reserveBytes === RESERVE.bytes && reserveBytes < this.reserveBytes)) {
-      this.reserveBytes = reserveBytes;
-      reserve.resize(reserveBytes);
-    }
-    const neededBytes = Math.min(this.#recent('journalledBytes'), 2 * this.checkpointAtBytes);
+    if (reserveBytes <= space.wholeBytes / 4 || reserveBytes === RESERVE.bytes) space.resize(reserveBytes);
+    const neededBytes = Math.min(this.#recentBytes, 2 * this.checkpointAtBytes);
     const surplus = this.takeSpares(Math.floor(neededBytes / this.journalFileBytes));
     journal.trim();
     return surplus;
+  }
+
+  /** Follows a lack of space: a large journal file would take what the appends need. */
+  minimize(): void {
+    this.journalFileBytes = this.#parts.bounds.journalFileBytes.min;
+    this.#parts.journal.resize(this.journalFileBytes);
+    this.#freeBytes = 0;
   }
 
   /** @returns the recycled journal files beyond `kept`, which the caller must delete */
@@ -212,17 +213,15 @@ export class SpacePlan {
     return this.#measuring;
   }
 
-  #recent(figure: keyof Use): number {
-    return Math.max(this.#window[figure], this.#lastWindow[figure]);
+  get #recentBytes(): number {
+    return Math.max(this.#journalled.current, this.#journalled.last);
   }
 
   /** Notes the present use, and returns the sizes that it calls for. */
   #wanted(): { readonly journalFileBytes: number; readonly reserveBytes: number } {
-    const { queue, bounds, logs } = this.#parts;
-    const window = this.#window;
+    const { queue, bounds, logs, space } = this.#parts;
     // The queue's count falls when pending bytes turn out to be flushed directly.
-    window.journalledBytes = Math.max(0, queue.journalledBytes - this.#windowBegan.atBytes);
-    window.peakPendingBytes = Math.max(window.peakPendingBytes, queue.unsyncedBytes);
+    this.#journalled.current = Math.max(0, queue.journalledBytes - this.#windowBegan.atBytes);
     let count = 0;
     let dataBytes = 0;
     for (const { sizeBytes } of logs()) {
@@ -234,15 +233,33 @@ export class SpacePlan {
       Math.max(MIB, CHECKPOINT.shareOfDisk * this.#diskBytes),
     );
     this.checkpointAtBytes = Math.min(this.isAdaptive ? plannedBytes : Infinity, this.#shareOfFreeBytes);
-    const fileBytes = Math.min(4 * this.#recent('journalledBytes'), this.checkpointAtBytes / 2);
+    const fileBytes = Math.min(4 * this.#recentBytes, this.checkpointAtBytes / 2);
     const journalFileBytes = within(bounds.journalFileBytes, 2 ** Math.floor(Math.log2(Math.max(1, fileBytes))));
-    const needed = this.#recent('peakPendingBytes') + RESERVE.bytesPerLog * count + RESERVE.shareOfData * dataBytes;
+    const needed = RESERVE.bytesPerLog * count + RESERVE.shareOfData * dataBytes;
     // A lack of free space only limits the reserve's growth, since that is when it is needed.
-    const limit = Math.max(this.reserveBytes, RESERVE.shareOfFree * this.#freeBytes);
+    const limit = Math.max(space.wholeBytes, RESERVE.shareOfFree * this.#freeBytes);
     const planned = wholeMib(Math.min(RESERVE.bytes + needed, RESERVE.shareOfDisk * this.#diskBytes, limit));
-    const reserveBytes = Math.max(planned, UNUSED_JOURNAL_BYTES + queue.unsyncedBytes);
-    return { journalFileBytes, reserveBytes: within(bounds.reserveBytes, reserveBytes) };
+    return { journalFileBytes, reserveBytes: within(bounds.reserveBytes, planned) };
   }
+}
+
+/** Returns the oldest spare journal files, to be deleted if the journal has outgrown its share of the disk. */
+export async function surplusJournalFiles(
+  disk: Disk,
+  options: StoreOptions,
+  bounds: SpaceBounds,
+  names: readonly string[],
+): Promise<string[]> {
+  // The journal starts small again, in a current and a next file.
+  if (!isFixed(bounds.journalFileBytes)) return names.toSorted().slice(0, -2);
+  if (names.length <= JOURNAL_FILES) return [];
+  const limit = journalLimit(options, (await disk.freeSpace()).totalBytes);
+  const kept = Math.floor(limit / options.journalFileBytes) + JOURNAL_FILES - 1;
+  return limit < options.journalMaxBytes ? names.toSorted().slice(0, -kept) : [];
+}
+
+export function journalLimit({ journalMaxBytes, journalFileBytes }: StoreOptions, totalBytes: number): number {
+  return Math.min(journalMaxBytes, Math.max(journalFileBytes, totalBytes * JOURNAL_SHARE));
 }
 
 function wholeMib(bytes: number): number {

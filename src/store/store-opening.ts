@@ -11,6 +11,7 @@
 import { crashPoint } from '../diagnostics/crash-points.js';
 import type { Disk } from '../disk/disk.js';
 import type { Environment } from '../system/environment.js';
+import { VarveError } from '../errors/errors.js';
 import { CHECKPOINT_FILE, type Checkpoint, encodeCheckpoint, Format } from '../journal/checkpoint.js';
 import {
   JOURNAL_DIRECTORY,
@@ -23,13 +24,14 @@ import {
   writeMeta,
 } from './recovery/data-directory.js';
 import { CheckpointFiles } from './checkpoint-files.js';
-import { checkFits, withRoomForOpening } from './disk-reserve.js';
-import { surplusJournalFiles } from './headroom.js';
 import { removeDeleted } from './log-removal.js';
 import { CLEAN_FILE } from './recovery/own-files.js';
 import type { StoreOptions } from '../log/options.js';
 import { recoverStore, type StoreRecovery } from './recovery/store-recovery.js';
-import type { SpaceBounds } from './space-plan.js';
+import { type SpaceBounds, surplusJournalFiles } from './space-plan.js';
+
+/** A segment's first allocation. */
+const FIRST_CHUNK_BYTES = 64 * 1024;
 
 /** A store's dependencies, supplied by store.ts or by the simulator. */
 export interface StoreRuntime {
@@ -59,17 +61,8 @@ export async function openDirectory(
   options: StoreOptions,
   bounds: SpaceBounds,
 ): Promise<OpenedDirectory> {
-  await checkFits(runtime.disk, runtime.path, bounds);
-  const meta = await readOrFormat(runtime, options);
-  return withRoomForOpening(runtime.disk, bounds, () => recoverDirectory(runtime, options, bounds, meta));
-}
-
-async function recoverDirectory(
-  { disk, path, bootId }: ResolvedRuntime,
-  options: StoreOptions,
-  bounds: SpaceBounds,
-  meta: DirectoryMeta,
-): Promise<OpenedDirectory> {
+  const { disk, path, bootId } = runtime;
+  const meta = await readOrFormat(runtime, options, bounds);
   const cleanMark = await readCleanMark(disk);
   const found = await recoverStore(disk, path, meta, cleanMark, bootId);
   crashPoint('recovery');
@@ -115,9 +108,11 @@ async function recoverDirectory(
 async function readOrFormat(
   { disk, path, environment }: ResolvedRuntime,
   options: StoreOptions,
+  bounds: SpaceBounds,
 ): Promise<DirectoryMeta> {
   checkOwner(options);
   const meta = await readMeta(disk, path);
+  await checkFits(disk, path, bounds, meta === undefined);
   if (meta !== undefined) {
     checkMeta(meta, options, path);
     return meta;
@@ -128,4 +123,27 @@ async function readOrFormat(
     nodeId: options.nodeId ?? 1,
     directoryId: environment.randomBytes(16).toString('hex'),
   });
+}
+
+/**
+ * Checks that the settings fit the disk, before anything is changed. Only a new store needs free space, since an existing one has its own.
+ * @throws VarveError INVALID_ARGUMENT (can never fit), DISK_FULL (does not fit beside the disk's other contents)
+ */
+async function checkFits(disk: Disk, path: string, bounds: SpaceBounds, isNew: boolean): Promise<void> {
+  const journalFileBytes = bounds.journalFileBytes.min;
+  const reserveBytes = bounds.reserveBytes.min;
+  const needed = 2 * journalFileBytes + reserveBytes + FIRST_CHUNK_BYTES;
+  const { freeBytes, totalBytes } = await disk.freeSpace();
+  if (needed <= (isNew ? freeBytes : totalBytes)) return;
+  const sum = `two files of journalFileBytes (${journalFileBytes}), reserveBytes (${reserveBytes}) and a segment's first ${FIRST_CHUNK_BYTES} bytes need ${needed} bytes`;
+  if (needed > totalBytes) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `${path}: ${sum}, but the whole file system has ${totalBytes}: reduce journalFileBytes or reserveBytes, or use a larger disk`,
+    );
+  }
+  throw new VarveError(
+    'DISK_FULL',
+    `${path}: ${sum}, but the file system has ${freeBytes} bytes free: free some space, or reduce journalFileBytes or reserveBytes`,
+  );
 }

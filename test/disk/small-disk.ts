@@ -1,5 +1,6 @@
-// A disk that can really be full: a file system of a few megabytes (tmpfs, or ext4 in a file), which only root can mount.
+// A disk that can really be full: a file system of a few megabytes (tmpfs, or ext4 or XFS in a file), which only root can mount.
 import { spawnSync } from 'node:child_process';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, statfs, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,23 +26,38 @@ function mount(path: string, bytes: number): boolean {
 export const noExt4 = noSmallDisk ?? (await whyNoExt4());
 if (noExt4 && !noSmallDisk) console.warn(`tests of a full ext4 skipped: ${noExt4}`);
 
+export const noXfs = noExt4 ?? whyNoXfs();
+if (noXfs && !noSmallDisk) console.warn(`tests of a full XFS skipped: ${noXfs}`);
+
+/** The file systems that the manual recommends. */
+export const RECOMMENDED = [
+  { name: 'ext4', skip: noExt4, mount: smallExt4 },
+  { name: 'XFS', skip: noXfs, mount: smallXfs },
+];
+
 async function whyNoExt4(): Promise<string | undefined> {
   const parent = await mkdtemp(join(tmpdir(), 'varve-mount-'));
   try {
-    return await mountExt4(parent, 16 * 1024 * 1024);
+    return await mountImage(parent, 'ext4', 16 * 1024 * 1024);
   } finally {
     spawnSync('umount', [join(parent, 'mounted')]);
     await rm(parent, { recursive: true });
   }
 }
 
-/** Mounts an ext4 image at `<parent>/mounted`. @returns the reason if that fails */
-async function mountExt4(parent: string, bytes: number): Promise<string | undefined> {
+/** Making an XFS writes its whole log of 64 MiB, so this only looks for the tool and the driver. */
+function whyNoXfs(): string | undefined {
+  if (spawnSync('mkfs.xfs', ['-V']).status !== 0) return 'there is no mkfs.xfs (Debian: xfsprogs)';
+  return readFileSync('/proc/filesystems', 'utf8').includes('xfs') ? undefined : 'the kernel has not loaded XFS';
+}
+
+/** Mounts an image at `<parent>/mounted`. @returns the reason if that fails */
+async function mountImage(parent: string, type: 'ext4' | 'xfs', bytes: number): Promise<string | undefined> {
   const image = join(parent, 'image');
   await mkdir(join(parent, 'mounted'));
   await writeFile(image, '');
   await truncate(image, bytes);
-  const made = spawnSync('mkfs.ext4', ['-q', '-F', '-m', '0', image]);
+  const made = spawnSync(`mkfs.${type}`, ['-q', ...(type === 'ext4' ? ['-F', '-m', '0'] : []), image]);
   if (made.status !== 0) return 'there is no mkfs.ext4 (Debian: e2fsprogs)';
   const mounted = spawnSync('mount', ['-o', 'loop', image, join(parent, 'mounted')]);
   return mounted.status === 0 ? undefined : 'mounting a loop device is not permitted here';
@@ -51,13 +67,25 @@ async function mountExt4(parent: string, bytes: number): Promise<string | undefi
  * Mounts an ext4 of this size until the test ends. Its image is kept in memory if possible, since each sync on a loop
  * device would wait for everything that other tests have written to the same disk.
  */
-export async function smallExt4(bytes: number): Promise<string> {
+export function smallExt4(bytes: number): Promise<string> {
+  return smallImage('ext4', bytes);
+}
+
+/** Like `smallExt4`. An XFS has at least 300 MiB, so a file takes all but `bytes` of it. */
+export async function smallXfs(bytes: number): Promise<string> {
+  const root = await smallImage('xfs', 300 * 1024 * 1024);
+  const { bavail, bsize } = await statfs(root);
+  expect(spawnSync('fallocate', ['-l', `${bavail * bsize - bytes}`, join(root, 'unused')]).status).toBe(0);
+  return root;
+}
+
+async function smallImage(type: 'ext4' | 'xfs', bytes: number): Promise<string> {
   const parent = fastDirectory();
   onTestFinished(async () => {
     spawnSync('umount', ['--lazy', join(parent, 'mounted')]);
     await rm(parent, { recursive: true });
   });
-  expect(await mountExt4(parent, bytes)).toBe(undefined);
+  expect(await mountImage(parent, type, bytes)).toBe(undefined);
   return join(parent, 'mounted');
 }
 
@@ -72,6 +100,17 @@ export async function smallDisk(bytes: number): Promise<string> {
     await rm(parent, { recursive: true });
   });
   return root;
+}
+
+/** Appends to another program's file until the disk is full. */
+export function fill(root: string): void {
+  for (const bytes of [1024 * 1024, 4096]) {
+    try {
+      for (const block = Buffer.alloc(bytes); ; ) appendFileSync(join(root, 'other'), block);
+    } catch (error) {
+      expect(error.code).toBe('ENOSPC');
+    }
+  }
 }
 
 /** Fills the disk with a file named `ballast` until about `freeBytes` are left. A store may be writing concurrently. */

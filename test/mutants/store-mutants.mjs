@@ -31,8 +31,8 @@ export const storeMutants = [
   {
     name: 'append-beyond-reserve',
     says: 'appends are accepted although the journal could not store them on a full disk',
-    file: 'src/store/space-plan.ts',
-    changes: [['if (min === max || neededBytes <= reserve.heldBytes) return undefined;', 'return undefined;']],
+    file: 'src/store/disk-space.ts',
+    changes: [['if (neededBytes <= this.#reserve.bytes || this.#bounds.isReserveGiven) return true;', 'return true;']],
     killer: { files: ['test/store/space-plan.test.ts'], test: 'holds every append' },
   },
   {

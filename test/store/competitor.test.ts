@@ -1,6 +1,6 @@
 // A log, a local table, a listener and the adapters on a real full disk, with and without another program that takes whatever is free.
 // EXHAUSTION=all adds the slow cases.
-import { appendFileSync, readdirSync, statSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import amqp from 'amqplib';
 import { expect, onTestFinished, test } from 'vitest';
@@ -11,7 +11,7 @@ import { openStore } from '../../src/store/store.js';
 import { Table } from '../../src/table/main.js';
 import { startServer } from '../adapters/applications.js';
 import { startCluster, until } from '../cluster/harness.js';
-import { noSmallDisk, smallDisk } from '../disk/small-disk.js';
+import { fill, noSmallDisk, RECOMMENDED, smallDisk } from '../disk/small-disk.js';
 
 const MIB = 2 ** 20;
 const value = Buffer.alloc(MIB / 8, 'v');
@@ -102,16 +102,6 @@ const SUBJECTS = {
   },
 };
 
-function fill(root) {
-  for (const bytes of [MIB, 4096]) {
-    try {
-      for (;;) appendFileSync(join(root, 'other'), Buffer.alloc(bytes));
-    } catch (error) {
-      expect(error.code).toBe('ENOSPC');
-    }
-  }
-}
-
 const codeOf = (call) =>
   call.then(
     () => 'ok',
@@ -122,26 +112,66 @@ const CASES = Object.keys(SUBJECTS).flatMap((name) => [false, true].map((insists
 /** Socket.IO takes long to refuse an event, since its producer retries. */
 const isQuick = ([name, insists]) => !name.includes('Socket.IO') && (insists || !name.includes('AMQP'));
 
-test.skipIf(noSmallDisk).each(process.env.EXHAUSTION === 'all' ? CASES : CASES.filter(isQuick))(
-  '%s takes writes again (the other program insists: %s)',
-  async (name, insists) => {
-    const root = await smallDisk(48 * MIB);
-    const { write, free } = await SUBJECTS[name](join(root, 'store'));
-    let count = 0;
-    while (count < 128) await write(count++);
-    fill(root);
-    for (let refusals = 0; refusals < 20; ) {
-      const code = await codeOf(write(count++));
-      expect(['ok', 'DISK_FULL']).toContain(code);
-      if (code !== 'ok') refusals++;
-      await new Promise((resolve) => setTimeout(resolve, 10));
-      if (insists) fill(root);
-    }
-    expect(statSync(join(root, 'store', 'reserve')).size).toBeGreaterThanOrEqual(MIB / 2);
-    await free();
-    for (let i = 0; i < 8; i++) await expect.poll(() => codeOf(write(count++))).toBe('ok');
-  },
-);
+const FILE_SYSTEMS = [{ name: 'tmpfs', skip: noSmallDisk, mount: smallDisk }, ...RECOMMENDED];
+const isAll = process.env.EXHAUSTION === 'all';
+/** Without EXHAUSTION=all, the cases take turns on the file systems. */
+const casesOn = (index) => (isAll ? CASES : CASES.filter(isQuick).filter((_, i) => i % FILE_SYSTEMS.length === index));
+
+for (const [index, { name: fileSystem, skip, mount }] of FILE_SYSTEMS.entries())
+  test.skipIf(skip).each(casesOn(index))(
+    `%s takes writes again on ${fileSystem} (the other program insists: %s)`,
+    async (name, insists) => {
+      // Writes resume only with a sixth of the disk free, and an XFS has at least 300 MiB.
+      const scale = fileSystem === 'XFS' ? 3 : 1;
+      const root = await mount(scale * 64 * MIB);
+      const { write, free } = await SUBJECTS[name](join(root, 'store'));
+      let count = 0;
+      while (count < scale * 128) await write(count++);
+      fill(root);
+      for (let refusals = 0; refusals < 20; ) {
+        const code = await codeOf(write(count++));
+        expect(['ok', 'DISK_FULL']).toContain(code);
+        if (code !== 'ok') refusals++;
+        await new Promise((resolve) => setTimeout(resolve, 10));
+        if (insists) fill(root);
+      }
+      expect(statSync(join(root, 'store', 'reserve')).size).toBeGreaterThanOrEqual(MIB / 2);
+      await free();
+      for (let i = 0; i < 8; i++) await expect.poll(() => codeOf(write(count++))).toBe('ok');
+    },
+  );
+
+for (const { name, skip, mount } of RECOMMENDED)
+  test.skipIf(skip)(
+    `a table on a full ${name} keeps its reserve through restarts beside a competitor, and can be cleared`,
+    async () => {
+      const root = await mount(96 * MIB);
+      const directory = join(root, 'table');
+      const use = async (action) => {
+        const table = new Table({ directory, valueEncoding: 'buffer' });
+        await table.open();
+        await action(table).finally(() => table.close());
+      };
+      await use(async (table) => {
+        for (let i = 0; i < 64; i++) await table.put(`${i}`, value);
+      });
+      const held = () => statSync(join(directory, 'reserve')).size + statSync(join(directory, 'headroom')).size;
+      fill(root);
+      const before = held();
+      const competitor = setInterval(fill, 5, root);
+      onTestFinished(() => clearInterval(competitor));
+      for (let restart = 0; restart < 8; restart++) {
+        fill(root);
+        await use(async (table) => expect((await table.get('1')).equals(value)).toBe(true));
+      }
+      clearInterval(competitor);
+      expect(held()).toBeGreaterThan(before / 2);
+      await use(async (table) => {
+        await table.clear();
+        await expect.poll(() => codeOf(table.put('again', value.subarray(0, 100)))).toBe('ok');
+      });
+    },
+  );
 
 test('an AMQP client logs in and purges a queue during the memory alarm, and publishing resumes', async () => {
   const { write, free } = await openAmqpQueue({ memoryLimitBytes: MIB / 16 });

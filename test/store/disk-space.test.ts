@@ -2,11 +2,10 @@
 import { mkdirSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { bootId } from '../../src/disk/boot-id.js';
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace } from '../../src/disk/trace.js';
-import { DiskReserve, type DiskReserveParts } from '../../src/store/disk-reserve.js';
 import { Store } from '../../src/store/partition-store.js';
 import { TwinDisk } from '../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../torture/twin/twin-file-system.js';
@@ -67,23 +66,24 @@ describe('close on a full disk', () => {
   });
 
   // A node stops the journal's wait some time before it closes the store.
-  test.skipIf(noSmallDisk)('a journal that lacks space gets the reserve as soon as it stops waiting', async () => {
-    const path = await smallDisk(DISK_BYTES);
-    const store = await openStore(path, { ...OPTIONS, reserveBytes: 32 * KIB });
-    const log = await store.openLog('t', 0);
-    while (log.end < 50) await log.append([{ value: VALUE }]);
-    const { fileRolls } = store.stats().journal;
-    await untilNextFile(path, { fileRolls });
-    await leave(path, 16 * KIB);
-    while (store.stats().journal.fileRolls === fileRolls) await log.append([{ value: VALUE }]);
-    await expect.poll(() => store.stats().full).toBe(true);
-    const reserveBytes = () => statSync(join(path, 'reserve'), { throwIfNoEntry: false })?.size ?? 0;
-    expect(reserveBytes()).toBeGreaterThan(0);
-    store.stopWaiting();
-    expect(reserveBytes()).toBe(0);
-    await rm(join(path, 'ballast'));
-    await store.close();
-  });
+  test.skipIf(noSmallDisk)(
+    'a journal that needs no space yet leaves the reserve alone when it stops waiting',
+    async () => {
+      const path = await smallDisk(DISK_BYTES);
+      const store = await openStore(path, { ...OPTIONS, reserveBytes: 32 * KIB });
+      const log = await store.openLog('t', 0);
+      while (log.end < 50) await log.append([{ value: VALUE }]);
+      const { fileRolls } = store.stats().journal;
+      await untilNextFile(path, { fileRolls });
+      await leave(path, 16 * KIB);
+      while (store.stats().journal.fileRolls === fileRolls) await log.append([{ value: VALUE }]);
+      await expect.poll(() => store.stats().full).toBe(true);
+      store.stopWaiting();
+      expect(statSync(join(path, 'reserve')).size).toBe(32 * KIB);
+      await rm(join(path, 'ballast'));
+      await store.close();
+    },
+  );
 
   test.skipIf(noSmallDisk)('a node stops while its journal waits for space', async () => {
     const dataDirectory = join(await smallDisk(DISK_BYTES), 'node');
@@ -121,25 +121,18 @@ describe('close on a full disk', () => {
  * checkpoint does.
  */
 describe('closing a log on a full disk', () => {
-  test('closing a log on a full disk uses the reserve, and the store goes on', async () => {
-    const path = `${temporaryDirectory({ onDisk: false })}/store`;
-    mkdirSync(path);
-    const faults = new Faults();
-    const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
+  test.skipIf(noSmallDisk)('closing a log on a full disk uses the reserve, and the store goes on', async () => {
+    const root = await smallDisk(16 * 2 ** 20);
+    const path = join(root, 'store');
+    const store = await openStore(path, { create: true, checkpointIntervalMs: 3_600_000 });
     // A segment shorter than the index interval is closed without index files, so use a small interval.
     const log = await store.openLog('t', 0, { indexIntervalBytes: 64 });
     const other = await store.openLog('other', 0);
     await log.append([{ value: 'a' }]);
-    faults.fail('replaceFiles', '.index', 'DISK_FULL');
-    let given = false;
-    faults.onCall = (method, file) => {
-      if (method !== 'shrinkFile' || file !== 'reserve') return;
-      given = true;
-      faults.heal();
-    };
+    await leave(root, 0);
     await log.close();
-    expect(given).toBe(true);
-    expect(store.failed).toBeUndefined();
+    expect([store.stats().full, store.failed]).toEqual([true, undefined]);
+    await rm(join(root, 'ballast'));
     await store.whenSpace();
     await other.append([{ value: 'b' }]);
     await store.checkpoint();
@@ -272,21 +265,4 @@ describe('waiting for space after running out of file descriptors', () => {
     expect(await log.append([{ value }])).toMatchObject({ baseOffset: 1 });
     await store.close();
   });
-});
-
-// Regression: while only the journal's next file lacked space, no timer ran, and the journal's threads do not keep a process
-// alive. A program that was only waiting for space exited with code 0.
-test("a wait for space keeps the process alive, even if only the journal's next file needs it", async () => {
-  const timer = { ref: vi.fn(), unref: vi.fn() };
-  const after = vi.fn(() => timer);
-  const disk = { freeSpace: async () => ({ freeBytes: 1 }) };
-  const parts = { environment: { after }, disk, path: 'store', bytes: 0, onLack: () => {} };
-  const reserve = new DiskReserve(parts as unknown as DiskReserveParts);
-  await reserve.restore();
-  reserve.journalSpace = 'lacking';
-  const space = reserve.whenSpace();
-  expect(after).toHaveBeenCalledOnce();
-  expect(timer.unref).not.toHaveBeenCalled();
-  reserve.journalSpace = 'enough';
-  await space;
 });

@@ -8,7 +8,7 @@ import { VarveError } from '../../src/errors/errors.js';
 import type { Log } from '../../src/log/log.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore, type Store } from '../../src/store/store.js';
-import { leave, noExt4, noSmallDisk, smallDisk, smallExt4 } from '../disk/small-disk.js';
+import { leave, noSmallDisk, RECOMMENDED, smallDisk } from '../disk/small-disk.js';
 import { crashImage } from '../log/crash-image.js';
 
 const MIB = 1024 * 1024;
@@ -73,10 +73,7 @@ async function appendWhenThereIsSpace(store: Store, log: Log): Promise<number> {
   }
 }
 
-const FILE_SYSTEMS = [
-  { name: 'tmpfs', skip: noSmallDisk, mount: smallDisk },
-  { name: 'ext4', skip: noExt4, mount: smallExt4 },
-];
+const FILE_SYSTEMS = [{ name: 'tmpfs', skip: noSmallDisk, mount: smallDisk }, ...RECOMMENDED];
 
 for (const { name, skip, mount } of FILE_SYSTEMS) {
   test.skipIf(skip)(

@@ -51,6 +51,7 @@ export class TwinDisk implements Disk {
   readonly #directorySyncs = new SharedCalls((path) => this.#finally(path, () => this.#syncEntries(path)));
   /** Files awaiting a sync, by path. */
   readonly #unsynced = new Map<string, TwinFile>();
+  lender: Disk['lender'];
   #journal: PortableJournal | undefined;
   #closing: Promise<void> | undefined;
 
@@ -192,14 +193,17 @@ export class TwinDisk implements Disk {
     path: string,
     position: number,
     bytes: Uint8Array,
-    { unreferenced = false, syncLater = false }: WriteOptions = {},
+    { unreferenced = false, syncLater = false, isOptional = false }: WriteOptions = {},
   ): Promise<void> {
     const target = this.#locate(path);
     const created = (await this.fileSize(path)) === undefined;
     await this.#change(target, created, syncLater, async (file) => {
       if (bytes.length === 0) return;
-      if (unreferenced) await this.#writeUnreferenced(target, file, position, bytes);
-      else await this.#write(target, file, position, bytes);
+      const write = (): Promise<void> =>
+        unreferenced
+          ? this.#writeUnreferenced(target, file, position, bytes)
+          : this.#write(target, file, position, bytes);
+      await (isOptional ? write() : this.#lent(write, bytes.length));
     });
     if (created) await this.#syncDirectories([parentOf(target)]);
   }
@@ -291,9 +295,11 @@ export class TwinDisk implements Disk {
     });
     try {
       await this.#call('allocate', target, bytes, () => {
-        this.#fileSystem.takeSpace(bytes - file.size, 'fallocate');
+        this.#fileSystem.takeRange(file, file.size, bytes);
         file.truncate(bytes);
       });
+      await this.#process.syncFile(target, file);
+      await this.#process.syncDirectory('', this.#fileSystem.directory('', 'fsync'));
     } catch (error) {
       if (file.size === 0) this.dropFile(path);
       throw this.#process.health.systemFailure('fallocate', target, error);
@@ -305,9 +311,11 @@ export class TwinDisk implements Disk {
     try {
       this.#process.callNow('allocate', target, bytes);
       const found = this.#fileSystem.find(target, 'open') as TwinFile | undefined;
-      this.#fileSystem.takeSpace(bytes - (found?.size ?? 0), 'fallocate');
-      (found ?? this.#fileSystem.createFile(target)).truncate(bytes);
+      const file = found ?? this.#fileSystem.createFile(target);
+      this.#fileSystem.takeRange(file, file.size, bytes);
+      file.truncate(bytes);
     } catch (error) {
+      if ((this.#fileSystem.find(target, 'open') as TwinFile | undefined)?.size === 0) this.#fileSystem.unlink(target);
       throw this.#process.health.systemFailure('fallocate', target, error);
     }
   }
@@ -413,7 +421,12 @@ export class TwinDisk implements Disk {
   }
 
   #call<T>(operation: TwinOperation, path: string, bytes: number, effect: () => T): Promise<T> {
-    return this.#process.call(operation, path, bytes, effect);
+    const call = (): Promise<T> => this.#process.call(operation, path, bytes, effect);
+    return operation === 'create' || operation === 'rename' ? this.#lent(call, 0) : call();
+  }
+
+  #lent<T>(call: () => Promise<T>, bytes: number): Promise<T> {
+    return this.lender === undefined ? call() : this.lender(call, bytes);
   }
 
   #write(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
@@ -423,7 +436,7 @@ export class TwinDisk implements Disk {
   /** Writes a temporary file, and deletes it if the disk is full. */
   async #writeTemporary(path: string, file: TwinFile, bytes: Uint8Array): Promise<void> {
     try {
-      await this.#writeUnreferenced(path, file, 0, bytes);
+      await this.#lent(() => this.#writeUnreferenced(path, file, 0, bytes), bytes.length);
     } catch (error) {
       if (isFull(error)) await this.#call('unlink', path, 0, () => this.#fileSystem.unlink(path)).catch(() => {});
       throw error;

@@ -10,7 +10,8 @@
 import type { FreeSpace, VolatileFile } from '../../src/disk/disk.js';
 import { type Choose, PAGE_BYTES, TwinFile } from './twin-file.js';
 
-const TOTAL_BYTES = 2 ** 40;
+/** XFS wants this much free space to create a file or directory, and then uses none of it. */
+const XFS_CREATION_BYTES = 192 * 1024;
 
 export class TwinDirectory {
   readonly entries = new Map<string, TwinNode>();
@@ -85,6 +86,9 @@ export class TwinFileSystem {
   #sequence = 0;
   /** The process that has the data directory open. */
   lockedBy: object | undefined;
+  /** Whose rules for a full disk apply. */
+  type: 'ext4' | 'xfs' = 'ext4';
+  totalBytes = 2 ** 40;
   /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
   /** The share of its bytes that a write stores before an injected error. */
@@ -214,7 +218,14 @@ export class TwinFileSystem {
       return left;
     };
     const left = new TwinFileSystem(copy(this.#root, ''));
+    left.type = this.type;
+    left.totalBytes = this.totalBytes;
     left.foreignBytes = this.foreignBytes;
+    if (this.foreignBytes > 0) {
+      // If the cut undoes a deletion, it also undoes the later writes of other programs into that space.
+      const overdraftBytes = usedBytes(left.#root) - usedBytes(this.#root) - this.freeSpace().freeBytes;
+      left.foreignBytes = Math.max(1, this.foreignBytes - Math.max(0, overdraftBytes));
+    }
     left.neighbours = this.neighbours;
     return left;
   }
@@ -248,14 +259,20 @@ export class TwinFileSystem {
 
   freeSpace(): FreeSpace {
     const used = [this, ...this.neighbours()].reduce((sum, each) => sum + usedBytes(each.#root), 0);
-    const freeBytes = Math.max(0, TOTAL_BYTES - used - this.foreignBytes);
-    return { freeBytes, totalBytes: TOTAL_BYTES, blockBytes: PAGE_BYTES };
+    const freeBytes = Math.max(0, this.totalBytes - used - this.foreignBytes);
+    return { freeBytes, totalBytes: this.totalBytes, blockBytes: PAGE_BYTES };
   }
 
   /** Throws ENOSPC unless `bytes` more fit. */
   takeSpace(bytes: number, syscall: string): void {
     if (bytes <= 0 || this.foreignBytes === 0) return;
     if (bytes > this.freeSpace().freeBytes) throw new TwinSystemError('ENOSPC', syscall);
+  }
+
+  /** Throws ENOSPC unless fallocate would succeed. XFS wants free space for the whole range, even for blocks that the file has. */
+  takeRange(file: TwinFile, from: number, to: number): void {
+    const start = this.type === 'xfs' ? from : Math.max(from, file.size);
+    this.takeSpace(to - start, 'fallocate');
   }
 
   flipBits(path: string, position: number, mask: number): void {
@@ -271,6 +288,7 @@ export class TwinFileSystem {
   #add<T extends TwinNode>(path: string, node: T, syscall: string): T {
     const place = this.#place(path, syscall);
     if (place.directory.entries.has(place.name)) throw new TwinSystemError('EEXIST', syscall);
+    if (this.type === 'xfs' && syscall !== 'link') this.takeSpace(XFS_CREATION_BYTES, syscall);
     this.#change([{ ...place, node }]);
     return node;
   }

@@ -44,7 +44,7 @@ function handle(process: TwinProcess, path: string, file: TwinFile): JournalHand
     writeZeros: (from, to) => twinWrite(process, path, file, from, to - from),
     allocate: (bytes) =>
       process.call('allocate', path, bytes - file.size, () => {
-        fileSystem.takeSpace(bytes - file.size, 'fallocate');
+        fileSystem.takeRange(file, file.size, bytes);
         file.allocate(bytes);
       }),
     truncate: (bytes) => process.call('truncate', path, 0, () => file.truncate(bytes)),

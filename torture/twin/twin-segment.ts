@@ -237,7 +237,7 @@ export class TwinSegment implements SegmentFile {
 
   #take(to: number): void {
     this.#process.callNow('allocate', this.path, to - this.#allocated);
-    this.#process.fileSystem.takeSpace(to - this.#allocated, 'fallocate');
+    this.#process.fileSystem.takeRange(this.file, this.#allocated, to);
   }
 
   #refuseClosedDisk(): void {

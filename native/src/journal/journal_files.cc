@@ -292,6 +292,9 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created, uint6
   uint64_t bytes = std::max(present, least_bytes);
   // Allocate the existing range too: a copied data directory may have holes.
   if (error == 0) error = allocate_blocks(file.file, 0, bytes);
+  if ((error == ENOSPC || error == EDQUOT) && present > 0 && !has_holes(file.file)) {
+    error = present < bytes ? allocate_blocks(file.file, present, bytes) : 0;
+  }
   bool sync_failed = false;
   if (error == 0 && present < bytes) {
     error = extend(file.file, present, bytes, sync_failed);

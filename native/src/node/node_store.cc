@@ -253,7 +253,7 @@ Napi::Value fail_store(Call& call) {
 }
 
 // Reserves space in an untraced placeholder file. A longer file is shrunk to `bytes`.
-std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes) {
+std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes, bool syncs) {
   FileDescriptor file;
   if (const int error = open_file(path, O_RDWR | O_CREAT, nullptr, file); error != 0) {
     return system_failure("open", path, error);
@@ -261,8 +261,11 @@ std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes) {
   uint64_t present = 0;
   int error = file_size(file, present);
   if (error == 0 && present > bytes) error = truncate_file(file, bytes);
-  // Allocate the existing range too: a copied data directory may have holes.
-  if (error == 0) error = allocate(file, 0, bytes);
+  // A copied data directory may have holes.
+  const uint64_t from = has_holes(file) ? 0 : present;
+  if (error == 0 && from < bytes) error = allocate(file, from, bytes);
+  // On ext4 and XFS, this also commits the directory entry of a new file.
+  if (error == 0 && syncs) error = sync_all(file);
   if (error == 0) return std::nullopt;
   // Keep the space that the file had, and free what a partial fallocate has added.
   if (present == 0 || truncate_file(file, std::min(present, bytes)) != 0) (void)unlink_file(path, nullptr);
@@ -275,7 +278,7 @@ Napi::Value allocate_file_of(Call& call) {
   std::string path = call.string("path");
   const uint64_t bytes = call.natural("bytes");
   if (call.failed()) return {};
-  return handle->store->run([path = std::move(path), bytes] { return allocate_file(path, bytes); });
+  return handle->store->run([path = std::move(path), bytes] { return allocate_file(path, bytes, true); });
 }
 
 // allocateFileSync(path, bytes)
@@ -283,7 +286,7 @@ Napi::Value allocate_file_now(Call& call) {
   const std::string path = call.string("path");
   const uint64_t bytes = call.natural("bytes");
   if (call.failed()) return {};
-  if (auto failure = allocate_file(path, bytes)) return call.fail(*failure);
+  if (auto failure = allocate_file(path, bytes, false)) return call.fail(*failure);
   return {};
 }
 

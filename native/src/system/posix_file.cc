@@ -211,6 +211,11 @@ uint64_t free_bytes(const FileDescriptor& file) {
   return uint64_t{found.f_bavail} * found.f_frsize;
 }
 
+bool has_holes(const FileDescriptor& file) {
+  struct stat status {};
+  return ::fstat(file.get(), &status) != 0 || status.st_blocks * 512 < status.st_size;
+}
+
 int allocate(const FileDescriptor& file, uint64_t from, uint64_t to) {
   const auto start = static_cast<off_t>(from);
   const auto length = static_cast<off_t>(to - from);

@@ -86,7 +86,7 @@ export class CompactedFile {
   }
 
   async writeAt(position: number, bytes: Buffer): Promise<void> {
-    await this.#disk.writeFile(this.#path, position, bytes, { unreferenced: true });
+    await this.#disk.writeFile(this.#path, position, bytes, { unreferenced: true, isOptional: true });
   }
 
   /** Writes the indexes and the seal (the segment's checksum) durably. */

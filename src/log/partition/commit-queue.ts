@@ -29,7 +29,7 @@ export interface CommitLimits {
 
 const INITIAL_CAPACITY = 1024;
 /** The journal's overhead per record and, including padding, per group. */
-const RECORD_OVERHEAD_BYTES = 80;
+export const RECORD_OVERHEAD_BYTES = 80;
 const GROUP_OVERHEAD_BYTES = 4096;
 /** How long an idle disk keeps reporting the delay of its last write. */
 const DELAY_KEPT_MS = 1000;

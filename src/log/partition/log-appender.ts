@@ -46,7 +46,7 @@ import {
   validateStored,
 } from './batch-run.js';
 import type { LogCursors } from './log-cursors.js';
-import { DELETION_BYTES, type LogGate, type LogHost, withReserve } from './log-host.js';
+import { DELETION_BYTES, type LogGate, type LogHost, type SpaceClaim } from './log-host.js';
 import type { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
 
@@ -179,6 +179,8 @@ export class LogAppender {
     const { endOffset, hasControl } = checkReplicated(bytes, start, end, baseOffset, lastEpoch, maxEpoch, this.#name);
     // Accept control batches even on a full disk, because they replicate the deletions that free space.
     if (hasControl) {
+      // A long run is mostly records, which must not stall the journal.
+      if (end - start > DELETION_BYTES) this.#gate.checkSpace(end - start, true, true);
       this.#storeControl(bytes, start, end, endOffset);
     } else {
       this.#gate.checkSpace(end - start, true);
@@ -207,7 +209,9 @@ export class LogAppender {
     const cursors = this.#cursors;
     const { active } = this.#segments.list;
     if (active.length > 0 || base === active.base) return;
-    const { segment, removed } = withReserve(this.#host, () => this.#segments.reset(base, cursors.generation + 1));
+    const { segment, removed } = this.#host.space.withSpace('freeing', () =>
+      this.#segments.reset(base, cursors.generation + 1),
+    );
     cursors.extendBack(base);
     // Forget the positions of deleted batches, which the new batch may overlap.
     this.#tail.truncate(0);
@@ -281,7 +285,7 @@ export class LogAppender {
 
   #rollForDeletion(): void {
     try {
-      withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
+      this.#host.space.withSpace('freeing', () => this.#segments.roll(this.#cursors.generation));
     } catch (error) {
       // Without a descriptor the deletion goes on, and the next one frees the last segment.
       if (shortageOf(error) !== 'descriptors') throw error;
@@ -292,11 +296,11 @@ export class LogAppender {
    * A log that uses the headroom shrinks by being written to, and only rolled segments are deleted. On a low disk, a large active
    * segment would thus keep whatever this append frees.
    */
-  #rollIfDiskIsLow(): void {
+  #rollIfDiskIsLow(claim: SpaceClaim): void {
     const isLarge = this.#segments.list.active.length > LOW_DISK_SEGMENT_BYTES;
-    if (!isLarge || !this.#host.isDiskLow() || !this.#gate.usesHeadroom) return;
+    if (!isLarge || this.#host.space.headroom.level === 'ample' || !this.#gate.usesHeadroom) return;
     try {
-      withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation), 'headroom');
+      this.#host.space.withSpace(claim, () => this.#segments.roll(this.#cursors.generation));
       // The tail can take no more appends, and would count as used until the next checkpoint.
       this.#segments.releaseTails();
     } catch (error) {
@@ -316,8 +320,9 @@ export class LogAppender {
   ): void {
     const baseOffset = baseOffsetAt(bytes, start);
     this.#beginAt(baseOffset);
-    this.#rollIfDiskIsLow();
-    const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, origin);
+    const claim = this.#gate.claimOf(end - start, origin === 'control');
+    this.#rollIfDiskIsLow(claim);
+    const { segment, position } = this.#storeBytes(bytes, start, end, endOffset, origin, claim);
     invariant(position === segment.length, () => `${segment.path}: stored at ${position}, expected ${segment.length}`);
     this.#index(segment, bytes, start, end);
     segment.end = endOffset;
@@ -327,31 +332,18 @@ export class LogAppender {
   }
 
   /** @throws VarveError DISK_FULL (nothing changed) */
-  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin): Stored {
+  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin, claim: SpaceClaim): Stored {
     const length = end - start;
-    const usesReserve = origin === 'control' || this.#gate.usesReserve;
-    const mayFreeSpace = usesReserve || this.#gate.usesHeadroom;
     // A follower must also store the long runs that its leader has put before a deletion.
-    const mayOverflow = mayFreeSpace && (origin !== 'producer' || length <= DELETION_BYTES);
-    try {
-      return this.#append(bytes, start, end, endOffset, mayOverflow);
-    } catch (error) {
-      if (shortageOf(error) !== 'space' || !mayFreeSpace) throw error;
-      const claim = !usesReserve ? 'headroom' : length > DELETION_BYTES ? 'upkeep' : 'deletion';
-      return withReserve(this.#host, () => this.#append(bytes, start, end, endOffset, mayOverflow), claim, length);
-    }
-  }
-
-  #append(bytes: Buffer, start: number, end: number, endOffset: number, mayOverflow: boolean): Stored {
-    try {
-      const segment = this.#segments.roomFor(end - start, endOffset, this.#cursors.generation, mayOverflow);
+    const mayOverflow = claim !== 'records' && (origin !== 'producer' || length <= DELETION_BYTES);
+    const append = (): Stored => {
+      const segment = this.#segments.roomFor(length, endOffset, this.#cursors.generation, mayOverflow);
       return { segment, position: segment.file.append(bytes, start, end) };
+    };
+    try {
+      return this.#host.space.withSpace(claim, append, length);
     } catch (error) {
-      if (!isDiskFull(error)) throw this.#host.fail(error);
-      if (shortageOf(error) !== 'space') throw error;
-      if (this.#host.releaseUnused()) return this.#append(bytes, start, end, endOffset, mayOverflow);
-      this.#host.noteFull();
-      throw error;
+      throw isDiskFull(error) ? error : this.#host.fail(error);
     }
   }
 

@@ -7,6 +7,8 @@
  *
  * An embedded log takes step 1 first. A replicated log takes step 2 first, synchronously with the call, because its order relative to
  * the high watermark matters.
+ *
+ * An embedded log whose records are all deleted first rolls its active segment, which could not be deleted otherwise.
  */
 import { isDiskFull } from '../../disk/disk-errors.js';
 import { VarveError } from '../../errors/errors.js';
@@ -14,6 +16,15 @@ import { encodeLogStart, RecordType } from '../../journal/journal-records.js';
 import type { LogHealth } from './log-health.js';
 import type { LogParts } from './log-parts.js';
 import { checkOffset, type LogReader } from './log-reader.js';
+
+/** A shorter active segment stays, or a program that deletes each record that it has read would make a file for each. */
+const ROLLED_BYTES = 1024 * 1024;
+
+/** Whether a log that starts at `offset` has no records, but enough deleted ones on disk to be worth freeing. */
+export function holdsOnlyDeleted({ replicated, cursors, segments }: LogParts, offset: number): boolean {
+  const { all, active } = segments.list;
+  return !replicated && offset === cursors.end && active.place + active.length - all[0]!.place >= ROLLED_BYTES;
+}
 
 export async function deleteBefore(
   parts: LogParts,
@@ -31,18 +42,19 @@ export async function deleteBefore(
       `${name}: deleteBefore(${offset}): expected an offset from ${start} to the high watermark ${highWatermark}`,
     );
   }
-  if (offset <= start) return;
+  if (offset < start || (offset === start && !holdsOnlyDeleted(parts, offset))) return;
   if (!replicated) {
     await host.exclusive(async () => {
       gate.checkOpen();
+      if (holdsOnlyDeleted(parts, offset)) roll(parts);
       await saveProducersBefore(parts, offset);
     });
     gate.checkOpen();
   }
   cursors.startSubmitted = Math.max(cursors.startSubmitted, offset);
   const { resets } = cursors;
-  // The deletion is obsolete if the log start has reached the offset, or if the log was emptied and the offset now means other records.
-  const isObsolete = (): boolean => offset <= cursors.start || resets !== cursors.resets;
+  // The deletion is obsolete if the log start has reached the offset meanwhile, or if the log was emptied and the offset now means other records.
+  const isObsolete = (): boolean => (offset <= cursors.start && cursors.start > start) || resets !== cursors.resets;
   await journal.record(RecordType.LogStart, encodeLogStart(offset));
   await host.exclusive(async () => {
     // A closed log must keep matching its checkpoint row; the next opening deletes the segments.
@@ -57,6 +69,15 @@ export async function deleteBefore(
     health.noteCut();
   });
   host.spaceFreed();
+}
+
+function roll({ host, segments, cursors }: LogParts): void {
+  try {
+    host.space.withSpace('freeing', () => segments.roll(cursors.generation));
+  } catch (error) {
+    // The older segments can still be deleted, and the store's next round of retention tries again.
+    if (!isDiskFull(error)) throw error;
+  }
 }
 
 /** Snapshots the producer state before the segments below `offset` are deleted. */

@@ -1,7 +1,6 @@
 /** The store's interface for its logs and for the components that maintain them. */
 import type { Disk, Journal } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import { shortageOf } from '../../disk/disk-errors.js';
 import type { Environment } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import type { TailWitness } from '../../journal/tail-witness.js';
@@ -10,17 +9,28 @@ import type { CompactibleLog } from '../compaction/compaction-pass.js';
 import type { CompactionReport } from '../compaction-report.js';
 import type { StoreClock } from '../segments/store-clock.js';
 
+/** What a write is for, which decides what it may take on a full disk: see the table in store/disk-space.ts. */
+export type SpaceClaim = 'records' | 'unwarned' | 'shrinking' | 'upkeep' | 'freeing';
+
 /**
- * What a write on a full disk is for, which decides how much of the reserved space it may take (store/disk-reserve.ts). 'headroom': an
- * append to a log that must be written to before it can shrink. 'upkeep': work that keeps the store running. 'deletion': a small write
- * on the way to a deletion, such as an election's.
+ * How full a disk is. 'low': stop whatever adds data. 'short': the headroom is in use, and other logs refuse records. 'tight': half of
+ * the headroom is gone. 'full': only small records may still fit.
  */
-export type SpaceClaim = 'headroom' | 'upkeep' | 'deletion';
+export type DiskLevel = 'ample' | 'low' | 'short' | 'tight' | 'full';
+
+/** The store's allocator, as a log sees it. */
+export interface LogSpace {
+  /** The topics whose logs must be written to before they can shrink, and what their owners last heard about the disk. */
+  readonly headroom: { readonly topics: ReadonlySet<string>; readonly level: DiskLevel };
+  /**
+   * Calls `run`, and again with more of the reserved space while the disk is full. A DISK_FAILED fails the store.
+   * @param bytes what `run` appends
+   */
+  withSpace<T>(claim: SpaceClaim, run: () => T, bytes?: number): T;
+}
 
 /** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
 export const DELETION_BYTES = 64 * 1024;
-/** The first slice of reserved space for a write: a page, and a block for its file's metadata. */
-const SLICE_BYTES = 8 * 1024;
 
 /** It has methods where getters would do, since V8 keeps an object literal with a getter as a hash table. */
 export interface LogHost {
@@ -31,26 +41,15 @@ export interface LogHost {
   readonly queue: CommitQueue;
   readonly environment: Environment;
   readonly clock: StoreClock;
+  readonly space: LogSpace;
   /** The error with which the store refuses writes: its first failure, or CLOSED. */
   whyRefusing(): Error | undefined;
-  /** Set while the disk is full for this topic: user records are refused, other writes are not. */
-  whyFull(topic: string): VarveError | undefined;
   /**
    * Makes sure that the journal can store this many more bytes even if the disk fills. Returns the refusal if it cannot.
    * @param mayDelete whether a deletion of keys or messages may be in the append, or behind it
    */
-  coverAppend(topic: string, bytes: number, mayDelete: boolean): VarveError | undefined;
-  /** Whether the topic's appends may use the headroom. */
-  usesHeadroom(topic: string): boolean;
-  /** Whether the last check of the headroom has found the disk nearly full, or worse. */
-  isDiskLow(): boolean;
-  /** Frees the space that the store holds without needing it. Returns false if there was none. */
-  releaseUnused(): boolean;
-  /** Frees up to `bytes` of the space that is reserved for a full disk. Returns false if this claim has none left. */
-  releaseSpace(claim: SpaceClaim, bytes: number): boolean;
+  admit(claim: SpaceClaim, bytes: number, mayDelete: boolean): VarveError | undefined;
   spaceFreed(): void;
-  /** Reports that an append was refused because its segment could not grow. */
-  noteFull(): void;
   /** Fails the store permanently. */
   fail(error: unknown): Error;
   /** Runs under the store's lock, which excludes checkpoints and other locked file operations. */
@@ -70,22 +69,6 @@ export function checkAccepting(host: LogHost): void {
 }
 
 /**
- * Lets `run` use reserved disk space, a slice at a time. Meant for operations that free space or that others wait for.
- * @param bytes what `run` writes
- */
-export function withReserve<T>(host: LogHost, run: () => T, claim: SpaceClaim = 'deletion', bytes = 0): T {
-  for (let sliceBytes = SLICE_BYTES + bytes; ; sliceBytes *= 2) {
-    try {
-      return run();
-    } catch (error) {
-      if (!(error instanceof VarveError)) throw error;
-      if (error.code === 'DISK_FAILED') throw host.fail(error);
-      if (shortageOf(error) !== 'space' || !host.releaseSpace(claim, sliceBytes)) throw error;
-    }
-  }
-}
-
-/**
  * Decides what a log accepts: nothing once closed, only reads once its store has failed or is closing, and no user records on a
  * full disk unless it may use the reserve.
  */
@@ -94,14 +77,16 @@ export class LogGate {
   readonly #topic: string;
   readonly #host: LogHost;
   /** @see OpenLogOptions.usesReserve */
-  readonly usesReserve: boolean;
+  readonly #usesReserve: boolean;
+  readonly #isReplicated: boolean;
   #closed = false;
 
-  constructor(name: string, topic: string, host: LogHost, usesReserve: boolean) {
+  constructor(name: string, topic: string, host: LogHost, usesReserve: boolean, isReplicated: boolean) {
     this.#topic = topic;
     this.#name = name;
     this.#host = host;
-    this.usesReserve = usesReserve;
+    this.#usesReserve = usesReserve;
+    this.#isReplicated = isReplicated;
   }
 
   get isClosed(): boolean {
@@ -124,12 +109,23 @@ export class LogGate {
   }
 
   get usesHeadroom(): boolean {
-    return this.#host.usesHeadroom(this.#topic);
+    return this.#host.space.headroom.topics.has(this.#topic);
+  }
+
+  /** The claim of an append of this length. */
+  claimOf(bytes: number, hasControl = false): SpaceClaim {
+    const isShort = bytes <= DELETION_BYTES;
+    if (hasControl || this.#usesReserve) return isShort ? 'freeing' : 'upkeep';
+    if (!this.usesHeadroom) return 'records';
+    const { level } = this.#host.space.headroom;
+    if (level === 'ample' || level === 'low') return 'unwarned';
+    // A local table has no elections to keep the last space for, and no other way to delete.
+    return isShort && !this.#isReplicated ? 'freeing' : 'shrinking';
   }
 
   /** @param bytes the length of the append @throws VarveError DISK_FULL */
-  checkSpace(bytes: number, mayDelete = bytes <= DELETION_BYTES): void {
-    const full = this.#host.whyFull(this.#topic) ?? this.#host.coverAppend(this.#topic, bytes, mayDelete);
-    if (full !== undefined && !this.usesReserve) throw full;
+  checkSpace(bytes: number, mayDelete = bytes <= DELETION_BYTES, hasControl = false): void {
+    const full = this.#host.admit(this.claimOf(bytes, hasControl), bytes, mayDelete);
+    if (full !== undefined && !this.#usesReserve) throw full;
   }
 }

@@ -69,9 +69,9 @@ import { EmbeddedAppends } from './embedded-appends.js';
 import { LogAppender } from './log-appender.js';
 import { LogCompaction } from './log-compaction.js';
 import { LogCursors } from './log-cursors.js';
-import { deleteBefore } from './log-deletion.js';
+import { deleteBefore, holdsOnlyDeleted } from './log-deletion.js';
 import { LogHealth } from './log-health.js';
-import { LogGate, type LogHost, withReserve } from './log-host.js';
+import { LogGate, type LogHost } from './log-host.js';
 import { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
 import { LogReader } from './log-reader.js';
@@ -161,7 +161,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.producers = producers;
     const { name } = this;
     this.#host = host;
-    this.#gate = new LogGate(name, topic, host, usesReserve);
+    this.#gate = new LogGate(name, topic, host, usesReserve, replicated);
     this.#cursors = new LogCursors(name, state, producers.highWatermark);
     this.#journal = new LogJournal(host, state, this.#cursors, this, replicated);
     this.#parts = {
@@ -373,7 +373,7 @@ export class PartitionLog implements Log, CommitTarget {
     invariant(to >= start, `${name}: truncation at ${to} below the log start ${start}`);
     const cut = segments.cutOf(to);
     invariant(cut >= highWatermark, `${name}: truncation at ${cut} below the high watermark ${highWatermark}`);
-    const truncation = withReserve(host, () => segments.truncate(cut, cursors.generation + 1));
+    const truncation = host.space.withSpace('freeing', () => segments.truncate(cut, cursors.generation + 1));
     cursors.truncate(cut);
     this.#tail.truncate(cut);
     producers.truncate(cut);
@@ -404,7 +404,9 @@ export class PartitionLog implements Log, CommitTarget {
     const epochs = prevEpoch < 0 ? [] : [{ epoch: prevEpoch, startOffset: Math.max(0, logStart - 1) }];
     const configurations =
       configuration === undefined ? [] : [[configuration.offset, configuration.value.toString('base64')] as const];
-    const { segment, removed } = withReserve(host, () => segments.reset(logStart, cursors.generation + 1));
+    const { segment, removed } = host.space.withSpace('freeing', () =>
+      segments.reset(logStart, cursors.generation + 1),
+    );
     cursors.reset(logStart, epochs, configurations, hiddenBelow);
     this.#tail.truncate(0);
     producers.reset(logStart);
@@ -646,7 +648,7 @@ export class PartitionLog implements Log, CommitTarget {
     const roll = (): void => this.segments.rollIfDue(this.generation);
     try {
       // Rolling an expired segment lets retention free space.
-      if (this.segments.hasExpired) withReserve(this.#host, roll);
+      if (this.segments.hasExpired) this.#host.space.withSpace('freeing', roll);
       else roll();
     } catch (error) {
       // On a full disk, skip the roll; the next call retries.
@@ -668,8 +670,8 @@ export class PartitionLog implements Log, CommitTarget {
   async enforceRetention(): Promise<void> {
     if (this.#parts.replicated || this.isClosed) return;
     const point = this.retentionPoint(MAX_DELETED_SEGMENTS_PER_TURN);
-    if (point <= this.start) return;
-    await this.deleteBefore(point).catch((error: unknown) => {
+    if (point <= this.start && !holdsOnlyDeleted(this.#parts, this.start)) return;
+    await this.deleteBefore(Math.max(point, this.start)).catch((error: unknown) => {
       if (!(error instanceof VarveError) || error.code !== 'CLOSED') throw error;
     });
   }

@@ -1,0 +1,404 @@
+/**
+ * The allocator of a store's disk space, from before its opening until after its close. It holds space in two files, `reserve` and
+ * `headroom`, and hands it to the writes that must go on when the disk is full. `STEPS` says who may take what.
+ *
+ * Another program may take whatever is free, at any time. So space that is merely free is never counted on:
+ *
+ *   1. An append is accepted only once the journal's space for it is allocated in the reserve (`admit`). Only the journal may take that
+ *      space, so every accepted append becomes durable, and no deletion waits behind one for good.
+ *   2. Space is lent to one system call that has failed without it, in growing slices. What the call leaves over is taken back at once.
+ *   3. Whatever becomes free later refills the reserve first. Records are refused until it is whole.
+ *
+ * A program that takes a slice in the moment between its release and the call costs the store that slice. On copy-on-write file
+ * systems, allocation reserves nothing.
+ */
+import { isOutOfSpace, SHORTAGE_TEXT } from '../disk/disk-errors.js';
+import type { Journal, JournalSpace, Shortage } from '../disk/disk.js';
+import type { Timer } from '../system/environment.js';
+import { invariant, VarveError } from '../errors/errors.js';
+import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';
+import type { LogSpace, SpaceClaim } from '../log/partition/log-host.js';
+import { Headroom } from './headroom.js';
+import { Placeholder } from './placeholder.js';
+import { RESERVE_FILE } from './recovery/own-files.js';
+import { MIB, type SpaceBounds } from './space-plan.js';
+import type { ResolvedRuntime } from './store-opening.js';
+
+/**
+ * What a write may take on a full disk, in this order, after the files that the store holds without needing them. The surplus is what a
+ * past burst or an earlier run has left in the reserve beyond its size.
+ */
+const STEPS: Readonly<Record<SpaceClaim | 'journal', readonly Part[]>> = {
+  // Records only add data.
+  records: ['surplus'],
+  // The owner of a queue or table adds data until it hears of the shortage, and that must not use the headroom up.
+  unwarned: ['surplus', 'an eighth of the headroom'],
+  // From then on, its appends acknowledge, delete and move old data.
+  shrinking: ['surplus', 'headroom', 'reserve'],
+  // A checkpoint that frees nothing can wait. So can a long run of records with a control batch in it.
+  upkeep: ['surplus', 'reserve', 'half of the headroom'],
+  // An opening, an election, a deletion, a checkpoint that deletes files and a close all lead to free space.
+  freeing: ['surplus', 'reserve', 'headroom', 'last part'],
+  // Every deletion waits behind the journal. It alone may take the space that is held for accepted appends.
+  journal: ['surplus', 'reserve', 'headroom', 'last part'],
+};
+
+type Part = 'surplus' | 'reserve' | 'last part' | 'an eighth of the headroom' | 'half of the headroom' | 'headroom';
+
+/** The last part of the reserve. XFS wants about 200 KiB free to create a file, and uses none of it. */
+const LAST_PART_BYTES = MIB / 2;
+/** What a slice has beyond the bytes of its write: a page, and a block for the file's metadata. It doubles with each attempt. */
+const SLACK_BYTES = 8 * 1024;
+/** The journal's slices grow faster, since it gets only one for each review. */
+const JOURNAL_SLACK_BYTES = 64 * 1024;
+const REVIEW_MS = 500;
+/** Enough free space for any append, since a segment allocates no more than this when space is short. */
+const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
+
+/** The open store, as its allocator sees it. */
+export interface SpaceUser {
+  readonly journal: Pick<Journal, 'retry'>;
+  /** The most that the journal allocates to store the pending appends, and one more of `bytes`. */
+  journalBytes(bytes: number): number;
+  /** Frees the files that the store holds without needing them. @returns whether there were any */
+  releaseUnused(): boolean;
+  /** Called when an append or the journal has found no space. */
+  onLack(): void;
+  /** Called while the store does not wait, if the allocator cannot end this shortage. */
+  giveUp(shortage: Shortage): void;
+  fail(error: unknown): Error;
+}
+
+export class DiskSpace implements LogSpace {
+  readonly headroom: Headroom;
+  /** The claim of the store's asynchronous file calls. */
+  fileClaim: SpaceClaim = 'freeing';
+  readonly #runtime: ResolvedRuntime;
+  readonly #bounds: SpaceBounds;
+  readonly #reserve: Placeholder;
+  #user: SpaceUser | undefined;
+  #wholeBytes: number;
+  /** The most that `admit` has asked of the reserve since the last `trim`. */
+  #peakBytes = 0;
+  /** The calls that have a slice and have not ended, and what each file held before the first of them. */
+  #loans = { count: 0, reserveBytes: 0, headroomBytes: 0 };
+  #journalSpace: JournalSpace = 'enough';
+  /** The slices that the journal was given since it stalled. */
+  #journalSlices = 0;
+  /** Whether no earlier run has left a reserve. */
+  #isNew = false;
+  /** False while the store opens or closes. */
+  #waits = false;
+  /** Why the reserve is not whole. */
+  #reserveLacks: Shortage = 'space';
+  /** Set once an append has found no space: the free bytes since then, or 0 until they are measured. */
+  #lackedAt: number | undefined;
+  /** A lack of file descriptors or address space. It counts as over after a whole interval without another. */
+  #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
+  readonly #waiters: { readonly resolve: () => void; readonly reject: (error: Error) => void }[] = [];
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  private constructor(runtime: ResolvedRuntime, bounds: SpaceBounds) {
+    this.#runtime = runtime;
+    this.#bounds = bounds;
+    this.#reserve = new Placeholder(runtime.disk, RESERVE_FILE);
+    this.#wholeBytes = bounds.reserveBytes.min;
+    this.headroom = new Headroom(runtime.disk);
+  }
+
+  /** Takes over the space that an earlier run has left, and lends it to the disk's file calls from now on. */
+  static async adopt(runtime: ResolvedRuntime, bounds: SpaceBounds): Promise<DiskSpace> {
+    const space = new DiskSpace(runtime, bounds);
+    await space.#reserve.adopt();
+    space.#isNew = space.#reserve.bytes === 0;
+    await space.headroom.adopt();
+    runtime.disk.lender = (call, bytes) => space.lend(call, bytes);
+    return space;
+  }
+
+  attach(user: SpaceUser): void {
+    this.#user = user;
+  }
+
+  /** Ends the opening. From now on, a journal without space waits for it. */
+  async start(): Promise<void> {
+    const { disk } = this.#runtime;
+    this.#waits = true;
+    if (this.#isNew && this.#wholeBytes > 0) await this.#reserve.growLater(this.#wholeBytes);
+    else this.#reserve.fillHoles();
+    if (this.#bounds.isReserveGiven || (await disk.freeSpace()).freeBytes >= this.#reserve.bytes) this.trim();
+    await this.review();
+  }
+
+  get wholeBytes(): number {
+    return this.#wholeBytes;
+  }
+
+  /** What is lacking, while appends are refused or since the last one that needed space has failed to get it. */
+  get shortage(): Shortage | undefined {
+    if (this.#reserve.bytes < this.#wholeBytes) return this.#reserveLacks;
+    if (this.#isJournalShort || this.#lackedAt !== undefined) return 'space';
+    return this.#journalSpace === 'no-descriptor' ? 'descriptors' : this.#passing?.shortage;
+  }
+
+  /** Whether the reserve is in use, or the journal is about to need it. */
+  get isSpent(): boolean {
+    return this.#reserve.bytes < this.#wholeBytes || this.#isJournalShort;
+  }
+
+  /** A reserve of a given size may be too small for the journal's next file, which must then fit beside it. */
+  get #isJournalShort(): boolean {
+    return this.#journalSpace === 'waiting' || (this.#journalSpace === 'lacking' && this.#bounds.isReserveGiven);
+  }
+
+  /** Allocates the journal's space for an append of this length. @returns the refusal, if that is not possible */
+  admit(claim: SpaceClaim, bytes: number): VarveError | undefined {
+    const isCovered = !this.isSpent && this.#cover(bytes);
+    if (claim === 'records' && this.headroom.isInUse) return this.#refusal('what is left is kept for emptying queues');
+    if (isCovered) return undefined;
+    // The headroom stands in for the reserve. A deletion is always tried, since the journal's current file may have room for it.
+    if (claim === 'freeing' || (claim !== 'records' && this.#release(claim, bytes, bytes, 'count') > 0))
+      return undefined;
+    if (this.#reserve.bytes < this.#wholeBytes)
+      return this.#refusal(`the ${this.#wholeBytes} bytes of the reserve do not fit`, this.#reserveLacks);
+    if (this.#isJournalShort) this.#user!.onLack();
+    else this.#noteLack();
+    return this.#refusal(`the journal would have no room for ${bytes} more bytes`);
+  }
+
+  #cover(bytes: number): boolean {
+    const neededBytes = LAST_PART_BYTES + this.#promisedBytes(bytes);
+    if (neededBytes > this.#peakBytes) this.#peakBytes = neededBytes;
+    if (neededBytes <= this.#reserve.bytes || this.#bounds.isReserveGiven) return true;
+    // Growing now could take the slice that a call is about to use.
+    if (this.#loans.count > 0) return false;
+    // Double the reserve if that fits, so that a burst takes few calls.
+    const ampleBytes =
+      MIB * Math.ceil(Math.max(neededBytes, Math.min(2 * neededBytes, this.#bounds.reserveBytes.max)) / MIB);
+    const shortage = this.#reserve.grow(ampleBytes) && this.#reserve.grow(neededBytes);
+    // Without a descriptor the reserve stays as it is: appends to open segments need none, and go on.
+    return shortage !== 'space' || (this.#user!.releaseUnused() && this.#cover(bytes));
+  }
+
+  #promisedBytes(bytes: number): number {
+    return this.#bounds.isReserveGiven ? 0 : (this.#user?.journalBytes(bytes) ?? 0);
+  }
+
+  withSpace<T>(claim: SpaceClaim, run: () => T, bytes = 0): T {
+    let slices = 0;
+    try {
+      for (; ; slices++) {
+        try {
+          return run();
+        } catch (error) {
+          if (error instanceof VarveError && error.code === 'DISK_FAILED') throw this.#user!.fail(error);
+          if (!isOutOfSpace(error)) throw error;
+          if (this.#lendSlice(claim, slices, bytes, claim === 'freeing' ? 0 : bytes)) continue;
+          this.#noteLack();
+          throw error;
+        }
+      }
+    } finally {
+      this.#endLoan(slices);
+    }
+  }
+
+  /** Like `withSpace`, for an asynchronous call. The store's own file calls come here through `Disk.lender`. */
+  async lend<T>(call: () => Promise<T>, bytes: number): Promise<T> {
+    let slices = 0;
+    try {
+      for (; ; slices++) {
+        try {
+          return await call();
+        } catch (error) {
+          if (!isOutOfSpace(error) || !this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw error;
+        }
+      }
+    } finally {
+      this.#endLoan(slices);
+    }
+  }
+
+  /** @param slices how many this call has had @param appendBytes what it adds to the journal @returns whether a retry may succeed */
+  #lendSlice(claim: SpaceClaim | 'journal', slices: number, bytes: number, appendBytes: number): boolean {
+    if (this.#isStopped) return false;
+    const before = { count: 0, reserveBytes: this.#reserve.bytes, headroomBytes: this.headroom.file.bytes };
+    const sliceBytes = bytes + SLACK_BYTES * 2 ** slices;
+    if (!this.#user?.releaseUnused() && this.#release(claim, sliceBytes, appendBytes) === 0) return false;
+    if (this.#loans.count === 0) this.#loans = before;
+    if (slices === 0) this.#loans.count++;
+    return true;
+  }
+
+  /** Takes back what the calls have left over, once the last of them has ended. */
+  #endLoan(slices: number): void {
+    if (slices === 0 || --this.#loans.count > 0 || this.#isStopped) return;
+    invariant(this.#loans.count === 0, 'a loan ends only once');
+    try {
+      this.#reserve.regain(this.#loans.reserveBytes);
+      this.headroom.file.regain(this.#loans.headroomBytes);
+    } catch (error) {
+      if (this.#user === undefined) throw error;
+      this.#user.fail(error);
+    }
+    this.#watch();
+  }
+
+  /** Frees up to `bytes` as `STEPS` allows, or only counts them. @returns how many */
+  #release(claim: SpaceClaim | 'journal', bytes: number, appendBytes: number, how: 'free' | 'count' = 'free'): number {
+    const { headroom } = this;
+    const promisedBytes = claim === 'journal' ? 0 : this.#promisedBytes(appendBytes);
+    const lastBytes = Math.min(LAST_PART_BYTES, Math.floor(this.#wholeBytes / 2));
+    const keeps: Readonly<Record<Part, readonly [Placeholder, keptBytes: number]>> = {
+      surplus: [this.#reserve, Math.max(this.#wholeBytes, lastBytes + promisedBytes)],
+      reserve: [this.#reserve, lastBytes + promisedBytes],
+      'last part': [this.#reserve, 0],
+      'an eighth of the headroom': [headroom.file, Math.floor((7 / 8) * headroom.wholeBytes)],
+      'half of the headroom': [headroom.file, Math.floor(headroom.wholeBytes / 2)],
+      headroom: [headroom.file, 0],
+    };
+    const mostBytes = Math.min(bytes, this.#reserve.bytes + headroom.file.bytes - promisedBytes);
+    let freedBytes = 0;
+    for (const part of STEPS[claim]) {
+      const [file, keptBytes] = keeps[part];
+      const partBytes = Math.min(mostBytes - freedBytes, file.bytes - keptBytes);
+      if (partBytes <= 0) continue;
+      if (how === 'count') return partBytes;
+      freedBytes += file.release(partBytes, keptBytes === 0);
+      if (file === headroom.file) headroom.isInUse = true;
+    }
+    return freedBytes;
+  }
+
+  set journalSpace(space: JournalSpace) {
+    this.#journalSpace = space;
+    this.#endLoan(this.#journalSlices);
+    this.#journalSlices = 0;
+    if (space === 'lacking' || space === 'waiting') this.#user!.onLack();
+    void this.review();
+  }
+
+  /** @returns whether the stalled journal has got a slice */
+  #lendToJournal(freeBytes: number): boolean {
+    const { journalFileBytes, journalGroupMaxBytes } = this.#bounds;
+    // Less than a file is of no use to the journal, and would lie free for other programs.
+    if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) return false;
+    const neededBytes = Math.min(this.#user!.journalBytes(1), journalFileBytes.min + journalGroupMaxBytes);
+    const bytes = Math.max(0, neededBytes - freeBytes) + JOURNAL_SLACK_BYTES * 4 ** this.#journalSlices;
+    if (!this.#lendSlice('journal', this.#journalSlices, bytes, 0)) return false;
+    this.#journalSlices++;
+    this.#user!.journal.retry();
+    return true;
+  }
+
+  /** Sets the size at which the reserve is whole. It rises only if the disk has room for that now. */
+  resize(bytes: number): void {
+    const mayGrow = !this.isSpent && this.#loans.count === 0;
+    if (bytes <= this.#wholeBytes || (mayGrow && this.#reserve.grow(bytes) === undefined)) this.#wholeBytes = bytes;
+  }
+
+  /** Frees the surplus, except what the appends since the last call have come near to needing. */
+  trim(): void {
+    const usedBytes = Math.max(this.#peakBytes, LAST_PART_BYTES + this.#promisedBytes(0));
+    this.#peakBytes = 0;
+    const isIdle = this.#bounds.isReserveGiven || usedBytes <= this.#wholeBytes;
+    this.#reserve.release(this.#reserve.bytes - (isIdle ? this.#wholeBytes : 4 * usedBytes));
+  }
+
+  #noteLack(): void {
+    this.#user!.onLack();
+    if (this.#lackedAt !== undefined) return;
+    this.#lackedAt = 0;
+    // Measure the free space before anything is deleted.
+    void this.review();
+  }
+
+  /** Records that a call ran out of file descriptors or address space. */
+  noteShortage(shortage: Shortage): void {
+    this.#passing = { shortage, isRecent: true };
+    this.#watch();
+  }
+
+  /** Gives the free space to whoever lacks it, and ends the shortages that are over. Never rejects. */
+  async review(): Promise<void> {
+    try {
+      if (this.shortage !== undefined) this.#distribute((await this.#runtime.disk.freeSpace()).freeBytes);
+    } catch (error) {
+      if (!this.#isStopped) this.#user?.fail(error);
+    }
+    this.#watch();
+  }
+
+  #distribute(freeBytes: number): void {
+    if (this.#isStopped) return;
+    if (this.#lackedAt !== undefined) {
+      // If plenty is free, the cause was something else, such as a quota or a lack of inodes, and may be over.
+      const isOver = freeBytes >= PLENTY_BYTES || (this.#lackedAt > 0 && freeBytes > this.#lackedAt);
+      this.#lackedAt = isOver ? undefined : Math.max(1, freeBytes);
+      if (!isOver) this.#release('records', Number.POSITIVE_INFINITY, 0);
+    }
+    const isStuck = this.#journalSpace === 'waiting' && !this.#lendToJournal(freeBytes);
+    if (this.#loans.count === 0)
+      this.#reserveLacks = this.#reserve.regain(Math.min(this.#wholeBytes, this.#reserve.bytes + freeBytes)) ?? 'space';
+    const lacksDescriptors = this.#journalSpace === 'no-descriptor' || this.#passing?.shortage === 'descriptors';
+    if (!this.#waits && (isStuck || lacksDescriptors)) this.#user!.giveUp(isStuck ? 'space' : 'descriptors');
+  }
+
+  /** Reviews a shortage at intervals while it lasts, and then resolves those who wait for its end. */
+  #watch(): void {
+    if (this.shortage === undefined) for (const { resolve } of this.#waiters.splice(0)) resolve();
+    if (this.shortage === undefined || this.#isStopped) return;
+    this.#timer ??= this.#runtime.environment.after(REVIEW_MS, () => {
+      this.#timer = undefined;
+      if (this.#passing?.isRecent) this.#passing.isRecent = false;
+      else this.#passing = undefined;
+      void this.review();
+    });
+    // The journal's threads do not keep the process alive, so this timer does while somebody waits.
+    if (this.#waiters.length > 0 || !this.#waits) this.#timer.ref();
+    else this.#timer.unref();
+  }
+
+  /** Resolves when there is space again, as far as can be told. */
+  whenSpace(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#waiters.push({ resolve, reject });
+      this.#watch();
+    });
+  }
+
+  /** Rejects all waiters. */
+  fail(error: Error): void {
+    for (const { reject } of this.#waiters.splice(0)) reject(error);
+  }
+
+  /** From now on, a shortage that the allocator cannot end is not waited out. */
+  stopWaiting(): void {
+    this.#waits = false;
+    void this.review();
+  }
+
+  /** Leaves both files as they are, for the next opening. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#runtime.environment.cancel(this.#timer);
+    await this.headroom.idle();
+  }
+
+  #refusal(what: string, shortage: Shortage = 'space'): VarveError {
+    const { path } = this.#runtime;
+    if (shortage === 'descriptors') return outOfDescriptors(path);
+    return new VarveError(
+      'DISK_FULL',
+      `${path}: ${SHORTAGE_TEXT.space}: ${what}. Nothing was appended, and nothing is lost; free some space (delete records, purge queues, or delete other files), and appends resume`,
+    );
+  }
+}
+
+export function outOfDescriptors(path: string): VarveError {
+  return new VarveError(
+    'DISK_FULL',
+    `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing was appended, and nothing is lost; close some connections or raise the limit (ulimit -n), and appends resume`,
+  );
+}

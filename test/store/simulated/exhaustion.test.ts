@@ -1,0 +1,224 @@
+// A store with default options on a full simulated disk, under the rules of ext4 and of XFS. Every call ends, nothing that was
+// acknowledged is lost, and deleting records lets appends resume. EXHAUSTION=all sweeps the free space in smaller steps.
+import { describe, expect, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { EventKind, EventLoop } from '../../../torture/sim/event-loop.js';
+import { runToEnd } from '../../../torture/sim/microtasks.js';
+import { SimMachine } from '../../../torture/sim/sim-machine.js';
+import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+const isAll = process.env.EXHAUSTION === 'all';
+
+const codeOf = (call) =>
+  call.then(
+    () => 'ok',
+    (error) => error.code ?? error,
+  );
+
+class Host {
+  loop = new EventLoop();
+  /** The offset after the last acknowledged record. */
+  acknowledged = 0;
+
+  constructor(type, options) {
+    this.machine = new SimMachine(this.loop, 'host', 1, new Prng(1));
+    Object.assign(this.machine.fileSystem, { type, totalBytes: 1024 * MIB, reservesAddresses: false });
+    this.options = options;
+  }
+
+  async open() {
+    const { scheduler, environment } = this.machine.startProcess();
+    this.disk = new TwinDisk(this.machine.fileSystem, { scheduler });
+    const runtime = { disk: this.disk, path: '/store', bootId: `${this.machine.boots}`, environment };
+    this.store = await Store.open(runtime, { create: true, ...this.options });
+    this.log = await this.store.openLog('t', 0);
+    expect(this.log.recovery.damaged).toEqual([]);
+    expect(this.log.end).toBeGreaterThanOrEqual(this.acknowledged);
+  }
+
+  async stop(how) {
+    if (how === 'close') await this.store.close();
+    this.machine.killProcess();
+    if (how === 'close') return;
+    const random = new Prng(++this.machine.starts);
+    this.machine.fileSystem = this.disk.crash({ kind: how, choose: (count) => random.below(count) });
+    this.machine.fileSystem.reservesAddresses = false;
+    if (how === 'power') this.machine.boots++;
+  }
+
+  async append(bytes) {
+    const { lastOffset } = await this.log.append([{ value: Buffer.alloc(bytes, 'v') }]);
+    this.acknowledged = Math.max(this.acknowledged, lastOffset + 1);
+  }
+
+  /** Another program takes all free space but `bytes`. */
+  leave(bytes) {
+    const { fileSystem } = this.machine;
+    fileSystem.foreignBytes += Math.max(0, fileSystem.freeSpace().freeBytes - bytes);
+  }
+
+  /** Another program takes whatever is free every millisecond, with pauses. @returns what stops it */
+  compete() {
+    let isOn = true;
+    void (async () => {
+      for (let round = 1; isOn; await this.sleep(round++ % 50 === 0 ? 30 : 1)) this.leave(0);
+    })();
+    return () => (isOn = false);
+  }
+
+  sizeOf(path) {
+    return this.machine.fileSystem.sizes().get(path) ?? 0;
+  }
+
+  sleep(ms) {
+    return new Promise((resolve) => this.loop.schedule(ms, EventKind.Timer, undefined, resolve));
+  }
+
+  async expectReadable() {
+    let offset = this.log.start;
+    while (offset < this.acknowledged) offset += (await this.log.read(offset)).records.length;
+    expect(offset).toBe(this.log.end);
+  }
+
+  async expectRemedy() {
+    await this.log.deleteBefore(this.log.end);
+    await this.store.whenSpace();
+    for (let i = 0; i < 4; i++) await this.append(250 * KIB);
+  }
+}
+
+/** Runs the scenario on a store that has `storedMib` of records, and has been idle since it was opened. */
+async function simulate(type, scenario, { storedMib = 4, options = {} } = {}) {
+  const host = new Host(type, options);
+  let isOver = false;
+  const result = (async () => {
+    await host.open();
+    for (let i = 0; i < 2 * storedMib; i++) await host.append(MIB / 2);
+    await host.stop('close');
+    await host.open();
+    await scenario(host);
+  })();
+  void Promise.allSettled([result]).then(() => (isOver = true));
+  await runToEnd(() => !isOver && host.loop.now < 120_000 && host.loop.step());
+  expect(isOver, 'every call has ended').toBe(true);
+  await result;
+}
+
+describe.each(['ext4', 'xfs'])('on %s', (type) => {
+  const BURSTS = [
+    [16_000, {}],
+    [900_000, {}],
+    [16_000, { directFlushBytes: 0 }],
+    [600_000, { directFlushBytes: 0, journalFileBytes: MIB }],
+  ];
+
+  test.each(BURSTS)(
+    'a burst of %i-byte records from idle ends, however little is free (%o)',
+    async (bytes, options) => {
+      for (let free = type === 'xfs' ? 0 : 128 * KIB; free <= 7 * MIB; free += isAll ? 96 * KIB : 1280 * KIB) {
+        const burst = async (host) => {
+          host.leave(free);
+          const codes = await Promise.all(Array.from({ length: (8 * MIB) / bytes }, () => codeOf(host.append(bytes))));
+          expect(['ok', 'DISK_FULL']).toEqual(expect.arrayContaining([...new Set(codes)]));
+          host.leave(0);
+          await host.stop('power');
+          await host.open();
+          await host.expectReadable();
+          await host.expectRemedy();
+        };
+        await simulate(type, burst, { options }).catch((cause) =>
+          Promise.reject(new Error(`${free} bytes free`, { cause })),
+        );
+      }
+    },
+  );
+
+  test.each(BURSTS)(
+    'a burst of %i-byte records ends although another program takes all that it has left (%o)',
+    (bytes, options) =>
+      simulate(
+        type,
+        async (host) => {
+          const appends = Array.from({ length: (6 * MIB) / bytes }, () => host.append(bytes));
+          host.leave(0);
+          await Promise.all(appends);
+          await host.expectRemedy();
+        },
+        { options },
+      ),
+  );
+
+  test.each(['close', 'process', 'power'])('a store keeps opening beside a competitor, after each %s', (how) =>
+    simulate(type, async (host) => {
+      const stop = host.compete();
+      for (let restart = 0; restart < 12; restart++) {
+        await codeOf(host.append(100));
+        await host.stop(how);
+        await host.sleep(5);
+        await host.open();
+        await host.expectReadable();
+      }
+      stop();
+      await host.expectRemedy();
+    }),
+  );
+
+  test('the reserve takes back what an opening has borrowed', () =>
+    simulate(type, async (host) => {
+      for (let restart = 0; restart < 8; restart++) {
+        await host.stop('close');
+        host.leave(0);
+        await host.open();
+        await host.sleep(1000);
+        expect(host.sizeOf('reserve')).toBeGreaterThan(0.85 * MIB);
+      }
+    }));
+
+  test('deleting every record frees the active segment', () =>
+    simulate(type, async (host) => {
+      host.leave(MIB);
+      while ((await codeOf(host.append(200_000))) === 'ok');
+      await host.expectRemedy();
+      expect(host.log.sizeBytes).toBeLessThan(1.1 * MIB);
+    }));
+
+  test('a checkpoint that frees a segment may use the last of the reserve', () =>
+    simulate(type, async (host) => {
+      const logs = await Promise.all(Array.from({ length: 40 }, (_, i) => host.store.openLog('small', i)));
+      await host.store.checkpoint();
+      // This checkpoint must write an index and a seal for each of the logs, and then frees the journal's old files.
+      for (const log of logs) await log.append([{ value: Buffer.alloc(5000) }]);
+      for (const log of logs) log.segments.roll(log.generation);
+      for (let i = 0; i < 6; i++) await host.append(100 * KIB);
+      const { checkpoints } = host.store.stats();
+      host.leave(0);
+      await host.store.checkpoint();
+      expect(host.store.stats().checkpoints).toBeGreaterThan(checkpoints);
+    }));
+});
+
+test.each(['process', 'power'])(
+  'a crash of the %s at any step of deleting every record leaves a sound log',
+  async (how) => {
+    for (let isDone = false, afterMs = 0; !isDone; afterMs += 0.1) {
+      const crash = async (host) => {
+        await host.append(1000);
+        void host.log.deleteBefore(host.log.end).then(() => (isDone = true));
+        await host.sleep(afterMs);
+        const isDeleted = isDone;
+        await host.stop(how);
+        await host.open();
+        expect(isDeleted ? [3] : [0, 3]).toContain(host.log.start);
+        await host.append(1000);
+        await host.expectReadable();
+        await host.stop('power');
+        await host.open();
+        await host.expectReadable();
+      };
+      await simulate('ext4', crash, { storedMib: 1 });
+    }
+  },
+);
