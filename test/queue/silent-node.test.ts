@@ -55,7 +55,7 @@ test.each(SEEDS)('a declaration waits out the lease of an isolated topology lead
   SimulatedCluster.run(
     seed,
     async (cluster) => {
-      await cluster.sleep(seed * 170);
+      await cluster.sleep((seed % 50) * 170);
       const isolated = topologyLeader(cluster);
       cluster.isolate(isolated);
       await cluster.engine((isolated % 3) + 1).declare('new');
