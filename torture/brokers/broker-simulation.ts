@@ -250,7 +250,7 @@ export class BrokerSimulation implements World {
       if (this.#happened['acknowledged'] === 0) throw new RunError('liveness', 'nothing was ever acknowledged');
       this.isStopped = true;
       this.note('everything is healed');
-      this.#faults.heal();
+      if (!this.#workload.endsItsFaults || this.#options.faults !== undefined) this.#faults.heal();
       this.#limit(LIVENESS_MS, () => `after all faults had ended, ${this.#workload.waitsFor()} did not come`);
     }
     return !this.#isOver && this.#loop.step();

@@ -179,7 +179,7 @@ const user: Setting = {
     kafka(securityApis.AlterUserScramCredentials, 0, ADDS, () => ({
       upsertions: [{ name: 'alice', mechanism: KAFKA.scramSha256, ...CREDENTIAL }],
     })),
-    kafka(securityApis.AlterUserScramCredentials, 0, REMOVES, () => ({
+    kafka(securityApis.AlterUserScramCredentials, 0, { ...REMOVES, shows: { RESOURCE_NOT_FOUND: 0 } }, () => ({
       deletions: [{ name: 'alice', mechanism: KAFKA.scramSha256 }],
     })),
   ],

@@ -19,13 +19,14 @@ import type { ListenerOptions } from '../../src/listener/listener.js';
 import { type Node, VarveError } from '../../src/main.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { errorNameOf, frameLength } from './kafka-client.js';
-import { brokersOf, type ModelClient, Outage } from './model-client.js';
+import { brokersOf, type ModelClient, type ModelConnection, Outage, unlessOutage } from './model-client.js';
 import { type Change, KEPT, SETTINGS, type Setting } from './operator-changes.js';
 import { checkRegister, type RegisterCall } from './register-history.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
-const OPERATORS = 8;
-const LEAST_ROUNDS = 3;
+const OPERATORS = 14;
+/** Rounds begin until this time even in a shorter run, since one long stall may fill that. */
+const LEAST_MS = 30_000;
 /** Below and above an election, a session's time-out, a client's attempt, and a node's own retries. */
 const STALLS_MS = [300, 800, 2000, 2000, 4000, 7000, 7000, 12_000, 40_000];
 const PATIENCE_MS = [200, 600, 2000, 8000];
@@ -43,6 +44,8 @@ interface Operator {
   /** A client that lives as long as the operator. The others run one command each, as the CLI does. */
   readonly lasting: ClusterClient;
   readonly patienceMs: number;
+  /** A Kafka connection that was opened before the stall, as an admin client's is. */
+  idle?: ModelConnection | undefined;
   /** The changes that were given up, and must not follow this operator's next change of the same setting. */
   unsettled: { readonly setting: Setting; readonly call: RegisterCall; readonly needsLasting: boolean }[];
 }
@@ -52,6 +55,7 @@ export const operatorsWorkload: WorkloadFactory = (world) => new OperatorsWorklo
 class OperatorsWorkload implements Workload {
   readonly nodeOptions = { machines: { ...kafkaMachines, ...queueMachines() }, enforceAcls: 'off' } as const;
   readonly faults = [];
+  readonly endsItsFaults = true;
   readonly #world: World;
   readonly #histories = new Map<Setting, RegisterCall[]>(SETTINGS.map((setting) => [setting, []]));
   #watcher!: ModelClient;
@@ -85,7 +89,7 @@ class OperatorsWorkload implements Workload {
       const patienceMs = world.random.pick(PATIENCE_MS);
       return { process, patienceMs, lasting: clientOf(process, world.nodeIds, patienceMs), unsettled: [] };
     });
-    for (let round = 0; round < LEAST_ROUNDS || !world.isStopped; round++) await this.#round(operators);
+    while (world.now < LEAST_MS || !world.isStopped) await this.#round(operators);
     for (const { lasting } of operators) lasting.close();
   }
 
@@ -99,6 +103,11 @@ class OperatorsWorkload implements Workload {
     const victim = world.random.pick(world.nodeIds);
     // These changes also open the lasting clients' connections, and create the topics that the groups need.
     await Promise.all(operators.map((operator, i) => this.#change(operator, settings[i]!, victim)));
+    for (const operator of operators) {
+      operator.idle?.close();
+      operator.idle = await operator.process.connect(victim, frameLength).catch(unlessOutage);
+    }
+    await this.#watcher.sleep(CLOSE_MS);
     const stall = this.#stall(victim, world.random.chance(0.5) ? 0 : world.random.next() * LATE_STALL_MS);
     const others = world.nodeIds.filter((id) => id !== victim);
     const work = operators.map(async (operator, i) => {
@@ -146,8 +155,17 @@ class OperatorsWorkload implements Workload {
 
   /** Makes a random change of the setting, beginning at this node if the client lets it choose. @returns whether it was acknowledged */
   async #change(operator: Operator, setting: Setting, nodeId: number): Promise<boolean> {
+    const change = this.#world.random.pick(setting.changes);
+    let error = await this.#attempt(operator, setting, change, nodeId);
+    for (const next of this.#world.nodeIds) {
+      if (error === 'NOT_COORDINATOR' && next !== nodeId) error = await this.#attempt(operator, setting, change, next);
+    }
+    return error === undefined;
+  }
+
+  /** Makes one call, and adds it to the history. @returns the name of its error, if there is one */
+  async #attempt(operator: Operator, setting: Setting, change: Change, nodeId: number): Promise<string | undefined> {
     const world = this.#world;
-    const change = world.random.pick(setting.changes);
     const isLasting = change.via === 'native' && world.random.chance(0.6);
     const number = ++this.#lastNumber;
     const beganAt = world.now;
@@ -163,19 +181,18 @@ class OperatorsWorkload implements Workload {
     } else if (error === undefined) {
       world.count('acknowledged');
       world.count(`${change.via} ${change.command}`);
-      this.#record(setting, { what, beganAt, step });
       const ended = operator.unsettled.filter((each) => each.setting === setting && (isLasting || !each.needsLasting));
-      for (const { call } of ended) call.endsAt = world.now;
+      this.#record(setting, { what, beganAt, step, outdates: ended.map(({ call }) => call) });
       operator.unsettled = operator.unsettled.filter((each) => !ended.includes(each));
     } else {
       world.count('changes given up');
-      const call = { what, beganAt, endsAt: Number.POSITIVE_INFINITY, isGivenUp: true, step };
+      const call = { what, beganAt, endedAt: Number.POSITIVE_INFINITY, step };
       this.#histories.get(setting)!.push(call);
       await operator.process.sleep(CLOSE_MS);
       const wasLeft = change.via === 'kafka' && wasStalled && this.#isStalled(nodeId);
       if (isLasting || wasLeft) operator.unsettled.push({ setting, call, needsLasting: isLasting });
     }
-    return error === undefined;
+    return error;
   }
 
   /** @returns the name of the error, if there is one */
@@ -190,7 +207,8 @@ class OperatorsWorkload implements Workload {
     try {
       if (change.via === 'kafka') {
         const { api, version } = change;
-        const connection = await process.connect(nodeId, frameLength);
+        const { idle } = operator;
+        const connection = idle?.nodeId === nodeId && !idle.ended ? idle : await process.connect(nodeId, frameLength);
         const header = { version, correlationId: 0, clientId: process.name };
         connection.write(Buffer.concat(encodeRequest(api, header, change.request(number))));
         const response = decodeResponse(api, version, await connection.next(patienceMs));
@@ -209,8 +227,8 @@ class OperatorsWorkload implements Workload {
     }
   }
 
-  #record(setting: Setting, call: Pick<RegisterCall, 'what' | 'beganAt' | 'step'>): void {
-    this.#histories.get(setting)!.push({ ...call, endsAt: this.#world.now, isGivenUp: false });
+  #record(setting: Setting, call: Omit<RegisterCall, 'endedAt'>): void {
+    this.#histories.get(setting)!.push({ ...call, endedAt: this.#world.now });
   }
 
   /** Repeats a call with a new client until it succeeds. */

@@ -1,40 +1,44 @@
 /**
  * Decides whether the calls on one administrative setting are linearizable, by Wing and Gong's search with memoization. The setting is a
- * number. A call that was given up may take effect at any time up to its `endsAt`, or never.
+ * number. A call that was given up may take effect at any later time or never, but not after a call that `outdates` it.
  */
 import { check } from './model-client.js';
 
 export interface RegisterCall {
   readonly what: string;
   readonly beganAt: number;
-  /** When the call returned. For one that was given up: when it can no longer take effect, which may be never. */
-  endsAt: number;
-  readonly isGivenUp: boolean;
+  /** When the call returned; infinite if it was given up. */
+  readonly endedAt: number;
   /** The value after the call; undefined if the call cannot have happened at this value. */
   readonly step: (value: number) => number | undefined;
+  /** The given-up calls that cannot take effect after this one. */
+  readonly outdates?: readonly RegisterCall[];
 }
+
+const isGivenUp = ({ endedAt }: RegisterCall): boolean => endedAt === Number.POSITIVE_INFINITY;
+const overwrites = ({ step }: RegisterCall): boolean => step(0) !== undefined && step(0) === step(1);
 
 /** @param calls in any order; the setting begins as 0 @throws RunError */
 export function checkRegister(name: string, calls: readonly RegisterCall[]): void {
   const deadEnds = new Set<string>();
   const ordered = calls.toSorted((a, b) => a.beganAt - b.beganAt);
-  const fits = (left: readonly number[], value: number): boolean => {
-    if (left.every((i) => ordered[i]!.isGivenUp)) return true;
-    const key = `${value} ${left}`;
+  /** @param mustBeSeen the last call was a given-up one. Overwriting its value would be the same as leaving it out. */
+  const fits = (left: readonly RegisterCall[], value: number, mustBeSeen: boolean): boolean => {
+    if (left.every(isGivenUp)) return true;
+    const key = `${value} ${mustBeSeen} ${left.map((call) => ordered.indexOf(call))}`;
     if (deadEnds.has(key)) return false;
     deadEnds.add(key);
-    const firstEnd = Math.min(...left.map((i) => ordered[i]!.endsAt));
-    return left.some((i) => {
-      const { beganAt, endsAt, isGivenUp, step } = ordered[i]!;
-      if (beganAt > firstEnd) return false;
-      const rest = left.filter((other) => other !== i);
-      const next = step(value);
-      // Leaving a call out matters only once its end holds the others back.
-      return (next !== undefined && fits(rest, next)) || (isGivenUp && endsAt === firstEnd && fits(rest, value));
+    const firstEnd = Math.min(...left.map(({ endedAt }) => endedAt));
+    return left.some((call) => {
+      const next = call.step(value);
+      if (call.beganAt >= firstEnd || next === undefined || (mustBeSeen && overwrites(call))) return false;
+      if (isGivenUp(call) && next === value) return false;
+      const rest = left.filter((other) => other !== call && !call.outdates?.includes(other));
+      return fits(rest, next, isGivenUp(call));
     });
   };
   const lines = ordered
-    .slice(-12)
-    .map(({ what, beganAt, endsAt }) => `\n  ${beganAt.toFixed(1)} to ${endsAt.toFixed(1)} ${what}`);
-  check(fits([...ordered.keys()], 0), `no order of the calls explains the ${name}. The last are:${lines.join('')}`);
+    .slice(-20)
+    .map(({ what, beganAt, endedAt }) => `\n  ${beganAt.toFixed(1)} to ${endedAt.toFixed(1)} ${what}`);
+  check(fits(ordered, 0, false), `no order of the calls explains the ${name}. The last are:${lines.join('')}`);
 }

@@ -47,6 +47,8 @@ export interface Workload {
   readonly clockDrift?: number;
   /** The random faults, if the usual ones would get in the way of the workload's own. */
   readonly faults?: readonly Fault[];
+  /** The workload's own faults may outlast `isStopped`, and it ends them itself. */
+  readonly endsItsFaults?: boolean;
   /** The log that `faults` may corrupt. Without one, no fault destroys flushed data. */
   readonly damaged?: DamagedMachine;
   /** The probability that each of these failpoints (`buggify`) happens. */

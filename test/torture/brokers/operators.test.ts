@@ -46,23 +46,21 @@ test('changes that operators give up undo nothing', async () => {
   expect(happened.acknowledged).toBeGreaterThan(20);
 });
 
-const write = (value, beganAt, endsAt, isGivenUp = false) => ({
-  what: '',
-  beganAt,
-  endsAt,
-  isGivenUp,
-  step: () => value,
-});
+const write = (value, beganAt, endedAt, outdates = []) => ({ what: '', beganAt, endedAt, outdates, step: () => value });
 const read = (value, at) => ({ ...write(0, at, at + 1), step: (now) => (now === value ? now : undefined) });
+const add = (beganAt, endedAt) => ({ ...write(0, beganAt, endedAt), step: (now) => now + 1 });
+const givenUp = write(1, 0, Infinity);
 
 test.each([
   ['overlapping writes in either order', true, [write(1, 0, 5), write(2, 1, 4), read(1, 6)]],
-  ['a write that is applied again', false, [write(1, 0, 1), write(2, 2, 3), read(1, 6)]],
+  ['a write that is applied again', false, [write(1, 0, 1), write(2, 1, 3), read(1, 6)]],
   ['a lost write', false, [write(1, 0, 1), read(0, 2)]],
-  ['a given-up write without effect', true, [write(1, 0, 3, true), read(0, 4)]],
-  ['a given-up write that may come late', true, [write(1, 0, Infinity, true), write(2, 2, 3), read(2, 4), read(1, 6)]],
-  ['a given-up write after its end', false, [write(1, 0, 3, true), write(2, 2, 3), read(2, 4), read(1, 6)]],
-  ['a given-up write after the next of its caller', false, [write(1, 0, 2, true), write(2, 2.5, 3), read(1, 6)]],
+  ['a given-up write without effect', true, [givenUp, read(0, 4)]],
+  ['a given-up write that comes late', true, [givenUp, write(2, 2, 3), read(2, 4), read(1, 6)]],
+  ['a given-up write that comes twice', false, [givenUp, read(1, 1), write(2, 2, 3), read(1, 6)]],
+  ['a given-up write before the one that outdates it', true, [givenUp, read(1, 2), write(2, 1, 5, [givenUp])]],
+  ['a given-up write after the one that outdates it', false, [givenUp, write(2, 2, 3, [givenUp]), read(1, 6)]],
+  ['given-up calls that build on each other', true, [write(7, 1, 2), givenUp, add(0, Infinity), add(3, 4), read(3, 6)]],
 ])('the checker judges %s', (_, isLinearizable, calls) => {
   const check = expect(() => checkRegister('setting', calls));
   (isLinearizable ? check.not : check).toThrow('no order of the calls');
