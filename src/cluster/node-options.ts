@@ -13,6 +13,7 @@ import { FEATURE_LEVEL, supports } from '../conventions/features.js';
 import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
+import { warnOfCallbackErrors } from '../diagnostics/callback-errors.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
 import type { ObjectStore } from '../objects/object-store.js';
 import { openObjectStore } from '../objects/store-url.js';
@@ -388,7 +389,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     formatIfMissing: options.formatIfMissing ?? false,
     manualFounding: options.manualFounding ?? false,
     store: options.store ?? {},
-    onEvent: options.onEvent ?? (() => {}),
+    onEvent: options.onEvent ?? warnOfCallbackErrors,
   };
   for (const problemOf of Object.values(RULES)) {
     const problem = problemOf(resolved, options);

@@ -3,8 +3,10 @@
  * are handed on, so a consumer without a prefetch, or a paused one, cannot draw a whole backlog into memory.
  */
 import { type AbortOptions, unlessAborted } from '../main.js';
+import { callSafely, isThenable } from '../diagnostics/callback-errors.js';
 import { check, integer } from '../errors/arguments.js';
 import type { SessionWait } from './lost-connections.js';
+import { retryLater, RunningHandlers } from './running-handlers.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, DrainableConsumer, Message, Queue, QueueConsumer } from './contract/types.js';
@@ -18,6 +20,8 @@ const PREFETCH = integer(0);
 const YIELD_MS = 50;
 /** How often a draining consumer asks the shard what it holds, since timeouts and transactions end deliveries without its knowledge. */
 const DRAIN_POLL_MS = 250;
+/** How long a draining consumer waits for an answer of the shard. Without one, what it holds is released when its session ends. */
+const DRAIN_SILENCE_MS = { allSettled: 5000, unsettled: 30_000 };
 
 export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   readonly queue: Queue;
@@ -49,6 +53,9 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   #draining: Promise<void> | undefined;
   /** While the consumer drains: fires when its last delivery is being settled. */
   #allSettled: Signal | undefined;
+  /** Undefined until `onDelivery` has returned a promise, unless earlier consumers have passed theirs on. */
+  #handlers: RunningHandlers | undefined;
+  #isWaitingForHandlers = false;
 
   constructor(
     session: ShardSession,
@@ -61,6 +68,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#options = options;
     this.#onDeleted = onDeleted;
     this.#prefetch = options.prefetch ?? 0;
+    this.#handlers = options.handlers as RunningHandlers | undefined;
     this.#id = session.addReceiver(this);
   }
 
@@ -149,6 +157,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     check('prefetch', prefetch, PREFETCH);
     this.#prefetch = prefetch;
     this.#sendFlow();
+    this.#handlers?.changed.fire();
   }
 
   cancel(): Promise<void> {
@@ -183,17 +192,32 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#allSettled = new Signal();
     if (!session.supports('shard-version-2')) void this.cancel();
     else if (this.#ended === undefined) this.#yield(() => {});
+    const isAnswering = await this.#whenNothingIsHeld();
+    const cancelled = this.cancel();
+    if (isAnswering) await session.lifetime.within(DRAIN_SILENCE_MS.allSettled, cancelled);
+    await this.#handlers?.until(() => this.#handlers!.count === 0);
+  }
+
+  /** @returns false if the shard has stopped answering */
+  async #whenNothingIsHeld(): Promise<boolean> {
+    const session = this.#session;
     while (!session.isEnded) {
       const countBefore = this.#unsettledCount;
       try {
-        if (!(await session.holdsAny(this.#id))) break;
+        const silenceMs = countBefore > 0 ? DRAIN_SILENCE_MS.unsettled : DRAIN_SILENCE_MS.allSettled;
+        const holdsAny = await session.lifetime.within(silenceMs, session.holdsAny(this.#id));
+        if (holdsAny !== true) return holdsAny === false;
       } catch (error) {
         if (!isRecoverable(error) && !session.isEnded) session.onError(error as Error);
       }
       const hasMissedSignal = countBefore > 0 && this.#unsettledCount <= 0;
       if (!hasMissedSignal) await session.lifetime.wait(DRAIN_POLL_MS, this.#allSettled);
     }
-    await this.cancel();
+    return true;
+  }
+
+  get #mayStartHandler(): boolean {
+    return this.#handlers === undefined || this.#prefetch === 0 || this.#handlers.count < this.#prefetch;
   }
 
   /** Whether the prefetch has room for the shard to keep delivering, even without the settlements that this node has not sent yet. */
@@ -222,6 +246,10 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
 
   #handOn(): void {
     while (this.#isStarted && !this.#isPaused && this.#waiting.length > 0) {
+      if (!this.#mayStartHandler) {
+        void this.#waitForHandlers();
+        return;
+      }
       if (this.#options.beforeDelivery !== undefined) this.#call(this.#options.beforeDelivery);
       if (this.#isPaused || this.#ended !== undefined) return;
       const delivery = this.#waiting.shift()!;
@@ -231,8 +259,38 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
         this.#limit = delivery.spent + CREDITS;
         this.#sendFlow();
       }
-      this.#call(() => this.#options.onDelivery(delivery));
+      this.#deliver(delivery);
     }
+  }
+
+  #deliver(delivery: HeldDelivery): void {
+    try {
+      const result: unknown = this.#options.onDelivery(delivery);
+      if (!isThenable(result)) return;
+      const running = Promise.resolve(result).catch((error: unknown) => this.#onHandlerError(delivery, error));
+      this.#handlers ??= new RunningHandlers(this.#session.lifetime, 'until-settled');
+      this.#handlers.add(delivery, running);
+    } catch (error) {
+      this.#onHandlerError(delivery, error);
+    }
+  }
+
+  #onHandlerError(delivery: HeldDelivery, error: unknown): void {
+    if (delivery.settledBy !== 'call') void retryLater(delivery);
+    this.#session.onError(error as Error);
+  }
+
+  /** The waiting messages go back to the queue meanwhile. Here they would time out, and other consumers may have room. */
+  async #waitForHandlers(): Promise<void> {
+    if (this.#isWaitingForHandlers) return;
+    this.#isWaitingForHandlers = true;
+    let reclaim: (() => Promise<void>) | undefined;
+    if (this.#session.supports('shard-version-2')) this.#yield((given) => (reclaim = given));
+    await this.#handlers!.until(() => this.#mayStartHandler || this.#ended !== undefined);
+    this.#isWaitingForHandlers = false;
+    if (this.#ended !== undefined || this.#session.isEnded) return;
+    void reclaim?.();
+    this.#handOn();
   }
 
   #dropWaiting(): void {
@@ -293,10 +351,6 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
 
   /** Calls a consumer's callback. An exception from it must not stop the deliveries to other consumers. */
   #call(callback: () => void): void {
-    try {
-      callback();
-    } catch (error) {
-      this.#session.onError(error as Error);
-    }
+    callSafely(callback, this.#session.onError);
   }
 }

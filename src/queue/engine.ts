@@ -50,6 +50,8 @@ import type {
   TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
+import type { JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
+import { Worker } from './worker.js';
 
 export { TOPOLOGY_TOPIC };
 
@@ -244,6 +246,13 @@ export class Engine implements QueueEngine {
     const consumer = new ReconnectingConsumer(consume, options, this.#lifetime, this.#onError);
     await consumer.start();
     return consumer;
+  }
+
+  async work(name: string, handler: JobHandler, options: WorkOptions = {}): Promise<QueueWorker> {
+    const parts = { node: this.#node, engine: this, lifetime: this.#lifetime, onError: this.#onError };
+    const worker = new Worker(parts, name, handler, options);
+    await worker.start();
+    return worker;
   }
 
   /** Starts a consumer that ends with this node's session. */

@@ -12,3 +12,4 @@ export { BODY_BYTES_CEILING, MAX_BODY_BYTES } from './contract/message-format.js
 export { openQueues, queueMachines } from './open.js';
 export { parseSelector } from './selector/parser.js';
 export type * from './contract/types.js';
+export type * from './contract/worker-types.js';

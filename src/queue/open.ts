@@ -9,6 +9,7 @@ import {
 } from '../main.js';
 import { queueActivity } from './activity.js';
 import { serveAdministration } from './administration.js';
+import { asError, callSafely } from '../diagnostics/callback-errors.js';
 import { checkFields, FUNCTION, integer, isObject } from '../errors/arguments.js';
 import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Engine } from './engine.js';
@@ -17,14 +18,13 @@ import { queueMetrics } from './metrics.js';
 import { queueReadiness } from './readiness.js';
 import { MAX_SHARDS } from './shard/shard-commands.js';
 import { ShardMachine } from './shard/shard-machine.js';
-import { SHARD_TOPIC } from './shard-reader.js';
+import { SHARD_KIND, SHARD_TOPIC } from './shard-reader.js';
 import { shardCounts } from './shards.js';
 import { TopologyMachine } from './topology/topology-machine.js';
 import type { QueueEngine, QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
 import { Lifetime } from './contract/waiting.js';
 
 const MIB = 1024 * 1024;
-const SHARD_KIND = 'queue-shard';
 const TOPOLOGY_KIND = 'queue-topology';
 const REPLICAS = 3;
 const MIN_SHARDS = 4;
@@ -82,7 +82,10 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
   if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
     throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');
   }
-  const { shards: configured = node.options.queueShards, onError = () => {} } = options;
+  const { shards: configured = node.options.queueShards, onError: given } = options;
+  const log = ({ message, stack }: Error): void =>
+    node.options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message, stack } });
+  const onError = (thrown: unknown): void => callSafely(() => (given ?? log)(asError(thrown)));
   const partitions = configured ?? grownShards(MIN_SHARDS, node.cluster.view.nodes.length) ?? MIN_SHARDS;
   const lifetime = new Lifetime(node.environment);
   void node.stopped.then(() => lifetime.close());

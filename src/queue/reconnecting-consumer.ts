@@ -3,21 +3,29 @@
  * happens, with the same prefetch and pause. At most one of them exists at a time.
  */
 import { type AbortOptions, unlessAborted, type VarveError } from '../main.js';
+import { callSafely } from '../diagnostics/callback-errors.js';
 import { check, integer } from '../errors/arguments.js';
 import type { ConsumeOptions, DrainableConsumer } from './contract/types.js';
 import { isRecoverable, type Lifetime } from './contract/waiting.js';
+import { RunningHandlers } from './running-handlers.js';
 
 type OnYield = Parameters<DrainableConsumer['pause']>[0];
 
 /** The shard may still count the lost consumer, which keeps an exclusive one out, and a node that is short of memory refuses new ones. */
 const EXPECTED_REFUSALS: ReadonlySet<string> = new Set(['QUEUE_IN_USE', 'OVERLOADED', 'SESSION_EXPIRED']);
-const RETRY_MS = 1000;
+export const RETRY_MS = 1000;
+
+/** Whether an outage or a shortage explains why a consumer could not start again. */
+export function isExpectedRefusal(error: unknown): boolean {
+  return isRecoverable(error) || EXPECTED_REFUSALS.has((error as VarveError).code);
+}
 
 export class ReconnectingConsumer implements DrainableConsumer {
   readonly #consume: (options: ConsumeOptions) => Promise<DrainableConsumer>;
   readonly #options: ConsumeOptions;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
+  readonly #handlers: RunningHandlers;
   /** Undefined during an outage. */
   #current: DrainableConsumer | undefined;
   #prefetch: number | undefined;
@@ -35,12 +43,14 @@ export class ReconnectingConsumer implements DrainableConsumer {
     this.#prefetch = options.prefetch;
     this.#lifetime = lifetime;
     this.#onError = onError;
+    this.#handlers = new RunningHandlers(lifetime, 'until-settled');
   }
 
   /** A new consumer delivers nothing before the next turn of the event loop, so the calls made during the start still come first. */
   async start(): Promise<void> {
     const prefetch = this.#prefetch;
-    const consumer = await this.#consume({ ...this.#options, prefetch, onCancel: (reason) => this.#onCancel(reason) });
+    const onCancel = (reason: 'deleted' | 'lost'): void => this.#onCancel(reason);
+    const consumer = await this.#consume({ ...this.#options, prefetch, handlers: this.#handlers, onCancel });
     if (this.#isStopped) return consumer.cancel();
     this.#current = consumer;
     if (this.#prefetch !== prefetch) consumer.setPrefetch(this.#prefetch!);
@@ -70,7 +80,7 @@ export class ReconnectingConsumer implements DrainableConsumer {
   drain(options?: AbortOptions): Promise<void> {
     return unlessAborted(options, async () => {
       this.#isStopped = true;
-      await this.#current?.drain();
+      await (this.#current?.drain() ?? this.#handlers.until(() => this.#handlers.count === 0));
     });
   }
 
@@ -87,7 +97,7 @@ export class ReconnectingConsumer implements DrainableConsumer {
       } catch (error) {
         const { code } = error as VarveError;
         if (code === 'UNKNOWN_QUEUE') return this.#end('deleted');
-        const isExpected = isRecoverable(error) || EXPECTED_REFUSALS.has(code) || this.#lifetime.isClosed;
+        const isExpected = isExpectedRefusal(error) || this.#lifetime.isClosed;
         if (!isExpected) this.#onError(error as Error);
         await this.#lifetime.wait(RETRY_MS);
       }
@@ -98,6 +108,6 @@ export class ReconnectingConsumer implements DrainableConsumer {
   #end(reason: 'deleted' | 'lost'): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
-    this.#options.onCancel?.(reason);
+    callSafely(() => this.#options.onCancel?.(reason), this.#onError);
   }
 }

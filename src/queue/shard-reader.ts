@@ -12,6 +12,7 @@ import { joinPieces, type StoredMessage } from './stored-message.js';
 import type { Lifetime, Signal } from './contract/waiting.js';
 
 export const SHARD_TOPIC = '__queue_shards';
+export const SHARD_KIND = 'queue-shard';
 const POLL_MS = 1000;
 /** The size limit of one response. A single message piece is at most CHUNK_BYTES. */
 const READ_BYTES = 3 * 1024 * 1024;

@@ -90,6 +90,8 @@ export class HeldDelivery implements ExtendableDelivery {
   readonly #receiver: Receiver;
   readonly number: number;
   readonly spent: number;
+  #settledBy: 'call' | 'transaction' | undefined;
+  #onSettlement: (() => void) | undefined;
 
   constructor(session: ShardSession, receiver: Receiver, delivery: DeliveryRow, stored: StoredMessage) {
     const { queue } = receiver;
@@ -105,6 +107,26 @@ export class HeldDelivery implements ExtendableDelivery {
     this.number = number;
     this.spent = spent;
     withMessage(this, stored, receiver.options.zeroCopy === true);
+  }
+
+  /** How this node has asked to settle the delivery, whatever the shard answers. */
+  get settledBy(): 'call' | 'transaction' | undefined {
+    return this.#settledBy;
+  }
+
+  /** Sets the one callback for `noteSettlement`. */
+  watchSettlement(onSettlement: () => void): void {
+    this.#onSettlement = onSettlement;
+  }
+
+  noteSettlement(by: 'call' | 'transaction'): void {
+    if (this.#settledBy !== 'call') this.#settledBy = by;
+    this.#onSettlement?.();
+  }
+
+  /** Resolves when the shard has answered the settlements so far, or the session has ended. */
+  whenAnswered(): Promise<void> {
+    return this.#session.idle();
   }
 
   ack(): Promise<boolean> {
@@ -133,6 +155,7 @@ export class HeldDelivery implements ExtendableDelivery {
     const detail = typeof reason === 'string' ? reason : reason?.message;
     if (typeof detail !== 'string' || detail === '' || !this.#session.supports('queue-workers'))
       return this.#settle('reject');
+    this.noteSettlement('call');
     this.#receiver.onSettled?.();
     const body = Buffer.from(detail.slice(0, MAX_DETAIL_LENGTH).replace(/\p{Surrogate}$/u, ''));
     return this.#session.submit<'reject'>(['reject', this.number], body).catch(() => false);
@@ -148,6 +171,7 @@ export class HeldDelivery implements ExtendableDelivery {
   }
 
   #settle(outcome: Outcome): Promise<boolean> {
+    this.noteSettlement('call');
     const mayWait = this.#receiver.onSettled?.() === true && outcome === 'ack';
     return this.#session.settle(outcome, this.number, mayWait, this.#receiver.options.sharesAnswers === true);
   }

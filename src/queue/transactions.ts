@@ -47,6 +47,8 @@ export async function commitTransaction(
   const parts = step.value;
   const [first, ...others] = parts;
   if (first === undefined) return;
+  for (const outcome of OUTCOMES)
+    for (const delivery of transaction[outcome] ?? []) (delivery as HeldDelivery).noteSettlement('transaction');
   const targets = transaction.skipDeleted ? [] : [...new Set(transaction.publish?.flatMap(({ queues }) => queues))];
   const abort = async (deleted: Queue | undefined): Promise<never> => {
     await Promise.all(OUTCOMES.flatMap((outcome) => transaction[outcome] ?? []).map((delivery) => delivery.release()));

@@ -45,6 +45,7 @@ export const EVENTS = {
   'kafka-config-ignored': 'A Kafka client set a config that has no effect here',
   'kafka-coordinator-full':
     'A coordinator refuses new groups or producers. Delete unused groups, or raise `--kafka-coordinator-max-bytes`',
+  'job-failed': 'The handler of a worker on a `queue` threw. The job is tried again, or becomes a dead letter',
   'kafka-request-failed': 'A Kafka request failed unexpectedly. Report it with the `stack`',
   'deliveries-held-back': 'Unacknowledged messages fill their memory. Set a prefetch, or raise `--memory-limit-bytes`',
   'memory-alarm':
@@ -80,7 +81,8 @@ export const EVENTS = {
   'peer-down': 'A peer disconnected, also for a planned stop, or was silent for two election timeouts',
   'peer-refused': 'A peer has the wrong cluster id, node id, certificate or version',
   'peer-up': 'A peer connected',
-  'queue-work-failed': 'Background work of the queues, such as routing a dead letter, failed',
+  'queue-work-failed':
+    "Background work of the queues, such as routing a dead letter, failed, or a consumer's callback threw",
   'queues-unavailable': 'The AMQP, OpenWire or STOMP listener cannot open the queues',
   ready: '`varve node` serves',
   'quota-changed': 'A stored quota was changed, `by` this client',

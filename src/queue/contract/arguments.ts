@@ -107,6 +107,7 @@ const CONSUMER: Rules<ConsumeOptions> = {
   origin: ANY,
   client: ANY,
   reconnect: BOOLEAN,
+  handlers: ANY,
   zeroCopy: BOOLEAN,
   sharesAnswers: BOOLEAN,
 };

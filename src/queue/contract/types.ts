@@ -2,6 +2,7 @@
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
 import type { Requester } from './rights.js';
+import type { JobHandler, QueueWorker, WorkOptions } from './worker-types.js';
 
 /** A typed value that selectors and other protocols can read. */
 export type PropertyValue = string | number | bigint | boolean;
@@ -261,7 +262,10 @@ export interface PublishOptions {
 
 /** How to consume. */
 export interface ConsumeOptions extends TakeOptions {
-  /** Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. Must not throw. */
+  /**
+   * Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. If it throws or its promise
+   * rejects, the engine's `onError` gets the error, and an unsettled delivery is released with a backoff.
+   */
   readonly onDelivery: (delivery: ExtendableDelivery) => void;
   /** Called just before each `onDelivery`. If it pauses the consumer, for example because memory is short, that delivery waits. */
   readonly beforeDelivery?: (() => void) | undefined;
@@ -275,8 +279,13 @@ export interface ConsumeOptions extends TakeOptions {
    * there is an `onCancel`.
    */
   readonly reconnect?: boolean | undefined;
-  /** The most unsettled deliveries that the consumer may hold. Default 0: no limit. */
+  /**
+   * The most unsettled deliveries that the consumer may hold. One that has timed out or is lost counts while the promise of its
+   * `onDelivery` is pending, but delays others for at most 60 s. Default 0: no limit.
+   */
   readonly prefetch?: number | undefined;
+  /** The `RunningHandlers` that this consumer shares with earlier ones. @internal */
+  readonly handlers?: unknown;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
   readonly priority?: number | undefined;
   /** If true, the consumer must be the queue's only one, and no other can be added. */
@@ -324,7 +333,8 @@ export interface QueueConsumer {
 export interface DrainableConsumer extends QueueConsumer {
   /**
    * Stops calls of `onDelivery` at once, waits until each delivery so far is settled or no longer held, and then cancels the consumer.
-   * An abort ends only the wait.
+   * It also waits up to 60 s for a pending `onDelivery` whose delivery was lost. It gives up on a shard that is silent for 30 s, or for
+   * 5 s if all deliveries are settled. An abort ends only the wait.
    */
   drain(options?: AbortOptions): Promise<void>;
 }
@@ -478,6 +488,12 @@ export interface QueueEngine {
   whenUnblocked(options?: AbortOptions): Promise<void>;
   /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
   consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer>;
+  /**
+   * Starts a worker, which calls the handler for each message of the queue with this name. It outlasts outages, and continues with a new
+   * queue of that name if this one is deleted.
+   * @throws VarveError INVALID_ARGUMENT; UNKNOWN_QUEUE if no queue has the name; QUEUE_IN_USE if another consumer is exclusive
+   */
+  work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
   /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
   takeOver?(queue: Queue, client: RemoteClient): Promise<void>;
   /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
@@ -545,7 +561,7 @@ export interface TopicQueues {
 export interface QueueEngineOptions {
   /** The number of Raft groups that hold the queues, up to 256, if this node is the first to open the engine. Default: the node's `queueShards`. */
   readonly shards?: number | undefined;
-  /** Called when background work failed and will be tried again, such as a router that threw. */
+  /** Receives the errors of callbacks, such as a router, and of background work. Default: the log event `queue-work-failed`. */
   readonly onError?: ((error: Error) => void) | undefined;
 }
 

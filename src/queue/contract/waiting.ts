@@ -57,6 +57,13 @@ export class Lifetime {
     });
   }
 
+  /** Settles like `work`, or resolves to undefined after `ms` or when the engine closes. The work itself continues. */
+  within<T>(ms: number, work: Promise<T>): Promise<T | undefined> {
+    const done = new Signal();
+    const timeout = this.wait(ms, done).then(() => undefined);
+    return Promise.race([work, timeout]).finally(() => done.fire());
+  }
+
   /** Resolves when `isMet`, which is checked after each `wait`, or when the engine closes. @throws the reason of the caller's abort */
   until(isMet: () => boolean, ms: number, signal: Signal, options?: AbortOptions): Promise<void> {
     return unlessAborted(options, async () => {

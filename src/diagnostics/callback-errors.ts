@@ -1,0 +1,39 @@
+/** Makes sure that an error of a user's callback is seen, and that it does not stop the code that has called it. */
+import { shown } from '../errors/shown.js';
+import type { NodeEvent } from './node-event.js';
+
+/** The events that may carry the error of a user's callback. */
+const CALLBACK_EVENTS: ReadonlySet<string> = new Set(['job-failed', 'queue-work-failed']);
+
+/** JavaScript can throw any value. */
+export function asError(thrown: unknown): Error {
+  if (thrown instanceof Error) return thrown;
+  const message = typeof thrown === 'string' ? thrown : (thrown as Partial<Error> | null | undefined)?.message;
+  return new Error(typeof message === 'string' ? message : `a callback threw ${shown(thrown)}`, { cause: thrown });
+}
+
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
+}
+
+/** The last resort, for an error that has no handler or whose handler has thrown. */
+export function warn(error: Error): void {
+  process.emitWarning(error.message, { type: 'VarveWarning', detail: error.stack ?? '' });
+}
+
+/** Calls a callback, and reports what it throws or its promise rejects with. */
+export function callSafely(callback: () => unknown, report: (error: Error) => void = warn): void {
+  try {
+    const result = callback();
+    if (isThenable(result)) result.then(undefined, (thrown) => report(asError(thrown)));
+  } catch (thrown) {
+    report(asError(thrown));
+  }
+}
+
+/** The `onEvent` of a node that was given none. It drops all events but the errors of callbacks, which become warnings of the process. */
+export function warnOfCallbackErrors({ event, details }: NodeEvent): void {
+  if (!CALLBACK_EVENTS.has(event)) return;
+  const detail = typeof details['stack'] === 'string' ? details['stack'] : '';
+  process.emitWarning(`${event}: ${details['message']}`, { type: 'VarveWarning', detail });
+}

@@ -1,0 +1,92 @@
+/**
+ * One run of a worker's handler: its signal, its deadline and its result.
+ *
+ * The shard alone decides who holds a message. The signal only tells the handler to give up, so a result is sent even after an abort,
+ * and the shard ignores it if the delivery has ended.
+ */
+import { type Environment, type Timer, VarveError } from '../main.js';
+import type { Job } from './contract/worker-types.js';
+import { retryLater } from './running-handlers.js';
+import type { HeldDelivery } from './shard-session.js';
+
+/** Node.js fires a longer timer at once. */
+export const MAX_TIMER_MS = 2 ** 31 - 1;
+
+export class RunningJob {
+  /** The delivery itself, since `commit` accepts no other object. */
+  readonly job: Job;
+  readonly #delivery: HeldDelivery;
+  readonly #environment: Environment;
+  readonly #lost = new AbortController();
+  /** By this node's monotonic clock. It counts from the delivery's arrival, so the shard's deadline is a little earlier. */
+  #deadline: number;
+  #timer: Timer | undefined;
+
+  constructor(delivery: HeldDelivery, environment: Environment) {
+    const { ackTimeoutMs = Infinity } = delivery.queue.settings;
+    const extendOnShard = delivery.extend.bind(delivery);
+    const extend = async (ms?: number): Promise<boolean> => {
+      const before = this.#deadline;
+      const wanted = environment.monotonic() + (ms ?? ackTimeoutMs);
+      // The deadline moves before the answer, which may arrive after the old one has passed.
+      if (wanted > before) this.#deadline = wanted;
+      try {
+        const isHeld = await extendOnShard(ms);
+        if (!isHeld) this.#timeOut();
+        return isHeld;
+      } catch (error) {
+        this.#deadline = before;
+        throw error;
+      }
+    };
+    this.job = Object.assign(delivery, { signal: this.#lost.signal, extend });
+    this.#delivery = delivery;
+    this.#environment = environment;
+    this.#deadline = environment.monotonic() + ackTimeoutMs;
+    if (ackTimeoutMs !== Infinity) this.#watchDeadline();
+  }
+
+  /** Whether the handler has thrown this because of its signal. Node.js' own calls wrap the reason in an AbortError. */
+  isAbort(error: Error): boolean {
+    const { aborted, reason } = this.#lost.signal;
+    return aborted && (error === reason || error.cause === reason || error.name === 'AbortError');
+  }
+
+  abort(reason: VarveError): void {
+    this.#environment.cancel(this.#timer);
+    this.#lost.abort(reason);
+  }
+
+  /** Returns the job to its queue without counting a failure. */
+  interrupt(): void {
+    if (this.#delivery.settledBy !== 'call') void this.#delivery.interrupt();
+  }
+
+  /**
+   * Sends the handler's result, unless it has done so itself. A transaction does not count, since it may have been refused.
+   * @returns when the shard has answered, or the session has ended
+   */
+  async finish(error: Error | undefined, maxDeliveries: () => number): Promise<unknown> {
+    const delivery = this.#delivery;
+    this.#environment.cancel(this.#timer);
+    if (delivery.settledBy === 'call') return delivery.whenAnswered();
+    if (error === undefined) return delivery.ack();
+    const isInterrupted = this.isAbort(error) && (this.#lost.signal.reason as VarveError).code !== 'TIMEOUT';
+    if (isInterrupted) return delivery.interrupt();
+    // The shard would dead-letter a released message too, but without the reason.
+    return delivery.failures + 1 >= maxDeliveries() ? delivery.reject(error) : retryLater(delivery);
+  }
+
+  #watchDeadline(): void {
+    const leftMs = Math.ceil(this.#deadline - this.#environment.monotonic());
+    if (leftMs <= 0) this.#timeOut();
+    else this.#timer = this.#environment.after(Math.min(leftMs, MAX_TIMER_MS), () => this.#watchDeadline());
+  }
+
+  #timeOut(): void {
+    if (this.#delivery.settledBy !== undefined) return;
+    const name = JSON.stringify(this.#delivery.queue.name);
+    const advice = "call extend() in time, or raise the queue's ackTimeoutMs";
+    this.abort(new VarveError('TIMEOUT', `a job of queue ${name} is no longer held: ${advice}`));
+  }
+}
