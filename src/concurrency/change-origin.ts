@@ -33,14 +33,18 @@ export interface Origin {
 }
 
 /**
- * Resolves if the client is still connected. A process that wakes from a freeze runs its timers first, then reads what the client has
- * sent, and finds the end of the connection with the next read. So this lets the event loop poll the sockets twice.
- * @throws VarveError CHANGE_FAILED, which no caller retries
+ * A process that wakes from a freeze runs its timers first, then reads what a client has sent, and finds the end of the connection with
+ * the next read. So this lets the event loop poll the sockets twice.
  */
+export async function whenSocketsRead(environment: Environment): Promise<void> {
+  await turn(environment);
+  await turn(environment);
+}
+
+/** Resolves if the client is still connected. @throws VarveError CHANGE_FAILED, which no caller retries */
 export async function requireAwaited(environment: Environment, origin: Origin | undefined): Promise<void> {
   if (origin === undefined) return;
-  await turn(environment);
-  await turn(environment);
+  await whenSocketsRead(environment);
   refuseIfAbandoned(origin);
 }
 

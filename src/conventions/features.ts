@@ -110,6 +110,8 @@ export const FEATURES = {
 
   /** Administrative changes carry their caller's identity, by which the replicated state refuses a repeat or a stale one. */
   'change-identities': 11,
+  /** The replicated state refuses the changes of a replaced connection, and a node that returns reports when its lost clients are released. */
+  'connection-fences': 11,
   /** A full queue drops its oldest message, whatever its priority. */
   'shard-version-6': 11,
   /** The controller records which nodes were drained, so other empty nodes can take replicas. */

@@ -13,6 +13,7 @@ import { answerOf, type ChangeOutcome } from './caller-table.js';
 import { type ChangeRecord, MachineRecord } from './machine-record.js';
 import { ValueWriter } from './values.js';
 import { invalid } from '../errors/arguments.js';
+import type { Withdrawal } from './withdrawal.js';
 
 /** A batch is closed at either of these limits, though a single record may exceed the byte limit. */
 const BATCH_BYTES = 256 * 1024;
@@ -23,6 +24,7 @@ export const RECORD_OVERHEAD_BYTES = 64;
 export interface Waiter {
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: VarveError) => void;
+  withdrawal?: Withdrawal;
 }
 
 export interface CommandBatch {
@@ -103,6 +105,15 @@ export class Batcher {
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld;
     if (!isHeld) this.flush();
+  }
+
+  /** Calls `add`, and gives this withdrawal to the command that it has added, if any. */
+  withdrawable<T>(withdrawal: Withdrawal, add: () => T): T {
+    const before = this.#waiters.at(-1);
+    const result = add();
+    const added = this.#waiters.at(-1);
+    if (added !== undefined && added !== before) added.withdrawal = withdrawal;
+    return result;
   }
 
   /** Closes the current batch if it has at least this many commands. */

@@ -42,6 +42,8 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   /** Deliveries received and not settled. Those settled by a transaction stay counted. */
   #unsettledCount = 0;
   #isStarted = false;
+  /** Whether the consumer has a remote client of which the shard could not be told yet. */
+  #isUnidentified = false;
   #isPaused = false;
   /** The `onYield` callback given to the current `pause`. */
   #onYield: Parameters<QueueConsumer['pause']>[0];
@@ -87,6 +89,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   async start(wait?: SessionWait): Promise<ShardErrorCode | null> {
     const session = this.#session;
     const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter, client } = this.#options;
+    this.#isUnidentified = client !== undefined && !session.supports('shard-version-5');
     const settings = {
       prefetch: this.#prefetch,
       priority,
@@ -94,7 +97,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
       isSingle,
       isFiltered: filter !== undefined,
       limit: this.#limit,
-      ...(client !== undefined && session.supports('shard-version-5') && { client }),
+      ...(client !== undefined && !this.#isUnidentified && { client }),
       ...(wait !== undefined && { awaited: wait.sessions }),
     };
     try {
@@ -120,6 +123,12 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#copies ??= new Map();
     this.#copies.set(delivery, copy);
     WaitingCopies.of(this.#session.lifetime).hold(this, copy);
+  }
+
+  onUpgrade(): void {
+    if (!this.#isUnidentified || !this.#session.supports('shard-version-6')) return;
+    this.#isUnidentified = false;
+    this.#session.send<'identify'>(['identify', this.#id, this.#options.client!]);
   }
 
   giveBack(): void {

@@ -4,14 +4,17 @@ import { supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
 import { checkConsumer, checkDeclaration, checkGet, checkMessage, DELETED, idOf, NAME } from './contract/arguments.js';
+import type { OwnerConnection } from './contract/connections.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
 import { LocalConsumer } from './consumer.js';
+import { Departures } from './departures.js';
 import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import type { SessionWait } from './lost-connections.js';
 import { Owner } from './owner.js';
 import { ReconnectingConsumer } from './reconnecting-consumer.js';
 import type { Candidate } from './redrive.js';
+import { renewOnReturn } from './renewals.js';
 import {
   type AnswerOf,
   type MessageRow,
@@ -87,6 +90,7 @@ export class Engine implements QueueEngine {
   readonly alarm: DiskAlarm;
   topicQueues: TopicQueues | undefined;
   readonly #node: Node;
+  readonly #departures: Departures;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
   readonly #routers = new Map<string, DeadLetterRouter>();
@@ -103,12 +107,14 @@ export class Engine implements QueueEngine {
     this.#node = node;
     this.#lifetime = lifetime;
     this.#onError = onError;
-    const shards = new Shards(node, lifetime, onError);
+    this.#departures = new Departures(node, lifetime);
+    const shards = new Shards(node, this.#departures, lifetime, onError);
     const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError, (queue) =>
       shards.whenKnown(shardOf(queue)),
     );
     this.shards = shards;
     this.topology = topology;
+    renewOnReturn(node, shards, topology, lifetime);
     this.alarm = new DiskAlarm(node, lifetime, onError);
     this.#maxUnconfirmedBytes = Math.min(UNCONFIRMED_BYTES, node.memory.limitBytes / 4);
     node.memory.track('queue-consumers', () =>
@@ -155,7 +161,10 @@ export class Engine implements QueueEngine {
     owner?.track(answer);
     const { queue, isNew, stats, notice } = await answer;
     await this.topology.complete([shardOf(queue.id), notice]);
-    return { queue: this.topology.queueById(queue.id) ?? queue, isNew, stats };
+    const known = this.topology.queueById(queue.id);
+    // After a stall, the queue may have come and gone before its owner began to watch it.
+    if (known === undefined) await owner?.onRemoved(queue);
+    return { queue: known ?? queue, isNew, stats };
   }
 
   /** @param origin the client, whose change is dropped once it has gone, here and below: see concurrency/change-origin.ts */
@@ -170,8 +179,9 @@ export class Engine implements QueueEngine {
 
   async purge(queue: Queue, origin?: Origin): Promise<number> {
     const shard = this.shards.of(queue);
-    if (origin === undefined) return accepted(queue, await shard.session.submitIfNeeded<'purge'>(['purge', queue.id]));
-    await shard.handle.confirm(origin);
+    if (origin !== undefined) await shard.handle.confirm(origin);
+    if (origin?.changeId === undefined)
+      return accepted(queue, await shard.session.submitIfNeeded<'purge'>(['purge', queue.id], origin));
     return accepted(queue, await shard.session.submit<'purge'>(['purge', queue.id], undefined, origin));
   }
 
@@ -192,8 +202,17 @@ export class Engine implements QueueEngine {
     return accepted(queue, await this.shards.of(queue).session.submitIfNeeded<'touch'>(['touch', queue.id]));
   }
 
-  owner(): QueueOwner {
-    return new Owner(this.#lifetime.environment.randomBytes(12).toString('base64url'), this.shards, this.topology);
+  owner(connection?: OwnerConnection): QueueOwner {
+    const id = this.#lifetime.environment.randomBytes(12).toString('base64url');
+    const owner = new Owner(id, this.shards, this.topology, connection);
+    const { owners } = this.#departures;
+    if (connection !== undefined) owners.add(owner);
+    void owner.closed.then(() => owners.delete(owner));
+    return owner;
+  }
+
+  whenDeparted(): Promise<void> {
+    return this.#departures.whenReleased();
   }
 
   /** Not async: each further promise would live as long as the message is in flight. */
@@ -547,6 +566,8 @@ export class Engine implements QueueEngine {
   }
 
   async #consume(shard: Shard, queue: Queue, options: ConsumeOptions, wait?: SessionWait): Promise<DrainableConsumer> {
+    // A consumer cannot move to the next session, so it starts once it is known which session lives.
+    if (shard.lastSession?.renewal !== undefined) await shard.lastSession.renewal;
     const { session, index } = shard;
     this.#checkMemory('the consumer was not started', this.#consumerCount);
     shard.sendQuota();
@@ -556,7 +577,9 @@ export class Engine implements QueueEngine {
   }
 
   async #get(queue: Queue, options: TakeOptions, place?: Place): Promise<Taken | undefined> {
-    const { session } = this.shards.of(queue);
+    const shard = this.shards.of(queue);
+    if (shard.lastSession?.renewal !== undefined) await shard.lastSession.renewal;
+    const { session } = shard;
     const holder = session.supports('shard-version-5') ? options.client : undefined;
     let delivery: ExtendableDelivery | undefined;
     const id = session.addReceiver({ queue, options, receive: (received) => (delivery = received), end: () => {} });

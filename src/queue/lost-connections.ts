@@ -4,13 +4,14 @@
  *
  * - If the protocol identifies the client, the broker calls `takeOver`, and the shard returns what the earlier connections hold.
  * - Otherwise any newcomer may be that client. So its consumer gets nothing, and a call that would be refused waits, while an *absent*
- *   session uses the queue: one whose process the shard's leader does not hear. The wait is bounded, since the leader ends such a
- *   session unless it returns.
+ *   session uses the queue: one whose process the shard's leader does not hear. Either the leader ends such a session, or its node
+ *   returns and reports that it has released its departed clients (departures.ts).
  *
  * Either way the messages return to their places before the client gets later ones. Consumers that are already running are not held up.
  */
 import { supports } from '../conventions/features.js';
-import type { Channel, MachineHandle, Node } from '../main.js';
+import type { Channel, MachineHandle, Node, RunningMachine } from '../main.js';
+import type { Departures } from './departures.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { leadingMachine, SHARD_TOPIC, askLeader } from './shard-reader.js';
 import type { Lifetime } from './contract/waiting.js';
@@ -31,10 +32,12 @@ export class AbsentSessions {
   readonly #node: Node;
   readonly #index: number;
   readonly #handle: MachineHandle<ShardMachine>;
+  readonly #departures: Departures;
   readonly #lifetime: Lifetime;
   readonly #channel: Channel<Request, number[]>;
 
-  constructor(node: Node, index: number, lifetime: Lifetime) {
+  constructor(node: Node, index: number, departures: Departures, lifetime: Lifetime) {
+    this.#departures = departures;
     this.#node = node;
     this.#index = index;
     this.#handle = node.machine(SHARD_TOPIC, index);
@@ -49,9 +52,8 @@ export class AbsentSessions {
     const running = this.#handle.local;
     if (running === undefined || running.machine.state.ending.size > 0) return true;
     // A replica that has applied a session of this process has also applied those of the process before it.
-    const { rows } = running.sessions;
-    const isCaughtUp = rows.some(({ incarnation }) => incarnation === this.#node.incarnation);
-    return !isCaughtUp || rows.some((session) => running.host?.isAbsent(session));
+    const isCaughtUp = running.sessions.rows.some(({ incarnation }) => incarnation === this.#node.incarnation);
+    return !isCaughtUp || this.#absentIn(running).length > 0;
   }
 
   /** The absent sessions that use the queue. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s without a leader */
@@ -70,14 +72,20 @@ export class AbsentSessions {
     );
   }
 
+  #absentIn({ sessions, host }: RunningMachine<ShardMachine>): number[] {
+    const { rows } = sessions;
+    for (const { node } of rows) this.#departures.checkSilence(node);
+    return rows.filter((row) => host?.isAbsent(row) || this.#departures.isAwaited(row.node)).map(({ id }) => id);
+  }
+
   async #serve([queue, mayWait]: Request): Promise<number[]> {
     const { environment } = this.#node;
     const deadline = environment.monotonic() + (mayWait ? POLL.totalMs : 0);
     for (;;) {
       this.#lifetime.check();
-      const { machine, sessions, host } = leadingMachine(this.#node, this.#handle, this.#index);
-      const { queues, ending } = machine.state;
-      const absent = [...ending.keys(), ...sessions.rows.flatMap((row) => (host?.isAbsent(row) ? row.id : []))];
+      const running = leadingMachine(this.#node, this.#handle, this.#index);
+      const { queues, ending } = running.machine.state;
+      const absent = [...ending.keys(), ...this.#absentIn(running)];
       const users = absent.filter((session) => queues.get(queue)?.isUsedBy(session));
       if (users.length === 0 || environment.monotonic() >= deadline) return users;
       await this.#lifetime.wait(POLL.stepMs);

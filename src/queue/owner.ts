@@ -1,19 +1,31 @@
-/** The owner of exclusive queues. Their shards also tie them to this node's sessions, which covers the loss of the node. */
+/**
+ * The owner of exclusive queues. Their shards also tie them to this node's sessions, which covers the loss of the node. A node that
+ * was only away finds the queues deleted, and perhaps declared by others, so it tells the owner's connection.
+ */
 import { VarveError } from '../main.js';
+import type { OwnerConnection } from './contract/connections.js';
 import type { Queue, QueueOwner } from './contract/types.js';
+import type { ShardSession } from './shard-session.js';
 import type { Shards } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
 
 export class Owner implements QueueOwner {
   readonly id: string;
+  /** Resolves once the owner has been closed, and its queues are deleted. */
+  readonly closed: Promise<void>;
   readonly #shards: Shards;
   readonly #topology: TopologyCopy;
-  readonly #queues = new Map<number, Queue>();
+  readonly #connection: OwnerConnection | undefined;
+  /** The owner's queues by id, each with the session that it is tied to. */
+  readonly #queues = new Map<number, { readonly queue: Queue; readonly session: ShardSession }>();
+  #onClosed!: () => void;
   #declarations: Promise<unknown> = Promise.resolve();
   #unwatch: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(id: string, shards: Shards, topology: TopologyCopy) {
+  constructor(id: string, shards: Shards, topology: TopologyCopy, connection?: OwnerConnection) {
+    this.closed = new Promise((resolve) => (this.#onClosed = resolve));
+    this.#connection = connection;
     this.id = id;
     this.#shards = shards;
     this.#topology = topology;
@@ -21,6 +33,25 @@ export class Owner implements QueueOwner {
 
   get isOpen(): boolean {
     return this.#closing === undefined;
+  }
+
+  get hasLeft(): boolean {
+    return this.#connection?.hasLeft() === true;
+  }
+
+  get hasQueues(): boolean {
+    return this.#queues.size > 0;
+  }
+
+  /** Call it when a queue has left the topology. Its session tells a lost lease from a deletion, an expiry or an auto-delete. */
+  async onRemoved({ id, name }: Queue): Promise<void> {
+    const session = this.#queues.get(id)?.session;
+    this.#queues.delete(id);
+    const onLost = this.#connection?.onLost;
+    if (session === undefined || onLost === undefined || !this.isOpen || (await session.isAlive())) return;
+    onLost(
+      new VarveError('SESSION_EXPIRED', `exclusive queue ${JSON.stringify(name)} was deleted while this node was away`),
+    );
   }
 
   track(declaration: Promise<{ readonly queue: Queue }>): void {
@@ -44,7 +75,8 @@ export class Owner implements QueueOwner {
     // Ignore failed deletions: they mean that the session has failed, which deletes its queues anyway.
     this.#closing ??= this.#declarations.then(async () => {
       this.#unwatch?.();
-      await Promise.allSettled(Array.from(this.#queues.values(), (queue) => this.#delete(queue)));
+      await Promise.allSettled(Array.from(this.#queues.values(), ({ queue }) => this.#delete(queue)));
+      this.#onClosed();
     });
     return this.#closing;
   }
@@ -61,9 +93,10 @@ export class Owner implements QueueOwner {
   }
 
   #add(queue: Queue): void {
-    this.#queues.set(queue.id, queue);
+    if (!this.#queues.has(queue.id))
+      this.#queues.set(queue.id, { queue, session: this.#shards.of(queue).lastSession! });
     this.#unwatch ??= this.#topology.watch((change) => {
-      if (change.type === 'queue-removed') this.#queues.delete(change.queue.id);
+      if (change.type === 'queue-removed') void this.onRemoved(change.queue);
     });
   }
 }

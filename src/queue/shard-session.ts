@@ -11,6 +11,7 @@ import { type Feature, FEATURES } from '../conventions/features.js';
 import { DURATION } from './contract/arguments.js';
 import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import { OrderedCommands } from './contract/ordered-commands.js';
+import { RenewableSession } from './contract/renewable-session.js';
 import {
   type AnswerOf,
   CHUNK_BYTES,
@@ -48,6 +49,12 @@ const DELAYED_BATCH_COMMANDS = 64;
 const CLOCK_MARGIN_MS = 1000;
 /** The reason for a rejection is cut to this many characters. */
 const MAX_DETAIL_LENGTH = 1024;
+const NO_OP: ShardCommand = ['settle', []];
+/** The commands of clients that mean the same in any session, since they name none of its consumers and deliveries. */
+const PORTABLE: ReadonlySet<CommandName> = new Set<CommandName>([
+  ...(['declare', 'locate', 'delete', 'purge', 'touch', 'adopt', 'takeOver', 'redeem'] as const),
+  ...(['chunk', 'publish', 'deposit', 'refuse', 'stage', 'prepare', 'decide', 'finish'] as const),
+]);
 
 export interface Encoded {
   readonly bytes: Buffer;
@@ -63,6 +70,8 @@ export interface Receiver {
   end(reason: 'deleted' | 'lost'): void;
   /** Called when one of the receiver's deliveries is being settled. @returns whether the acknowledgement may be delayed */
   onSettled?(): boolean;
+  /** Called when the cluster's feature level may have risen. */
+  onUpgrade?(): void;
 }
 
 /** Settlements that are not submitted yet. They are sent along with the next command. */
@@ -189,7 +198,8 @@ export class ShardSession {
   heldBytes = 0;
   /** Called for each page of the delivery feed, so at least once a second. */
   readonly #onPage: () => void;
-  readonly #session: MachineSession<ShardMachine>;
+  readonly #machineSession: MachineSession<ShardMachine>;
+  readonly #session: RenewableSession<ShardCommand>;
   readonly #handle: MachineHandle<ShardMachine>;
   readonly #commands: OrderedCommands<ShardCommand>;
   readonly #reader: ShardReader;
@@ -212,10 +222,20 @@ export class ShardSession {
     onError: (error: Error) => void,
     supports: (feature: Feature) => boolean,
     onPage: () => void,
+    next: () => ShardSession,
   ) {
     this.#onPage = onPage;
     this.supports = supports;
-    this.#session = handle.session();
+    this.#machineSession = handle.session();
+    this.#session = new RenewableSession(
+      this.#machineSession,
+      lifetime.environment,
+      NO_OP,
+      async (command, ...rest) => {
+        if (!PORTABLE.has(command[0])) throw sessionLost();
+        return next().#commands.submit(command, ...rest);
+      },
+    );
     this.#handle = handle;
     this.#commands = new OrderedCommands(this.#session, lifetime.environment);
     this.#reader = reader;
@@ -225,7 +245,23 @@ export class ShardSession {
   }
 
   get isEnded(): boolean {
-    return this.#session.ended !== undefined || this.lifetime.isClosed;
+    return this.#session.isEnded || this.lifetime.isClosed;
+  }
+
+  /** Defined while the session is being renewed. Never rejects. */
+  get renewal(): Promise<void> | undefined {
+    return this.#session.renewal;
+  }
+
+  /** Call it when this node returns from an absence: see renewable-session.ts. */
+  renew(): void {
+    this.#commands.flush();
+    this.#session.renew();
+  }
+
+  /** Asks the shard. False also if it does not answer soon. */
+  async isAlive(): Promise<boolean> {
+    return (await this.#session.probe()) === 'alive';
   }
 
   /** The number of settlements not yet sent to the shard. */
@@ -239,14 +275,18 @@ export class ShardSession {
   }
 
   /** As `submit`, but writes nothing if the leader finds that the command would change nothing. */
-  submitIfNeeded<Name extends 'declare' | 'touch' | 'get' | 'purge'>(given: CommandOf<Name>): Promise<AnswerOf<Name>> {
+  submitIfNeeded<Name extends 'declare' | 'touch' | 'get' | 'purge'>(
+    given: CommandOf<Name>,
+    origin?: Origin,
+  ): Promise<AnswerOf<Name>> {
     const command = given as unknown as ShardCommand;
     const now = this.lifetime.environment.now() + CLOCK_MARGIN_MS;
     const state = this.#handle.local?.machine.state;
     const isWorthAsking = state === undefined ? command[0] !== 'get' : state.rehearse(command, now) !== null;
-    if (!isWorthAsking || this.#unsent !== undefined || this.isEnded) return this.submit(given);
+    if (!isWorthAsking || this.#unsent !== undefined || this.isEnded || this.renewal !== undefined)
+      return this.submit(given, undefined, origin);
     const ask = (): Promise<unknown> => this.#handle.ask(['rehearse', { command, now }]);
-    return this.#commands.submitIfNeeded(command, ask) as Promise<AnswerOf<Name>>;
+    return this.#commands.submitIfNeeded(command, ask, origin) as Promise<AnswerOf<Name>>;
   }
 
   /** Submits a command without awaiting it. A failure is noticed when the session ends, or by a later command. */
@@ -258,7 +298,7 @@ export class ShardSession {
   sendChunks({ bytes, envelope }: Encoded): Buffer {
     const [chunks] = envelope;
     const delayMs = envelope[4] ?? 0;
-    if (delayMs > 0) this.#session.limitBatch(DELAYED_BATCH_COMMANDS);
+    if (delayMs > 0) this.#machineSession.limitBatch(DELAYED_BATCH_COMMANDS);
     for (let i = 0; i < chunks; i++)
       this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
     return chunks === 0 ? bytes : bytes.subarray(chunks * CHUNK_BYTES);
@@ -329,7 +369,7 @@ export class ShardSession {
   async whenReceived(number: number): Promise<void> {
     while (this.#after < number) {
       this.lifetime.check();
-      if (this.isEnded) throw new VarveError('SESSION_EXPIRED', 'this node has lost its session with the queue');
+      if (this.isEnded) throw sessionLost();
       await this.lifetime.wait(1000, this.#advanced);
     }
   }
@@ -398,6 +438,8 @@ export class ShardSession {
         await this.lifetime.pause(failures++);
       }
     }
+    // Closing would send the commands that a renewal holds into this session, which has ended.
+    await this.renewal;
     void this.close();
     for (const receiver of this.receivers.values()) receiver.end('lost');
     this.#advanced.fire();
@@ -434,6 +476,10 @@ export class ShardSession {
     this.#advanced.fire();
     return true;
   }
+}
+
+function sessionLost(): VarveError {
+  return new VarveError('SESSION_EXPIRED', 'this node has lost its session with the queue');
 }
 
 /** Like `encodeMessage`. @param needsId false if none of the message's queues deduplicates */

@@ -10,6 +10,7 @@ import { type Feature, supports } from '../conventions/features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { invalid } from '../errors/arguments.js';
 import { idOf } from './contract/arguments.js';
+import type { Departures } from './departures.js';
 import { HoldQuotas } from './hold-quotas.js';
 import { AbsentSessions } from './lost-connections.js';
 import { type Declared, hashOf, shardOf } from './shard/shard-commands.js';
@@ -34,12 +35,19 @@ export class Shard {
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
 
-  constructor(node: Node, index: number, quotas: HoldQuotas, lifetime: Lifetime, onError: (error: Error) => void) {
+  constructor(
+    node: Node,
+    index: number,
+    quotas: HoldQuotas,
+    departures: Departures,
+    lifetime: Lifetime,
+    onError: (error: Error) => void,
+  ) {
     this.index = index;
     this.sendQuota = () => quotas.update(this);
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
-    this.absent = new AbsentSessions(node, index, lifetime);
+    this.absent = new AbsentSessions(node, index, departures, lifetime);
     this.supports = (feature) => supports(node.cluster.view.featureLevel, feature);
     this.#lifetime = lifetime;
     this.#onError = onError;
@@ -56,6 +64,7 @@ export class Shard {
         this.#onError,
         this.supports,
         this.sendQuota,
+        () => this.session,
       );
     }
     return this.lastSession;
@@ -81,14 +90,17 @@ export class Shards {
   readonly all: Shard[] = [];
   readonly #node: Node;
   readonly #quotas: HoldQuotas;
+  readonly #departures: Departures;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
   /** The history of shard counts, with the current one last. */
   #counts: readonly number[] = [];
+  #featureLevel = 0;
   readonly #awaited = new Map<Shard, (() => void)[]>();
   #onAdded: (shard: Shard) => void = () => {};
 
-  constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
+  constructor(node: Node, departures: Departures, lifetime: Lifetime, onError: (error: Error) => void) {
+    this.#departures = departures;
     this.#node = node;
     this.#quotas = new HoldQuotas(node, this.all);
     this.#lifetime = lifetime;
@@ -184,15 +196,26 @@ export class Shards {
     throw new VarveError('INVALID_CONFIG', `topic "${SHARD_TOPIC}" has lost shards: restore a backup`);
   }
 
+  #followLevel(): void {
+    const { featureLevel } = this.#node.cluster.view;
+    if (featureLevel === this.#featureLevel) return;
+    this.#featureLevel = featureLevel;
+    for (const { lastSession } of this.all)
+      for (const receiver of lastSession?.receivers.values() ?? []) receiver.onUpgrade?.();
+  }
+
   #update(): void {
     const topic = this.#node.cluster.view.topic(SHARD_TOPIC);
     const counts = topic === undefined ? [] : shardCounts(topic);
     // Update the quotas, since the feature level, the replicas or the memory alarm may have changed.
     for (const shard of this.all) if (shard.lastSession?.receivers.size) shard.sendQuota();
+    this.#followLevel();
     if (counts.length <= this.#counts.length) return;
     this.#counts = counts;
     while (this.all.length < counts.at(-1)!) {
-      this.all.push(new Shard(this.#node, this.all.length, this.#quotas, this.#lifetime, this.#onError));
+      this.all.push(
+        new Shard(this.#node, this.all.length, this.#quotas, this.#departures, this.#lifetime, this.#onError),
+      );
       this.#onAdded(this.all.at(-1)!);
     }
   }

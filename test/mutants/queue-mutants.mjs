@@ -93,4 +93,18 @@ export const queueMutants = [
     changes: [["['finish', id, isCommitted]", "['finish', id, false]"]],
     killer: simulation,
   },
+  {
+    name: 'queue-session-not-renewed',
+    says: 'a node that returns sends new messages into sessions that have ended',
+    file: 'src/queue/renewals.ts',
+    changes: [['renewIf(() => true)', '{}']],
+    killer: { files: ['test/queue/stalls.test.ts'], test: 'loses no call' },
+  },
+  {
+    name: 'queue-departure-not-awaited',
+    says: 'a node counts as having released its departed clients as soon as it is heard again',
+    file: 'src/queue/lost-connections.ts',
+    changes: [[' || this.#departures.isAwaited(row.node)', '']],
+    killer: { files: ['test/queue/stalls.test.ts'], test: 'departed client' },
+  },
 ];

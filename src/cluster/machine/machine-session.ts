@@ -15,6 +15,7 @@ import { BLANK_REQUEST } from '../../machine/machine-record.js';
 import { SESSION_WINDOW } from '../../machine/session-table.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
+import { type Withdrawal, withSubstitutes } from '../../machine/withdrawal.js';
 import { encodeQuestion, type MachineResult } from './machine-calls.js';
 import { REPEATABLE } from './call-replies.js';
 import { deliver, type MachineRoute, TIMEOUT_MS } from './machine-route.js';
@@ -113,6 +114,11 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     }) as Promise<ReturnType<NonNullable<Machine['answer']>>>;
   }
 
+  /** Calls `submit`, whose command can then be withdrawn. The answer may be the substitute's. @internal */
+  withdrawable<T>(withdrawal: Withdrawal, submit: () => T): T {
+    return this.#batcher.withdrawable(withdrawal, submit);
+  }
+
   /** Starts a new record batch for the next command, if the current batch already holds `commands` commands. @internal */
   limitBatch(commands: number): void {
     this.#batcher.flush(commands);
@@ -171,8 +177,9 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     while (this.#inFlight.length < Math.min(SESSION_WINDOW, this.#queue.length)) {
       const { length } = this.#inFlight;
       const sequence = this.#answered + length;
-      const { bytes, isQuestion } = this.#queue[length]!;
-      if (isQuestion) return;
+      const batch = this.#queue[length]!;
+      if (batch.isQuestion) return;
+      const bytes = withSubstitutes(batch.bytes, batch.waiters);
       const call = this.#route.call(['request', this.#id!, this.#nonce, sequence, this.#answered], bytes);
       this.#inFlight.push(call.catch((error: VarveError) => error));
       this.#sent = Math.max(this.#sent, sequence + 1);

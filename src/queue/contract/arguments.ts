@@ -119,6 +119,7 @@ const ENTRY: Rules<TopologyEntry> = {
   target: STRING,
   queue: integer(0),
   autoDelete: BOOLEAN,
+  since: integer(0),
 };
 
 export function checkDeclaration(name: string, settings: QueueSettings): void {

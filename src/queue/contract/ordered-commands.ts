@@ -6,13 +6,13 @@
  */
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { Environment } from '../../main.js';
+import type { Submit } from './renewable-session.js';
 
 /** How long to wait for the read. A leader that takes longer has probably gone, and the session knows how to wait for the next. */
 const READ_MS = 1000;
 
 interface Session<Command> {
-  submit(command: Command, body?: Buffer): Promise<unknown>;
-  submitChange(command: Command, origin: Origin, body?: Buffer): Promise<unknown>;
+  readonly submit: Submit<Command>;
 }
 
 export class OrderedCommands<Command> {
@@ -30,14 +30,13 @@ export class OrderedCommands<Command> {
 
   submit(command: Command, body?: Buffer, origin?: Origin): Promise<unknown> {
     if (this.#deferred.size > 0) this.flush();
-    this.#lastSubmitted =
-      origin === undefined ? this.#session.submit(command, body) : this.#session.submitChange(command, origin, body);
+    this.#lastSubmitted = this.#session.submit(command, body, origin);
     this.#last = this.#lastSubmitted;
     return this.#last;
   }
 
   /** @param ask resolves with `[answer]` if the command would change nothing; otherwise the command is submitted */
-  submitIfNeeded(command: Command, ask: () => Promise<unknown>): Promise<unknown> {
+  submitIfNeeded(command: Command, ask: () => Promise<unknown>, origin?: Origin): Promise<unknown> {
     const earlier = this.idle();
     this.#last = new Promise((resolve) => {
       const timer = this.#environment.after(READ_MS, () => this.flush());
@@ -47,7 +46,7 @@ export class OrderedCommands<Command> {
         resolve(answer);
       };
       const submit = (): void => {
-        this.#lastSubmitted = this.#session.submit(command);
+        this.#lastSubmitted = this.#session.submit(command, undefined, origin);
         end(this.#lastSubmitted);
       };
       this.#deferred.add(submit);

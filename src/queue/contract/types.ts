@@ -1,6 +1,7 @@
 /** The public interface of the queue engine: docs/reference/queues.md. */
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
+import type { Fence, OwnerConnection, RequestGuard } from './connections.js';
 import type { Requester } from './rights.js';
 import type { JobHandler, QueueWorker, WorkOptions } from './worker-types.js';
 
@@ -173,6 +174,8 @@ export interface QueueOwner {
    * @internal
    */
   adopt?(queue: Queue, connection: number): Promise<boolean>;
+  /** @internal */
+  readonly hasQueues?: boolean;
   /** Deletes the owner's queues. Never rejects. */
   close(): Promise<void>;
 }
@@ -399,6 +402,8 @@ export interface TopologyEntry {
   readonly queue?: number | undefined;
   /** The entry is deleted with the last entry that has it as `parent`. */
   readonly autoDelete?: boolean | undefined;
+  /** The topology's version on the node that added the entry, which tells it from an earlier entry with its key. @internal */
+  readonly since?: number | undefined;
 }
 
 /** One change to the topology. An entry is added after the things that it refers to, and removed before them. */
@@ -412,6 +417,8 @@ export interface Topology {
   readonly isCurrent: boolean;
   /** Counts the changes that this node has seen. @internal */
   readonly version?: number;
+  /** Counts the leases that this node has gained after being without one. @internal */
+  readonly leaseCount?: number;
   /** Resolves when `isCurrent`. @throws VarveError CLOSED */
   whenCurrent(options?: AbortOptions): Promise<void>;
   /** The queue of this name. */
@@ -428,8 +435,23 @@ export interface Topology {
   watch(onChange: (change: TopologyChange) => void): () => void;
   /** Adds an entry unless its key exists. @returns the key's entry; undefined if something it refers to is missing */
   add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
+  /** @internal */
+  add(entry: TopologyEntry, guard: RequestGuard | undefined): Promise<TopologyEntry | undefined>;
   /** Removes an entry and those that refer to it. With `ifUnused`, an entry that is the `parent` of another is kept. */
   remove(key: string, options?: { readonly ifUnused?: boolean }): Promise<'removed' | 'missing' | 'in-use'>;
+  /** @internal */
+  remove(
+    key: string,
+    options: { readonly ifUnused?: boolean },
+    guard: RequestGuard | undefined,
+  ): Promise<'removed' | 'missing' | 'in-use'>;
+  /**
+   * Refuses the changes of the queue's earlier connections from now on, and resolves when this node's copy has those that came before.
+   * It does nothing until all nodes are upgraded.
+   * @throws VarveError SESSION_EXPIRED if a later connection has done so
+   * @internal
+   */
+  fence?(fence: Fence): Promise<void>;
 }
 
 /**
@@ -460,6 +482,10 @@ export interface QueueEngine {
   touch(queue: Queue): Promise<QueueStats>;
   /** Creates an owner for exclusive queues. It costs nothing until it owns a queue. */
   owner(): QueueOwner;
+  /** @internal */
+  owner(connection: OwnerConnection | undefined): QueueOwner;
+  /** Resolves once this node has released what its departed clients held. @internal */
+  whenDeparted?(): Promise<void>;
   /**
    * Stores a message in each of these queues. The message is copied before this returns.
    * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others

@@ -57,7 +57,7 @@ export interface Holder {
   readonly session: number;
   readonly id: number;
   /** Undefined if the messages are handled in the node's own process. */
-  readonly client?: RemoteClient | undefined;
+  client?: RemoteClient | undefined;
 }
 
 export interface Consumer extends Holder {
@@ -81,7 +81,7 @@ export interface Consumer extends Holder {
 export class Hold implements Holder {
   readonly session: number;
   readonly id: number;
-  readonly client: RemoteClient | undefined;
+  client: RemoteClient | undefined;
   readonly number: number;
   readonly queue: QueueState;
   readonly message: MessageRef;

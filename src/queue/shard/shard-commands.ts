@@ -130,6 +130,8 @@ export interface ShardCommands {
   attach(): FeedPosition;
   quota(quota: HoldQuota): void;
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
+  /** Names the client of a consumer that began before version 5, also in its deliveries. It needs version 6. */
+  identify(consumer: number, client: RemoteClient): void;
   /** Cancels the consumers of the client's earlier connections to this queue, and interrupts their deliveries. */
   takeOver(queue: number, client: RemoteClient): undefined | ShardErrorCode;
   flow(consumer: number, prefetch: number, limit: number): void;

@@ -210,6 +210,7 @@ export class ShardState implements QueueHost {
     },
     consume: ([, queue, consumer, settings], session) =>
       this.#change(queue, (state) => this.#consume(state, session, consumer, settings)),
+    identify: ([, consumer, client], session) => this.#identify(session.consumers.get(consumer), client),
     takeOver: ([, queue, client]) => this.#change(queue, (state) => void this.#takeOver(state, client)),
     flow: ([, consumer, prefetch, limit], session) => this.#flow(session.consumers.get(consumer), prefetch, limit),
     cancel: ([, consumer, lastSeen, handsOver = false, isInterrupted = false], session) =>
@@ -597,6 +598,13 @@ export class ShardState implements QueueHost {
     session.consumers.set(id, consumer);
     state.addConsumer(consumer);
     return null;
+  }
+
+  #identify(consumer: Consumer | undefined, client: RemoteClient): void {
+    if (consumer === undefined) return;
+    consumer.client = client;
+    for (const hold of this.queues.get(consumer.queue)!.holds.values())
+      if (hold.session === consumer.session && hold.id === consumer.id) hold.client = client;
   }
 
   #takeOver(state: QueueState, { id, connection }: RemoteClient): void {

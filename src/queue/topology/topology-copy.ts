@@ -5,16 +5,19 @@ import {
   type Channel,
   invariant,
   type MachineHandle,
-  type MachineSession,
   type MemoryAccount,
   type Node,
   Pacer,
   unlessAborted,
   VarveError,
 } from '../../main.js';
+import type { Origin } from '../../concurrency/change-origin.js';
+import { supports } from '../../conventions/features.js';
 import { check, FUNCTION } from '../../errors/arguments.js';
 import { checkEntry } from '../contract/arguments.js';
 import { OrderedCommands } from '../contract/ordered-commands.js';
+import type { Fence, RequestGuard } from '../contract/connections.js';
+import { RenewableSession } from '../contract/renewable-session.js';
 import {
   LEASE_MS,
   type Milestone,
@@ -30,9 +33,14 @@ import { isRecoverable, type Lifetime, Signal } from '../contract/waiting.js';
 const LEASE_MARGIN_MS = 100;
 /** How many entries of a deleted queue are removed at a time. */
 const DELETION_ENTRIES = 1000;
+const NO_OP: TopologyCommand = ['notices', 0, []];
 
 export class TopologyCopy implements Topology {
   readonly handle: MachineHandle<TopologyMachine>;
+  leaseCount = 0;
+  /** Called just before `isCurrent` becomes true. */
+  onLeaseRegained: () => void = () => {};
+  readonly #hasFences: () => boolean;
   readonly #channel: Channel<TopologyRequest, TopologyPage>;
   readonly #leases: TopologyLeases;
   readonly #lifetime: Lifetime;
@@ -47,7 +55,7 @@ export class TopologyCopy implements Topology {
   readonly #advanced = new Signal();
   #version = 0;
   #leaseEnd = -Infinity;
-  #session: MachineSession<TopologyMachine> | undefined;
+  #session: RenewableSession<TopologyCommand> | undefined;
   #commands: OrderedCommands<TopologyCommand> | undefined;
 
   /** @param whenUsable resolves when this node knows the shard of the queue with that id */
@@ -60,6 +68,7 @@ export class TopologyCopy implements Topology {
   ) {
     this.#whenUsable = whenUsable;
     this.handle = handle;
+    this.#hasFences = () => supports(node.cluster.view.featureLevel, 'connection-fences');
     this.#lifetime = lifetime;
     this.#onError = onError;
     this.#memory = node.memory;
@@ -122,7 +131,7 @@ export class TopologyCopy implements Topology {
     return () => void this.#watchers.delete(watcher);
   }
 
-  async add(entry: TopologyEntry): Promise<TopologyEntry | undefined> {
+  async add(entry: TopologyEntry, guard?: RequestGuard): Promise<TopologyEntry | undefined> {
     checkEntry(entry);
     if (this.#memory.isFull && this.entry(entry.key) === undefined) {
       throw new VarveError(
@@ -130,11 +139,28 @@ export class TopologyCopy implements Topology {
         `no exchange, binding or subscription can be added, because ${this.#memory.alarm}`,
       );
     }
-    return (await this.#change(['add', entry])) as TopologyEntry | undefined;
+    return (await this.#change(['add', entry], guard)) as TopologyEntry | undefined;
   }
 
-  async remove(key: string, { ifUnused = false } = {}): Promise<'removed' | 'missing' | 'in-use'> {
-    return (await this.#change(['remove', key, ifUnused])) as 'removed' | 'missing' | 'in-use';
+  async remove(
+    key: string,
+    { ifUnused = false } = {},
+    guard?: RequestGuard,
+  ): Promise<'removed' | 'missing' | 'in-use'> {
+    return (await this.#change(['remove', key, ifUnused], guard)) as 'removed' | 'missing' | 'in-use';
+  }
+
+  /** It does not wait for the other nodes' copies, since the earlier connection's node may be frozen with a valid lease. */
+  async fence(fence: Fence): Promise<void> {
+    if (!this.#hasFences()) return;
+    const { version } = await this.#submit(['fence', fence]);
+    await this.#lifetime.retry('the queue topology', () => this.#catchUp(version));
+  }
+
+  /** Call it when this node returns from an absence: see renewable-session.ts. */
+  renewSession(): void {
+    this.#commands?.flush();
+    this.#session?.renew();
   }
 
   /** Removes most entries of a deleted queue in steps, since the topology removes those that are left with the queue, in one turn. */
@@ -151,8 +177,7 @@ export class TopologyCopy implements Topology {
   complete(milestone: Milestone): Promise<void> {
     return this.#lifetime.retry('the queue topology', async () => {
       const { version } = await this.#request(['complete', milestone]);
-      if (this.#version < version) await this.#lifetime.wait(LEASE_MS, this.#advanced);
-      if (this.#version < version) throw new VarveError('TIMEOUT', 'this node has not caught up');
+      await this.#catchUp(version);
     });
   }
 
@@ -161,19 +186,41 @@ export class TopologyCopy implements Topology {
     await this.#session?.close();
   }
 
-  async #change(command: TopologyCommand): Promise<TopologyAnswer['result']> {
-    this.#lifetime.check();
-    if (this.#session === undefined || this.#session.ended !== undefined) {
-      this.#session = this.handle.session();
-      this.#commands = new OrderedCommands(this.#session, this.#lifetime.environment);
-    }
-    const answer =
-      this.#catalog.resultIfUnchanged(command) === undefined
-        ? this.#commands!.submit(command)
-        : this.#commands!.submitIfNeeded(command, () => this.handle.ask(command));
-    const { version, result } = (await answer) as TopologyAnswer;
+  /** @throws VarveError TIMEOUT */
+  async #catchUp(version: number): Promise<void> {
+    if (this.#version < version) await this.#lifetime.wait(LEASE_MS, this.#advanced);
+    if (this.#version < version) throw new VarveError('TIMEOUT', 'this node has not caught up');
+  }
+
+  async #change(change: TopologyCommand, guard: RequestGuard = {}): Promise<TopologyAnswer['result']> {
+    const isGuarded = (guard.fence !== undefined || guard.version !== undefined) && this.#hasFences();
+    const command: TopologyCommand = isGuarded ? ['guarded', change, guard.fence, guard.version] : change;
+    const { version, result } = await this.#submit(command, guard.origin);
     await this.complete(version);
     return result;
+  }
+
+  /** @throws VarveError SESSION_EXPIRED if the command is fenced */
+  async #submit(command: TopologyCommand, origin?: Origin): Promise<TopologyAnswer> {
+    const commands = this.#openCommands();
+    const mayBeRead = this.#session!.renewal === undefined && this.#catalog.resultIfUnchanged(command) !== undefined;
+    const answer = (await (mayBeRead
+      ? commands.submitIfNeeded(command, () => this.handle.ask(command), origin)
+      : commands.submit(command, undefined, origin))) as TopologyAnswer;
+    if (answer.result === 'fenced') throw new VarveError('SESSION_EXPIRED', 'a later connection has replaced this one');
+    return answer;
+  }
+
+  #openCommands(): OrderedCommands<TopologyCommand> {
+    this.#lifetime.check();
+    if (this.#session === undefined || this.#session.isEnded) {
+      const { environment } = this.#lifetime;
+      this.#session = new RenewableSession(this.handle.session(), environment, NO_OP, async (...submission) =>
+        this.#openCommands().submit(...submission),
+      );
+      this.#commands = new OrderedCommands(this.#session, environment);
+    }
+    return this.#commands!;
   }
 
   async #request(request: TopologyRequest): Promise<TopologyPage> {
@@ -204,8 +251,16 @@ export class TopologyCopy implements Topology {
       this.#version++;
       this.#apply(change);
     });
-    if (this.#version === version) this.#leaseEnd = askedAt + LEASE_MS - LEASE_MARGIN_MS;
+    if (this.#version === version) this.#extendLease(askedAt + LEASE_MS - LEASE_MARGIN_MS);
     this.#advanced.fire();
+  }
+
+  #extendLease(until: number): void {
+    if (!this.isCurrent && until > this.#lifetime.environment.monotonic()) {
+      this.leaseCount++;
+      this.onLeaseRegained();
+    }
+    this.#leaseEnd = until;
   }
 
   /** Reloads the whole topology, and tells watchers the difference. */

@@ -6,6 +6,7 @@ import { invariant, type PartedStateMachine } from '../../main.js';
 import type { Notice } from '../shard/shard-commands.js';
 import { heapBytes } from '../contract/heap-bytes.js';
 import { ownBuffers } from '../contract/own-buffers.js';
+import type { Fence } from '../contract/connections.js';
 import type { Queue, TopologyChange, TopologyEntry } from '../contract/types.js';
 import { Signal } from '../contract/waiting.js';
 
@@ -16,16 +17,21 @@ const RECENT_REMOVED_BYTES = 4 * 1024 * 1024;
 /** The memory that the index maps need for each queue or entry. */
 const INDEX_BYTES = 120;
 const PART_CHANGES = 256;
+/** The entries that hold the number of a queue's latest connection. They end with their queue. */
+const FENCE_PREFIX = 'queue/fence/';
 
 export type TopologyCommand =
   | readonly ['notices', shard: number, notices: readonly Notice[]]
   | readonly ['add', entry: TopologyEntry]
   /** With `queue`, which needs feature level 7, the entry is removed only if it refers to that queue. */
-  | readonly ['remove', key: string, ifUnused: boolean, queue?: number];
+  | readonly ['remove', key: string, ifUnused: boolean, queue?: number]
+  /** This command and the next need the feature 'connection-fences'. See `Topology.fence` and `RequestGuard`. */
+  | readonly ['fence', fence: Fence]
+  | readonly ['guarded', command: TopologyCommand, fence: Fence | undefined, version: number | undefined];
 
 export interface TopologyAnswer {
   readonly version: number;
-  readonly result: TopologyEntry | undefined | 'removed' | 'missing' | 'in-use';
+  readonly result: TopologyEntry | undefined | 'removed' | 'missing' | 'in-use' | 'fenced';
 }
 
 /** The stored snapshot parts: a header, and then all existing queues and entries. */
@@ -49,7 +55,17 @@ export class Catalog {
 
   resultIfUnchanged(command: TopologyCommand): TopologyAnswer['result'] {
     if (command[0] === 'add') return this.entries.get(command[1].key);
-    return command[0] === 'remove' && !this.entries.has(command[1]) ? 'missing' : undefined;
+    if (command[0] === 'fence') return this.#isFenced(command[1]) ? 'fenced' : undefined;
+    if (command[0] !== 'guarded')
+      return command[0] === 'remove' && !this.entries.has(command[1]) ? 'missing' : undefined;
+    const [, change, fence, version] = command;
+    if (fence !== undefined && this.#isFenced(fence)) return 'fenced';
+    const isSuccessor = change[0] === 'remove' && (this.entries.get(change[1])?.since ?? 0) > (version ?? Infinity);
+    return isSuccessor ? 'missing' : this.resultIfUnchanged(change);
+  }
+
+  #isFenced([queue, connection]: Fence): boolean {
+    return ((this.entries.get(FENCE_PREFIX + queue)?.value as number | undefined) ?? 0) > connection;
   }
 
   apply(change: TopologyChange): void {
@@ -95,6 +111,10 @@ export class TopologyMachine implements PartedStateMachine<TopologyCommand, Topo
       const [, key, ifUnused, queue] = command;
       const isOther = queue !== undefined && this.catalog.entries.get(key)?.queue !== queue;
       result = isOther ? 'missing' : this.#removeIf(key, ifUnused);
+    } else if (command[0] === 'guarded') {
+      result = this.catalog.resultIfUnchanged(command) ?? this.apply(command[1]).result;
+    } else if (command[0] === 'fence') {
+      result = this.catalog.resultIfUnchanged(command) ?? this.#fence(command[1]);
     } else {
       const [, shard, notices] = command;
       for (const notice of notices) this.#notice(shard, notice);
@@ -158,6 +178,12 @@ export class TopologyMachine implements PartedStateMachine<TopologyCommand, Topo
       return undefined;
     this.#change({ type: 'entry-added', entry });
     return entry;
+  }
+
+  #fence([queue, connection]: Fence): TopologyEntry | undefined {
+    const key = FENCE_PREFIX + queue;
+    this.#removeIf(key, false);
+    return this.#add({ key, value: connection, queue });
   }
 
   #removeIf(key: string, ifUnused: boolean): 'removed' | 'missing' | 'in-use' {

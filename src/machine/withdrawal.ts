@@ -1,0 +1,28 @@
+/**
+ * Lets a session stop sending a command whose client has gone. The session cannot leave out a numbered request, so it sends a command
+ * without effect in its place. All attempts have one sequence number, so at most one of the two commands is applied.
+ */
+import { BatchBuilder } from '../record/batch-builder.js';
+import { withNewCrc } from '../record/batch-header.js';
+import { forEachRecord } from '../record/decode.js';
+import { encodeRecord, MachineRecord } from './machine-record.js';
+
+export interface Withdrawal {
+  readonly isWithdrawn: () => boolean;
+  readonly substitute: unknown;
+}
+
+/** The bytes of a request for its next attempt. @param commands one item for each command of the request */
+export function withSubstitutes(bytes: Buffer, commands: readonly { readonly withdrawal?: Withdrawal }[]): Buffer {
+  if (!commands.some(({ withdrawal }) => withdrawal?.isWithdrawn())) return bytes;
+  const builder = new BatchBuilder();
+  // A leader in this process may have stamped the batch and not yet renewed its CRC.
+  forEachRecord(withNewCrc(bytes), 0, bytes.length, (_offset, _time, source, key, keyLength, start, length) => {
+    // The first record is the request's own.
+    const withdrawal = commands[builder.count - 1]?.withdrawal;
+    const body = keyLength < 0 ? null : source.subarray(key, key + keyLength);
+    if (withdrawal?.isWithdrawn()) builder.append(0, null, encodeRecord(MachineRecord.Command, withdrawal.substitute));
+    else builder.append(0, body, source.subarray(start, start + length));
+  });
+  return builder.finishInPlace();
+}

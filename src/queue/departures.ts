@@ -1,0 +1,72 @@
+/**
+ * Finds out when a node that was frozen or cut off has released what its departed clients held. Such a node is heard again before it
+ * has noticed their closed sockets, so only its own answer counts: see lost-connections.ts.
+ */
+import { whenSocketsRead } from '../concurrency/change-origin.js';
+import { supports } from '../conventions/features.js';
+import type { Channel, Node } from '../main.js';
+import { type Lifetime, Signal } from './contract/waiting.js';
+import type { Owner } from './owner.js';
+
+/** How long a node waits for its own departed clients. One of them may be held up by a shard that is down. */
+const RELEASE_MS = 10_000;
+/** How often a node is asked again, unless the nodes change earlier. */
+const RETRY_MS = 1000;
+
+export class Departures {
+  /** The owners of this node's client connections, until they are closed. */
+  readonly owners = new Set<Owner>();
+  readonly #node: Node;
+  readonly #lifetime: Lifetime;
+  readonly #channel: Channel<null, void>;
+  /** The nodes that have been away, and have not answered since. */
+  readonly #awaited = new Set<number>();
+  readonly #nodesChanged = new Signal();
+
+  constructor(node: Node, lifetime: Lifetime) {
+    this.#node = node;
+    this.#lifetime = lifetime;
+    this.#channel = node.channel('queue-departures');
+    this.#channel.serve(() => this.whenReleased());
+    const unwatch: () => void = node.cluster.watch(() => {
+      if (lifetime.isClosed) return unwatch();
+      for (const { id, isUp } of node.cluster.view.nodes) if (!isUp) void this.#ask(id);
+      this.#nodesChanged.fire();
+    });
+  }
+
+  /** Starts waiting for a node if it is silent now, which is noticed well before its connection is given up. */
+  checkSilence(node: number): void {
+    if (this.#channel.silentMs(node) > this.#node.options.electionMs) void this.#ask(node);
+  }
+
+  /** Whether a node may still hold something for clients that left while it was away. */
+  isAwaited(node: number): boolean {
+    return this.#awaited.has(node);
+  }
+
+  /** Resolves once this node has released what its departed clients held. */
+  async whenReleased(): Promise<void> {
+    await whenSocketsRead(this.#node.environment);
+    const released = new Signal();
+    const waiting = this.#lifetime.wait(RELEASE_MS, released);
+    const departed = [...this.owners].filter((owner) => owner.hasLeft);
+    void Promise.all(departed.map(({ closed }) => closed)).then(() => released.fire());
+    await waiting;
+  }
+
+  async #ask(id: number): Promise<void> {
+    const { cluster } = this.#node;
+    if (this.#awaited.has(id) || !supports(cluster.view.featureLevel, 'connection-fences')) return;
+    this.#awaited.add(id);
+    while (!this.#lifetime.isClosed && cluster.view.nodes.some((each) => each.id === id)) {
+      try {
+        await this.#channel.request(id, null);
+        break;
+      } catch {
+        await this.#lifetime.wait(RETRY_MS, this.#nodesChanged);
+      }
+    }
+    this.#awaited.delete(id);
+  }
+}
