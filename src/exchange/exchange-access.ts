@@ -1,6 +1,7 @@
 /** Gives the brokers of other protocols access to AMQP's exchanges and bindings, so that their clients can talk to AMQP clients. */
 import { type FullClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Message, PropertyValue, Queue, QueueEngine, QueueSettings, TopologyEntry } from '../queue/main.js';
+import type { RequestGuard } from '../queue/contract/connections.js';
 import type { Requester } from '../queue/contract/rights.js';
 import { routerOf } from './open.js';
 import { keyOf, SHORT_STRING_BYTES_MAX, textOf } from './format/bytes.js';
@@ -144,13 +145,19 @@ export class ExchangeAccess {
    * Adds a binding, and resolves when every node uses it. @returns false if the queue has been deleted; @throws VarveError
    * INVALID_ARGUMENT
    */
-  async bind(queue: Queue, binding: QueueBinding): Promise<boolean> {
-    return this.#router.exchanges.bind(this.#definition(queue, binding));
+  bind(queue: Queue, binding: QueueBinding): Promise<boolean>;
+  /** @internal */
+  bind(queue: Queue, binding: QueueBinding, guard: RequestGuard): Promise<boolean>;
+  async bind(queue: Queue, binding: QueueBinding, guard?: RequestGuard): Promise<boolean> {
+    return this.#router.exchanges.bind(this.#definition(queue, binding), guard);
   }
 
   /** Removes a binding, if it exists. @throws VarveError INVALID_ARGUMENT */
-  async unbind(queue: Queue, binding: QueueBinding): Promise<void> {
-    await this.#router.exchanges.unbind(this.#definition(queue, binding));
+  unbind(queue: Queue, binding: QueueBinding): Promise<void>;
+  /** @internal */
+  unbind(queue: Queue, binding: QueueBinding, guard: RequestGuard): Promise<void>;
+  async unbind(queue: Queue, binding: QueueBinding, guard?: RequestGuard): Promise<void> {
+    await this.#router.exchanges.unbind(this.#definition(queue, binding), guard);
   }
 
   /** The bindings of a queue, oldest first. */

@@ -6,7 +6,7 @@
  * deletion.
  */
 import type { Channel, Environment, Node } from '../main.js';
-import type { Queue, Topology } from '../queue/main.js';
+import { openQueues, type Queue, type Topology } from '../queue/main.js';
 import { declaringNodeOf } from './routing/queue-declaration.js';
 
 const POLL_MS = 50;
@@ -25,7 +25,11 @@ export class Owners {
     this.nodeId = node.options.nodeId;
     this.#environment = node.environment;
     this.#channel = node.channel('amqp-owners');
-    this.#channel.serve((owner) => this.open.has(owner));
+    this.#channel.serve(async (owner) => {
+      // After a stall, a connection counts as open until this node has read its socket to the end.
+      if (this.open.has(owner)) await (await openQueues(node)).whenDeparted?.();
+      return this.open.has(owner);
+    });
   }
 
   /** One instance per node, shared by its listeners. */

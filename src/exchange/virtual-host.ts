@@ -1,6 +1,7 @@
 /** A virtual host as one connection sees it: its names, the client's rights, and the queues that the connection owns. */
 import { type Operation, type Resource, VarveError } from '../main.js';
 import type { Queue, QueueEngine, QueueOwner } from '../queue/main.js';
+import type { OwnerConnection } from '../queue/contract/connections.js';
 import type { Requester } from '../queue/contract/rights.js';
 import type { BrokerConnection } from '../listener/connection.js';
 import { AmqpError, describe, notFound } from './format/errors.js';
@@ -36,13 +37,20 @@ export class VirtualHost implements Requester {
   readonly owners: Owners;
   readonly #transport: Caller;
 
-  constructor(name: string, user: string, router: Router, owners: Owners, transport: Caller) {
+  constructor(
+    name: string,
+    user: string,
+    router: Router,
+    owners: Owners,
+    transport: Caller,
+    connection?: OwnerConnection,
+  ) {
     this.name = name;
     this.user = user;
     this.engine = router.engine;
     this.router = router;
     this.streams = Streams.of(router);
-    this.owner = router.engine.owner();
+    this.owner = router.engine.owner(connection);
     this.owners = owners;
     this.#transport = transport;
     owners.open.add(this.owner.id);

@@ -25,6 +25,7 @@ import { type FramedBody, Output } from './output.js';
 import { PartialFrame, SMALL_FRAME_BYTES } from './partial-frame.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Account, MAX_REQUEST_BYTES, RequestBudget } from './request-budget.js';
+import { type FreezeWatch, RequestOrigin } from './request-origin.js';
 import type { Resources } from './resources.js';
 import { isHttpRequest, type WebSocketProtocol, WebSocketTunnel } from './websocket.js';
 
@@ -96,6 +97,7 @@ export interface ConnectionHost extends Resources, LoginHost {
   /** The listener's name, as in `BrokerConnection.listener`. */
   readonly name: string;
   readonly options: ResolvedListenerOptions;
+  readonly freezes: FreezeWatch;
   readonly counters: WorkCounters & { refusals: number; throttledMs: number };
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
   /** Called when the broker closes a connection because of an error. */
@@ -268,6 +270,11 @@ export class BrokerConnection {
   /** Resolves if the client is still connected, also by what a freeze has kept unread. @throws VarveError CHANGE_FAILED @internal */
   requireAwaited(): Promise<void> {
     return requireAwaited(this.environment, this);
+  }
+
+  /** The origin of a request that arrives now, for a protocol whose clients may send and close without waiting. @internal */
+  originOfRequest(): RequestOrigin {
+    return new RequestOrigin(this, this.environment, this.#host.freezes);
   }
 
   /** Whether the connection has room for more output. Check it before building a large response or pushing a message. */

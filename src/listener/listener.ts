@@ -25,6 +25,7 @@ import { Authenticator } from './authenticator.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';
 import { advertisedAddress, type ListenerOptions, listenersOf, resolveListenerOptions, settingOf } from './options.js';
 import { type Resources, resourcesOf } from './resources.js';
+import { FreezeWatch } from './request-origin.js';
 import { type BoundAddress, listenTls, type SecureSocket } from './tls-server.js';
 import { Unauthenticated } from './unauthenticated.js';
 
@@ -91,6 +92,7 @@ export class BrokerListener {
       name,
       options,
       environment: node.environment,
+      freezes: new FreezeWatch(node.environment),
       security: node.security,
       authenticator: new Authenticator(node.security, given.users, options.allowTokens),
       ...resources(),
@@ -257,7 +259,11 @@ export class BrokerListener {
     this.#node.advertise(name, this.#address);
     const sweepMs = Math.min(SWEEP_MS, options.authenticationTimeoutMs / 2, options.frameTimeoutMs / 2);
     // After a blocked event loop, what clients have sent meanwhile is read first.
-    const timer = environment.every(sweepMs, () => environment.nextTurn(() => this.#sweep()));
+    const timer = environment.every(sweepMs, () => {
+      this.#host.freezes.expectTimer(sweepMs);
+      environment.nextTurn(() => this.#sweep());
+    });
+    this.#host.freezes.expectTimer(sweepMs);
     timer.unref();
     this.#cleanups.push(
       () => environment.cancel(timer),

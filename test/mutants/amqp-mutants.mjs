@@ -76,4 +76,11 @@ export const amqpMutants = [
     changes: [["\n    host.authorize('read', 'queue', name);", '']],
     killer: broker('are needed, and enough'),
   },
+  {
+    name: 'amqp-lost-owner-stays',
+    says: 'a connection stays open after its exclusive queue has gone to another',
+    file: 'src/brokers/amqp/server/connection.ts',
+    changes: [['onLost: (error) => this.fail(error),', '']],
+    killer: { workload: 'devices', seeds: [1, 30] },
+  },
 ];

@@ -174,8 +174,8 @@ const CHECKS = [
   [
     'amqp-delete',
     DECLARATIONS,
-    "host.authorize('configure', 'queue', name);\n  await host.awaitRelease(name);\n  const queue",
-    'const queue',
+    "host.authorize('configure', 'queue', name);\n  const named",
+    'const named',
     'AMQP deletes: a queue',
   ],
   [

@@ -4,6 +4,7 @@
  */
 import type { ClusterAccess } from '../../main.js';
 import { createHash } from 'node:crypto';
+import type { RequestGuard } from '../../queue/contract/connections.js';
 import type { Queue, Topology, TopologyEntry } from '../../queue/main.js';
 import { decodeFields, decodeTable, encodeTable, NO_FIELDS, type Table } from '../format/field-table.js';
 import { keyOf, textOf } from '../format/bytes.js';
@@ -161,10 +162,11 @@ export class Exchanges {
   }
 
   /** @returns the definition in effect, which is the old one if the exchange existed */
-  async declare(definition: ExchangeDefinition): Promise<ExchangeDefinition> {
+  async declare(definition: ExchangeDefinition, guard?: RequestGuard): Promise<ExchangeDefinition> {
     const value: StoredExchange = { ...definition, arguments: encodeTable(definition.arguments) };
-    const entry = await this.#topology.add({ key: exchangeKey(definition), value, autoDelete: definition.autoDelete });
-    return definitionOf(entry!);
+    const { autoDelete } = definition;
+    const entry = { key: exchangeKey(definition), value, autoDelete, since: this.#topology.version };
+    return definitionOf((await this.#topology.add(entry, guard))!);
   }
 
   /**
@@ -172,16 +174,18 @@ export class Exchanges {
    * beforehand. A failed deletion may therefore have removed some.
    * @returns false if `ifUnused` prevented the deletion
    */
-  async delete(exchange: Exchange, ifUnused: boolean): Promise<boolean> {
+  async delete(exchange: Exchange, ifUnused: boolean, guard?: RequestGuard): Promise<boolean> {
     const bound = ifUnused ? undefined : this.#keysBySource.get(exchange);
     for (const keys = [...(bound ?? [])]; keys.length > DELETION_BINDINGS; ) {
-      await Promise.all(keys.splice(-DELETION_BINDINGS).map((key) => bound!.has(key) && this.#topology.remove(key)));
+      await Promise.all(
+        keys.splice(-DELETION_BINDINGS).map((key) => bound!.has(key) && this.#topology.remove(key, {}, guard)),
+      );
     }
-    return (await this.#topology.remove(exchangeKey(exchange), { ifUnused })) !== 'in-use';
+    return (await this.#topology.remove(exchangeKey(exchange), { ifUnused }, guard)) !== 'in-use';
   }
 
   /** @returns false if the source or the destination has been deleted meanwhile */
-  async bind(binding: BindingDefinition): Promise<boolean> {
+  async bind(binding: BindingDefinition, guard?: RequestGuard): Promise<boolean> {
     const { source, destination, routingKey } = binding;
     const value: StoredBinding = {
       vhost: source.vhost,
@@ -194,16 +198,22 @@ export class Exchanges {
     const entry: TopologyEntry = {
       key: bindingKey(binding),
       value,
+      since: this.#topology.version,
       ...(hasEntry(source) && { parent: exchangeKey(source) }),
       ...(isExchange(destination)
         ? hasEntry(destination) && { target: exchangeKey(destination) }
         : { queue: destination.id }),
     };
-    return (await this.#topology.add(entry)) !== undefined;
+    return (await this.#topology.add(entry, guard)) !== undefined;
   }
 
-  async unbind(binding: BindingDefinition): Promise<void> {
-    await this.#topology.remove(bindingKey(binding));
+  async unbind(binding: BindingDefinition, guard?: RequestGuard): Promise<void> {
+    await this.#topology.remove(bindingKey(binding), {}, guard);
+  }
+
+  /** The topology's entry for a binding. One that is removed and added again has another entry. */
+  entryOf(binding: BindingDefinition): TopologyEntry | undefined {
+    return this.#topology.entry(bindingKey(binding));
   }
 
   /**

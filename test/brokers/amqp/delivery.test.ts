@@ -239,29 +239,39 @@ test.each([{}, QUORUM])(
   },
 );
 
-test("each consumer has its own prefetch whatever the client's name, and one that no consumer follows raises the running ones", async () => {
-  const session = newSession();
-  const connection = await session.connect({}, { clientProperties: { product: 'py-amqp' } });
-  const channel = await session.channel({ connection });
-  const queues = [await declare(channel, 'requests'), await declare(channel, 'responses')];
-  const held = () => Promise.all(queues.map(async (queue) => (await stats(queue)).unacknowledged));
-  const consumers = [];
-  for (const [i, queue] of queues.entries()) {
+test.each([
+  ['amqplib', 1],
+  ['py-amqp', 3],
+])(
+  'a later prefetch spares the running consumers of %s, unless it rises as Celery raises it',
+  async (product, expected) => {
+    const session = newSession();
+    const connection = await session.connect({}, { clientProperties: { product } });
+    const channel = await session.channel({ connection });
+    const queue = await declare(channel, `scheduled-${product}`);
+    const held = async () => (await stats(queue)).unacknowledged;
     await fill(channel, queue, ...'abcdef');
-    // Both frames are sent at once, as a busy machine could otherwise part them.
-    consumers.push((await Promise.all([channel.prefetch(i + 1), subscribe(channel, queue)]))[1]);
-  }
-  await Promise.all([consumers[0].take(1), consumers[1].take(2)]);
-  await hurry(1500, new Promise((resolve) => environment.after(1200, resolve)));
-  expect(await held()).toEqual([1, 2]);
+    await channel.prefetch(1);
+    const consumer = await subscribe(channel, queue);
+    await consumer.take(1);
+    await channel.prefetch(100);
+    await hurry(2500, new Promise((resolve) => environment.after(2000, resolve)));
+    await channel.checkQueue(queue);
+    expect(await held()).toBe(1);
 
-  await channel.prefetch(4);
-  await hurry(1500, Promise.all([consumers[0].take(3), consumers[1].take(2)]));
-  await channel.prefetch(1);
-  channel.ackAll();
-  await Promise.all([consumers[0].take(1), consumers[1].take(2)]);
-  expect(await held()).toEqual([1, 2]);
-});
+    await channel.prefetch(1);
+    for (const prefetch of [2, 3]) {
+      await channel.prefetch(prefetch);
+      if (prefetch <= expected) await consumer.take(1);
+    }
+    await channel.checkQueue(queue);
+    expect(await held()).toBe(expected);
+    await channel.prefetch(1);
+    channel.ackAll();
+    await consumer.take(1);
+    expect(await held()).toBe(1);
+  },
+);
 
 test('a listener that closes does not use up the delivery limit of the messages that its clients hold', async () => {
   const listener = await listenAmqp(cluster.nodes[0], { guest: true });

@@ -203,18 +203,10 @@ export default [
     notice: 'The message can still be requeued. RabbitMQ deletes a classic queue with it',
   },
   {
-    difference: 'A higher prefetch also applies to running consumers, if no consumer follows it within 1 s',
+    difference:
+      'py-amqp can raise the prefetch of running consumers, in steps of at most their unacknowledged messages',
     notice:
-      'They get more messages, so a Celery worker does not stall behind scheduled tasks. They never get fewer than they started with',
-    /** Keeps only a prefetch that comes before the channel's consumers. */
-    avoid(steps) {
-      const consuming = new Set();
-      return steps.filter(({ op, channel = 0, global }) => {
-        if (op === 'kill') consuming.clear();
-        if (op === 'basic.consume') consuming.add(channel);
-        return op !== 'basic.qos' || global || !consuming.has(channel);
-      });
-    },
+      'A Celery worker does not stall behind scheduled tasks, for each of which it raises its prefetch by one. Consumers never get fewer messages than they started with',
   },
   {
     difference: 'A channel at its global prefetch may hold back a message of another of its queues',

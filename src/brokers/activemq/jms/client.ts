@@ -121,7 +121,7 @@ export class Client implements Requester {
       this.interrupt();
       if (this.#closing === undefined) options.onLost(error);
     };
-    this.#owner = router.engine.owner();
+    this.#owner = router.engine.owner({ hasLeft: () => transport.isAbandoned || this.#closing !== undefined });
     this.#dispatcher = new Dispatcher(transport);
     this.#publisher = new Publisher(router, this);
     const unwatch = this.#engine.topology.watch((change) => {

@@ -2,6 +2,7 @@
  * One channel. Its commands take effect in order: while one waits for the cluster, later ones wait behind it, and other channels
  * go on. Publishes and settlements do not wait, since the engine keeps their order.
  */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { type Frame, FrameType } from '../protocol/frames.js';
 import { type Arguments, decodeMethod, idsOf, type Method, type MethodName } from '../protocol/methods.js';
@@ -20,6 +21,7 @@ import {
   purgeQueue,
   unbind,
 } from '../../../exchange/declarations.js';
+import { endsWithClient, pinTarget } from './late-requests.js';
 import type { Content } from './link.js';
 import { publish } from './publishing.js';
 import { Transaction } from './transaction.js';
@@ -75,7 +77,7 @@ export class Channel {
     const method = decodeMethod(frame.payload);
     if (method.name !== 'basic.publish') {
       if (frame.payload.length > PLAIN_METHOD_BYTES) return this.#onLongMethod(method, frame.payload.length);
-      return this.#command(method.name, () => this.#execute(method));
+      return this.#command(method.name, this.#stepOf(method));
     }
     this.#content = new IncomingContent(method, this.connection.settings.maxMessageBytes);
     return undefined;
@@ -158,9 +160,8 @@ export class Channel {
     void allowance.pace(bytes >> 2);
     // Unbinding skips the limit on arguments, so that bindings made before the limit existed can still be removed.
     const excess = 'arguments' in method && !name.endsWith('.unbind') ? excessOf(method.arguments) : undefined;
-    const waiting = this.#command(name, () =>
-      excess === undefined ? this.#execute(method) : this.fail(new AmqpError('PRECONDITION_FAILED', excess), name),
-    );
+    const refuse = (): void => this.fail(new AmqpError('PRECONDITION_FAILED', excess!), name);
+    const waiting = this.#command(name, excess === undefined ? this.#stepOf(method) : refuse);
     return waiting && link.pauseUntil(waiting);
   }
 
@@ -279,7 +280,26 @@ export class Channel {
     }
   }
 
-  #execute(method: Method): void | Promise<void> {
+  /** The step for a method that arrives now: see late-requests.ts. */
+  #stepOf(method: Method): Step {
+    if (!endsWithClient(method)) return () => this.#execute(method);
+    const origin = this.connection.originOfRequest();
+    const checkTarget = pinTarget(this.host, method, this.#lastQueue);
+    const run = async (): Promise<void> => {
+      checkTarget();
+      await this.#execute(method, origin);
+    };
+    const runIfAwaited = async (): Promise<void> => {
+      if (!(await origin.hasGivenUp())) await this.#guarded(method.name, run)();
+    };
+    // A failure would close the connection, and drop the messages that a client which has left sent after this method.
+    const unlessGivenUp = (error: unknown): void => {
+      if (!origin.isAbandoned) throw error;
+    };
+    return () => (origin.isHeldUp ? runIfAwaited() : run()).catch(unlessGivenUp);
+  }
+
+  #execute(method: Method, origin?: Origin): void | Promise<void> {
     const { consumers } = this;
     switch (method.name) {
       case 'basic.ack':
@@ -302,7 +322,7 @@ export class Channel {
       case 'channel.close':
         return this.#close();
       default:
-        return this.#call(method).then((reply) => {
+        return this.#call(method, origin).then((reply) => {
           if (!('noWait' in method && method.noWait))
             this.send(`${method.name}-ok` as MethodName, (reply ?? {}) as object);
         });
@@ -310,30 +330,30 @@ export class Channel {
   }
 
   /** Handles a method that is answered with its `-ok`. @returns the arguments of that reply */
-  async #call(method: Method): Promise<unknown> {
+  async #call(method: Method, origin: Origin | undefined): Promise<unknown> {
     const { host } = this;
     switch (method.name) {
       case 'exchange.declare':
-        return declareExchange(host, method);
+        return declareExchange(host, method, origin);
       case 'exchange.delete':
-        return deleteExchange(host, method);
+        return deleteExchange(host, method, origin);
       case 'exchange.bind':
-        return bind(host, { ...method, kind: 'exchange' });
+        return bind(host, { ...method, kind: 'exchange' }, origin);
       case 'exchange.unbind':
-        return unbind(host, { ...method, kind: 'exchange' });
+        return unbind(host, { ...method, kind: 'exchange' }, origin);
       case 'queue.declare': {
         const declared = await declareQueue(host, method);
         this.#lastQueue = declared.queue;
         return declared;
       }
       case 'queue.bind':
-        return bind(host, this.#queueBinding(method));
+        return bind(host, this.#queueBinding(method), origin);
       case 'queue.unbind':
-        return unbind(host, this.#queueBinding(method));
+        return unbind(host, this.#queueBinding(method), origin);
       case 'queue.purge':
-        return { messageCount: await purgeQueue(host, this.#queueName(method.queue)) };
+        return { messageCount: await purgeQueue(host, this.#queueName(method.queue), origin) };
       case 'queue.delete':
-        return { messageCount: await deleteQueue(host, this.#queueName(method.queue), method) };
+        return { messageCount: await deleteQueue(host, this.#queueName(method.queue), method, origin) };
       case 'basic.qos':
         return this.consumers.qos(method);
       case 'basic.cancel':

@@ -16,6 +16,7 @@ import {
 } from '../../../main.js';
 import type { ClientQuota, QuotaKind } from '../../../listener/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
+import type { RequestOrigin } from '../../../listener/request-origin.js';
 import { AmqpError, REPLY_CODES } from '../../../exchange/format/errors.js';
 import {
   decodeFrame,
@@ -74,6 +75,8 @@ export class AmqpConnection implements FrameHandler {
   hasFailed = false;
   /** Whether the broker has closed the connection through no fault of the client, so that its deliveries have not failed. */
   isInterrupted = false;
+  /** Whether the client is the library of Celery, whose prefetch has a rule of its own: see consumers.ts. */
+  isPyAmqp = false;
   readonly #broker: AmqpBroker;
   readonly #transport: BrokerConnection;
   readonly #channels = new Map<number, Channel>();
@@ -86,6 +89,8 @@ export class AmqpConnection implements FrameHandler {
   #current: Channel | undefined;
   #heardAtMs = 0;
   #sentAtMs = 0;
+  /** When this node last had its lease on the topology, or the connection had no exclusive queue. */
+  #leasedAtMs = 0;
   #finished: Promise<void> | undefined;
   /** When `connection.close-ok` was sent. The client must close the socket first, or the Go client reports an error. */
   #closedAtMs: number | undefined;
@@ -124,6 +129,10 @@ export class AmqpConnection implements FrameHandler {
 
   get quota(): ClientQuota {
     return this.#transport.quota;
+  }
+
+  originOfRequest(): RequestOrigin {
+    return this.#transport.originOfRequest();
   }
 
   /** A message whose frames have begun to arrive is read to its end regardless of quotas, so that its memory is released. */
@@ -293,6 +302,7 @@ export class AmqpConnection implements FrameHandler {
     if (method.name === 'connection.start-ok') {
       const capabilities = [...(method.properties.get('capabilities')?.table ?? [])];
       this.link.capabilities = new Set(capabilities.filter(([, { boolean }]) => boolean).map(([name]) => name));
+      this.isPyAmqp = method.properties.get('product')?.text === 'py-amqp';
       this.#transport.name = (method.properties.get('connection_name') ?? method.properties.get('product'))?.text ?? '';
       this.#user = await logIn(this.#transport, method);
       if (this.#advance('connection.tune-ok')) this.link.send(0, 'connection.tune', TUNE);
@@ -308,7 +318,10 @@ export class AmqpConnection implements FrameHandler {
       const router = await withQuorum(this.#transport.environment, this.#broker.router());
       if (!this.#advance('frames')) return;
       this.#transport.vhost = vhost;
-      this.#host = new VirtualHost(vhost, this.#user, router, this.#broker.owners, this.#transport);
+      this.#host = new VirtualHost(vhost, this.#user, router, this.#broker.owners, this.#transport, {
+        hasLeft: () => this.#transport.isAbandoned || this.#state === 'end',
+        onLost: (error) => this.fail(error),
+      });
       this.link.send(0, 'connection.open-ok');
     }
   }
@@ -376,9 +389,17 @@ export class AmqpConnection implements FrameHandler {
     }
     try {
       this.#checkMayOpen(this.#host!.name, 'CONNECTION_FORCED');
+      this.#checkLease();
     } catch (error) {
       this.fail(error);
     }
+  }
+
+  /** A node that stays cut off never hears that its exclusive queues were deleted. @throws AmqpError CONNECTION_FORCED */
+  #checkLease(): void {
+    const { engine, owner } = this.#host!;
+    if (engine.topology.isCurrent || !owner.hasQueues) this.#leasedAtMs = this.nowMs;
+    if (this.nowMs - this.#leasedAtMs >= QUORUM_WAIT_MS) throw noQuorum();
   }
 
   #updateFlow(): void {
@@ -425,11 +446,14 @@ function replyFor(error: unknown): AmqpError {
   return new AmqpError(isTransient(error) ? 'CONNECTION_FORCED' : 'INTERNAL_ERROR', error.message);
 }
 
+function noQuorum(): AmqpError {
+  return new AmqpError('CONNECTION_FORCED', `the node has had no quorum for ${QUORUM_WAIT_MS} ms: try another`);
+}
+
 async function withQuorum<T>(environment: Environment, wait: Promise<T>): Promise<T> {
   let timer: Timer | undefined;
   const late = new Promise<never>((_, reject) => {
-    const detail = `the node has had no quorum for ${QUORUM_WAIT_MS} ms: try another`;
-    timer = environment.after(QUORUM_WAIT_MS, () => reject(new AmqpError('CONNECTION_FORCED', detail)));
+    timer = environment.after(QUORUM_WAIT_MS, () => reject(noQuorum()));
     timer.unref();
   });
   try {

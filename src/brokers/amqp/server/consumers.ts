@@ -6,12 +6,11 @@
  * channel has room again, the consumer that yielded first is served first; otherwise consumers that still have messages
  * would starve it.
  *
- * As in RabbitMQ, a prefetch that is not global is for the consumers that start after it. But clients that do not take the broker for
- * RabbitMQ follow the specification, and change it for their running consumers: Celery raises it for each scheduled task that it holds,
- * and stalls if that has no effect. Such a client shows itself by starting no consumer after `basic.qos`. From then on, its running
- * consumers get the larger of their own prefetch and the latest one.
+ * As in RabbitMQ, a prefetch that is not global is for the consumers that start after it. Celery needs an exception. It keeps each
+ * scheduled task unacknowledged, raises its prefetch by one for it, and stalls if that has no effect. It sets the global flag for
+ * that only if the broker's product is RabbitMQ, and expects any other broker to apply the change to running consumers. So if its
+ * library raises the prefetch by no more than the channel holds, the running consumers get it too.
  */
-import type { Timer } from '../../../main.js';
 import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { ConsumeOptions, Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
@@ -31,8 +30,6 @@ import { hasCode } from '../../../exchange/virtual-host.js';
 
 /** When the node's memory is full, a channel with this many unacknowledged deliveries may not ask for more. */
 const HELD_WHEN_FULL = 100;
-/** A prefetch that no consumer has followed in this time is meant for the running ones. */
-const UNCLAIMED_PREFETCH_MS = 1000;
 
 export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
 
@@ -68,9 +65,8 @@ export class Consumers {
   /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
   #channelPrefetch = 0;
-  /** The latest prefetch that was meant for running consumers; undefined if the client has set none. */
-  #runningPrefetch: number | undefined;
-  #unclaimedPrefetch: Timer | undefined;
+  /** The prefetch to which Celery has raised its running consumers, or 0. None gets less than it started with. */
+  #raisedPrefetch = 0;
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
   #reply: ReplyConsumer | undefined;
@@ -105,7 +101,6 @@ export class Consumers {
     if (this.#consumers.has(tag)) throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${tag}'`);
     this.#channel.connection.allowance.checkConsumers();
     this.#checkMemory(this.#tagAtLastCancel);
-    this.#claimPrefetch();
     const queue = name === REPLY_TO ? await this.#declareReplyQueue(tag, noAck) : this.#readable(name);
     const where = host.describe('queue', name);
     const prefetch = this.#consumerPrefetch;
@@ -235,7 +230,6 @@ export class Consumers {
   /** Cancels all consumers first, so that they are not given the requeued messages. */
   close(): void {
     this.#closeReply();
-    this.#claimPrefetch();
     const { isInterrupted } = this.#channel.connection;
     for (const tag of this.#consumers.keys()) {
       const { subscription } = this.#remove(tag)!;
@@ -249,29 +243,19 @@ export class Consumers {
   }
 
   #setConsumerPrefetch(prefetch: number): void {
+    const increase = prefetch - this.#consumerPrefetch;
     this.#consumerPrefetch = prefetch;
-    const applyToRunning = (): void => {
-      this.#unclaimedPrefetch = undefined;
-      if (this.#runningPrefetch === this.#consumerPrefetch) return;
-      this.#runningPrefetch = this.#consumerPrefetch;
-      this.#sendPrefetches();
-    };
-    if (this.#runningPrefetch !== undefined) applyToRunning();
-    else if (this.#consumers.size > 0)
-      this.#unclaimedPrefetch ??= this.#channel.connection.environment.after(UNCLAIMED_PREFETCH_MS, applyToRunning);
-  }
-
-  /** Leaves the running consumers as they are, since the latest prefetch was not meant for them. */
-  #claimPrefetch(): void {
-    this.#channel.connection.environment.cancel(this.#unclaimedPrefetch);
-    this.#unclaimedPrefetch = undefined;
+    const isForHeldTasks = this.#channel.connection.isPyAmqp && increase > 0 && increase <= this.#pushedCount;
+    const raised = isForHeldTasks ? prefetch : Math.min(this.#raisedPrefetch, prefetch || Infinity);
+    if (raised === this.#raisedPrefetch) return;
+    this.#raisedPrefetch = raised;
+    this.#sendPrefetches();
   }
 
   #sendPrefetches(): void {
     this.#count(4 * this.#consumers.size);
     for (const { noAck, prefetch, subscription } of this.#consumers.values()) {
-      const running = this.#runningPrefetch ?? prefetch;
-      const larger = prefetch === 0 || running === 0 ? 0 : Math.max(prefetch, running);
+      const larger = prefetch === 0 ? 0 : Math.max(prefetch, this.#raisedPrefetch);
       if (!noAck) subscription.setPrefetch(this.#limit(larger));
     }
   }

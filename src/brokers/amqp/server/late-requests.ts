@@ -1,0 +1,60 @@
+/**
+ * Keeps a request that this node has held up from undoing what its client did afterwards. The protocol gives requests no identity,
+ * and names its queues and exchanges, so there are two rules:
+ *
+ * - A request whose client has given up is dropped.
+ * - A destructive request applies to the object that existed when it arrived. If the node was out of date then, and the name has come
+ *   to mean another object, the node cannot know which one the client meant. It closes the connection, and changes nothing.
+ */
+import { AmqpError } from '../../../exchange/format/errors.js';
+import { qualify, withoutLineBreaks } from '../../../exchange/routing/names.js';
+import type { VirtualHost } from '../../../exchange/virtual-host.js';
+import type { Method, MethodName } from '../protocol/methods.js';
+
+/** `basic.get` and `basic.consume` remove messages if they need no acknowledgement. */
+const DESTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
+  ...(['queue.delete', 'queue.purge', 'queue.unbind', 'exchange.delete', 'exchange.unbind'] as const),
+  ...(['basic.get', 'basic.consume'] as const),
+]);
+const CONSTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
+  ...(['queue.declare', 'queue.bind', 'exchange.declare', 'exchange.bind'] as const),
+]);
+
+/** A declaration that awaits no answer is kept, since the messages that its client has sent after it may need it. */
+export function endsWithClient(method: Method): boolean {
+  return DESTRUCTIVE.has(method.name) || (CONSTRUCTIVE.has(method.name) && !('noWait' in method && method.noWait));
+}
+
+/**
+ * Notes the object of a request that arrives now.
+ * @param lastQueue the queue that an empty name stands for
+ * @returns a function to call right before the request runs, which throws AmqpError CONNECTION_FORCED if the object has a successor
+ */
+export function pinTarget(host: VirtualHost, method: Method, lastQueue: string): () => void {
+  const { topology } = host.engine;
+  const { leaseCount } = topology;
+  const pinned = targetOf(host, method, lastQueue);
+  return () => {
+    // Under an unbroken lease, another object is the work of a concurrent request, such as an earlier one of this channel.
+    if (topology.leaseCount === leaseCount || (targetOf(host, method, lastQueue) ?? pinned) === pinned) return;
+    const detail = `${method.name} was not executed: its object was created while this node was cut off from the cluster`;
+    throw new AmqpError('CONNECTION_FORCED', detail);
+  };
+}
+
+function targetOf(host: VirtualHost, method: Method, lastQueue: string): object | undefined {
+  const queue = (name: string) => host.engine.topology.queue(qualify(host.name, withoutLineBreaks(name || lastQueue)));
+  const exchange = (name: string) => host.findExchange(withoutLineBreaks(name));
+  if (method.name === 'queue.delete' || method.name === 'queue.purge') return queue(method.queue);
+  if (method.name === 'exchange.delete') return exchange(method.exchange);
+  if (method.name !== 'queue.unbind' && method.name !== 'exchange.unbind') return undefined;
+  const source = exchange(method.name === 'queue.unbind' ? method.exchange : method.source);
+  const destination = method.name === 'queue.unbind' ? queue(method.queue) : exchange(method.destination);
+  const isImplied = method.name === 'queue.unbind' && method.queue === '' && method.routingKey === '';
+  const routingKey = isImplied ? lastQueue : method.routingKey;
+  return (
+    source &&
+    destination &&
+    host.router.exchanges.entryOf({ source, destination, routingKey, arguments: method.arguments })
+  );
+}
