@@ -28,4 +28,27 @@ export const mqttMutants = [
     ],
     killer: { files: ['test/brokers/mqtt/wills-and-virtual-hosts.test.ts'], test: 'node is lost' },
   },
+  {
+    name: 'mqtt-late-connect',
+    says: 'a CONNECT replaces a connection that came after it',
+    file: 'src/brokers/mqtt/machine.ts',
+    changes: [['old.connection > knownStamp', 'false']],
+    killer: { files: ['test/brokers/mqtt/fences.test.ts'], test: 'may be repeated' },
+  },
+  {
+    name: 'mqtt-predecessor-retains',
+    says: 'a replaced connection retains messages for as long as it lives',
+    file: 'src/brokers/mqtt/machine.ts',
+    changes: [['delete session.predecessor;', '']],
+    killer: { files: ['test/brokers/mqtt/fences.test.ts'], test: 'fences it' },
+  },
+  {
+    name: 'mqtt-subscriptions-unfenced',
+    says: 'a replaced connection changes subscriptions',
+    file: 'src/brokers/mqtt/subscriptions.ts',
+    changes: [
+      ['if (this.#isSuccessor) await this.#broker.engine.topology', 'if (false) await this.#broker.engine.topology'],
+    ],
+    killer: { workload: 'devices', seeds: [1, 30] },
+  },
 ];

@@ -20,7 +20,7 @@ import {
 } from '../../exchange/exchange-access.js';
 import type { Client } from './client.js';
 import { DirectDelivery } from './direct.js';
-import type { Answers, Connected, MqttCommand, MqttMachine, MqttResult, Question, Will } from './machine.js';
+import type { Answers, Connected, MqttCommand, MqttMachine, MqttResult, Question, Will, Writer } from './machine.js';
 import { MACHINE_KIND, TOPIC } from './machine-topic.js';
 import { type MqttMessage, pack, toAmqp } from './messages.js';
 import { Reason, MqttError, takenOver } from './packets.js';
@@ -30,7 +30,7 @@ import { EXCHANGE } from './topics.js';
 const MAX_RETAINED_PACKET_BYTES = 2 ** 20;
 /** How often a node polls for client id takeovers, in case it missed a notification. */
 const POLL_MS = 1000;
-/** How long a new connection waits for the old one to end. */
+/** How long a new connection lets the old one finish the packets that it has received. The old one is fenced afterwards. */
 const EVICTION_MS = 1000;
 const RETRY_MS = 2000;
 /** The minimum interval between log events about clients reaching the same limit. */
@@ -42,6 +42,15 @@ const FILTER_BYTES = 512;
 export interface Member {
   /** Ends the connection, and resolves when it has released all that it held. */
   end(reason: VarveError): Promise<void>;
+}
+
+/** What a CONNECT asks for. */
+export interface ConnectRequest {
+  readonly isClean: boolean;
+  readonly expiryMs: number;
+  readonly will: Will | undefined;
+  /** Whether the client has closed its socket while the request was held up. */
+  readonly hasGivenUp: () => Promise<boolean>;
 }
 
 export class Broker {
@@ -62,6 +71,8 @@ export class Broker {
   #session: MachineSession<MqttMachine> | undefined;
   /** The id of this node's state machine session, once the node has had a connection. */
   #holder: number | undefined;
+  /** The stamp of the last connection that this node has heard of, for a node without a replica. */
+  #lastConnection = 0;
 
   private constructor(node: Node, exchanges: ExchangeAccess, maxRetainedBytes: number) {
     const stop = new AbortController();
@@ -124,18 +135,16 @@ export class Broker {
     return new Promise((resolve) => this.node.environment.after(ms, resolve).unref());
   }
 
-  /** Claims a client id, taking it over from any other connection. Call `leave` afterwards. @throws MqttError */
-  async join(member: Member, client: Client, isClean: boolean, expiryMs: number, will?: Will): Promise<Connected> {
-    const { environment } = this.node;
-    const [command, claim] = [['connect', client.key, isClean, expiryMs, will] as const, client.claimOf(isClean)];
+  /**
+   * Claims a client id, taking it over from any other connection. Call `leave` afterwards.
+   * @returns undefined if the client has given up, and may be connected elsewhere
+   * @throws MqttError
+   */
+  async join(member: Member, client: Client, request: ConnectRequest): Promise<Connected | undefined> {
     // An idle state machine session learns of its expiry only when it is used, so retry.
     const policy = { when: isTransient, timeoutMs: RETRY_MS, signal: this.signal };
-    const connected = await retry(environment, policy, async () => {
-      const [answer, session] = [this.submit(claim ? [...command, claim] : command), this.#session];
-      const result = (await answer) as Exclude<MqttResult, true>;
-      if (typeof result === 'object' && session === this.#session) this.#holder = result.holder;
-      return result;
-    });
+    const connected = await retry(this.node.environment, policy, () => this.#connect(client, request));
+    if (connected === undefined) return undefined;
     if (connected === 'owned') {
       const message = `client id ${JSON.stringify(client.id)} belongs to another user: taking it needs a right on its queue`;
       throw new MqttError(Reason.notAuthorized, message, 'NOT_AUTHORIZED');
@@ -155,10 +164,21 @@ export class Broker {
     return connected;
   }
 
+  /** Ends the writes of the connection that this one has taken over. @throws MqttError if it was taken over itself */
+  async fencePredecessor({ key }: Client, { connection, evicted }: Connected): Promise<void> {
+    if (evicted !== undefined && this.#hasFences) await this.#write(['fence', key, connection]);
+  }
+
+  /** @throws MqttError if the connection has been taken over */
+  async requireCurrent({ key }: Client, { connection }: Connected): Promise<void> {
+    if (this.#hasFences && (await this.ask('connectionOf', key)) !== connection) throw takenOver();
+  }
+
   /** Records whether a session has no subscription, and so no queue. @returns false if not all nodes are upgraded */
-  async setBare({ key }: Client, { session }: Connected, isBare: boolean): Promise<boolean> {
+  async setBare({ key }: Client, { session, connection }: Connected, isBare: boolean): Promise<boolean> {
     if (!supports(this.node.cluster.view.featureLevel, 'mqtt-bare-sessions')) return false;
-    return (await this.submit(['bare', key, session, isBare])) === true;
+    const command = ['bare', key, session, isBare] as const;
+    return this.#write(this.#hasFences ? [...command, connection] : command);
   }
 
   /** Resolves with true once the wills of a client's earlier connections are published, or with false if it is closed before. */
@@ -173,19 +193,26 @@ export class Broker {
   /**
    * Releases a client id. Never rejects: a failure means that the node's state machine session has ended, which
    * releases all its client ids.
+   * @param isReleased the connection has fenced all earlier ones, and has no change under way
    */
-  async leave(client: string, connection: number, expiryMs: number, sendsWill: boolean): Promise<void> {
-    await this.submit(['disconnect', client, connection, expiryMs, sendsWill]).catch(() => {});
+  async leave([client, connection]: Writer, expiryMs: number, sendsWill: boolean, isReleased: boolean): Promise<void> {
+    const command = ['disconnect', client, connection, expiryMs, sendsWill] as const;
+    await this.submit(this.#hasFences ? [...command, isReleased] : command).catch(() => {});
     this.#members.delete(connection);
   }
 
-  /** Sets a topic's retained message, or removes it if the payload is empty. @returns false if there is no room */
-  async retain(vhost: string, message: MqttMessage, willOf?: string): Promise<boolean> {
+  /**
+   * Sets a topic's retained message, or removes it if the payload is empty.
+   * @returns false if there is no room
+   * @throws MqttError if the connection has been replaced, or the will has been published
+   */
+  async retain(vhost: string, message: MqttMessage, writer: Writer, isWill = false): Promise<boolean> {
     const packet = message.payload.length === 0 ? undefined : pack(message);
     if (packet !== undefined && packet.length > MAX_RETAINED_PACKET_BYTES) return false;
     const ttlMs = 1000 * (message.properties.messageExpiryInterval ?? Infinity);
     const key = `${vhost}\0${message.topic}`;
-    return (await this.submit(['retain', key, packet, ttlMs, this.maxRetainedBytes, willOf])) === true;
+    const command = ['retain', key, packet, ttlMs, this.maxRetainedBytes, isWill ? writer[0] : undefined] as const;
+    return this.#write(this.#hasFences ? [...command, writer] : command);
   }
 
   /** Routes a message to queues. Call it while the topology is current. @returns a promise only if `pace` returned one */
@@ -205,6 +232,38 @@ export class Broker {
       routed.map(({ queues, message }) => this.engine.publish(queues, message, { skipDeleted: true })),
     );
     return results.includes(false) ? Reason.quotaExceeded : Reason.success;
+  }
+
+  get #hasFences(): boolean {
+    return supports(this.node.cluster.view.featureLevel, 'connection-fences');
+  }
+
+  /** @throws MqttError if the command's connection has been replaced */
+  async #write(command: MqttCommand): Promise<boolean> {
+    const result = await this.submit(command);
+    if (result === 'replaced') throw takenOver();
+    return result === true;
+  }
+
+  /**
+   * The stamp is read before the client is found to be waiting. If the client gives up afterwards, its next connection gets a higher
+   * stamp, which refuses this command however late it arrives.
+   */
+  async #connect(client: Client, request: ConnectRequest): Promise<Connected | false | 'owned' | undefined> {
+    const { isClean, expiryMs, will } = request;
+    for (;;) {
+      const knownStamp = Math.max(this.#lastConnection, this.handle.local?.machine.stamp ?? 0);
+      if (await request.hasGivenUp()) return undefined;
+      const command = ['connect', client.key, isClean, expiryMs, will, client.claimOf(isClean)] as const;
+      const answer = this.submit(this.#hasFences ? [...command, knownStamp] : command);
+      const session = this.#session;
+      const result = (await answer) as Connected | false | 'owned' | number;
+      if (result === false || result === 'owned') return result;
+      this.#lastConnection = Math.max(this.#lastConnection, typeof result === 'number' ? result : result.connection);
+      if (typeof result === 'number') continue;
+      if (session === this.#session) this.#holder = result.holder;
+      return result;
+    }
   }
 
   async #evict(connection: number): Promise<void> {

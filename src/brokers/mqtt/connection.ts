@@ -53,6 +53,8 @@ interface Session {
   isEmpty: boolean;
   /** Whether the replicated state says that the session has no subscription. */
   isBare: boolean;
+  /** Whether the session's earlier connections can no longer change it. */
+  isFenced: boolean;
 }
 
 export class MqttConnection implements FrameHandler, Member {
@@ -64,6 +66,8 @@ export class MqttConnection implements FrameHandler, Member {
   /** Whether the broker has closed the connection through no fault of the client. */
   #isInterrupted = false;
   #session: Session | undefined;
+  /** Set instead of the session if the client has left before its CONNECT was served. It may have published without waiting. */
+  #lastWords: Publisher | undefined;
   /** The CONNECT, SUBSCRIBE or UNSUBSCRIBE being handled. No packet is read meanwhile. Never rejects. */
   #command: Promise<void> | undefined;
   #released: Promise<void> | undefined;
@@ -176,6 +180,7 @@ export class MqttConnection implements FrameHandler, Member {
   /** @returns a promise that never rejects, if the answer takes time */
   #handle(packet: Decoded): Promise<unknown> | undefined {
     if (this.#state === 'new') return this.#alone(() => this.#connect(packet as IConnectPacket & Decoded));
+    if (this.#lastWords !== undefined) return packet.cmd === 'publish' ? this.#lastWords.publish(packet) : undefined;
     const session = this.#session!;
     const { broker, client, connected, publisher, subscriptions } = session;
     const messageId = packet.messageId!;
@@ -191,7 +196,10 @@ export class MqttConnection implements FrameHandler, Member {
           session.isEmpty = false;
           if (session.isBare) await broker.setBare(client, connected, false);
           session.isBare = false;
-          return broker.queues.declare(client.key, connected.session, session.expiryMs === 0);
+          const queue = await broker.queues.declare(client.key, connected.session, session.expiryMs === 0);
+          // A successor that came before the queue existed had nothing to fence.
+          if (session.expiryMs > 0) await broker.requireCurrent(client, connected);
+          return queue;
         };
         const answer = (codes: number[]): void => {
           const granted = this.#version === 5 ? codes : codes.map((code) => Math.min(code, Reason.unspecified));
@@ -226,6 +234,7 @@ export class MqttConnection implements FrameHandler, Member {
     const [{ node, settings }, transport] = [this.#host, this.#transport];
     const { clean = false, keepalive = 0, properties } = packet;
     [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
+    const origin = transport.originOfRequest();
     const client = new Client(node, transport, packet, this.#fail);
     // The wait for a password's hash says nothing about the quorum.
     this.#heardAt = Infinity;
@@ -250,10 +259,20 @@ export class MqttConnection implements FrameHandler, Member {
     else if (node.memory.alarm !== undefined && (expiryMs > 0 || will !== undefined))
       throw new MqttError(Reason.quotaExceeded, `new sessions are refused: ${node.memory.alarm}`, 'OVERLOADED');
     if (transport.closed) return;
-    const connected = await broker.join(this, client, clean, expiryMs, will);
+    const connected = await broker.join(this, client, {
+      isClean: clean,
+      expiryMs,
+      will,
+      hasGivenUp: () => origin.hasGivenUp(),
+    });
+    if (connected === undefined) {
+      this.#state = 'leaving';
+      this.#lastWords = new Publisher(broker, client, 0);
+      return;
+    }
     const wills = connected.hasPendingWill ? broker.whenWillsPublished(client) : undefined;
     const [publisher, subscriptions] = [
-      new Publisher(broker, client, wills),
+      new Publisher(broker, client, connected.connection, wills),
       new Subscriptions(broker, client, connected),
     ];
     // A will takes effect only from the CONNACK on.
@@ -267,8 +286,10 @@ export class MqttConnection implements FrameHandler, Member {
       sendsWill: false,
       isEmpty: false,
       isBare: false,
+      isFenced: false,
     };
     this.#session = session;
+    await broker.fencePredecessor(client, connected);
     if (wills !== undefined) await Promise.race([wills, broker.pause(WILL_MS)]);
     await topology.whenCurrent();
     const queue = await broker.queues.find(client, connected.session, clean);
@@ -280,6 +301,7 @@ export class MqttConnection implements FrameHandler, Member {
     const resume = queue === undefined || transport.closed ? undefined : await subscriptions.attach(queue);
     if (transport.closed) return;
     this.#state = 'open';
+    session.isFenced = true;
     session.sendsWill = will !== undefined;
     session.isEmpty = queue === undefined && !session.isBare && will === undefined;
     [this.#heardAt, this.#patienceMs] = [transport.environment.monotonic(), 1500 * keepalive || Infinity];
@@ -310,10 +332,17 @@ export class MqttConnection implements FrameHandler, Member {
 
   async #release(): Promise<void> {
     await this.#command;
+    await this.#lastWords?.answered;
     if (this.#session === undefined) return;
-    const { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill, isEmpty } = this.#session;
+    const { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill, isEmpty, isFenced } =
+      this.#session;
     await Promise.all([subscriptions.close(this.#isInterrupted), publisher.answered]);
-    await broker.leave(client.key, connected.connection, isEmpty ? 0 : expiryMs, sendsWill && client.mayStillPublish());
+    await broker.leave(
+      [client.key, connected.connection],
+      isEmpty ? 0 : expiryMs,
+      sendsWill && client.mayStillPublish(),
+      isFenced,
+    );
   }
 
   readonly #fail = (error: unknown): void => {

@@ -3,6 +3,7 @@ import { isTransient, Pacer, qualifyName, type VarveError } from '../../main.js'
 import type { Broker } from './broker.js';
 import type { MqttMachine, PendingWill } from './machine.js';
 import { unpack } from './messages.js';
+import { MqttError } from './packets.js';
 import { EXCHANGE } from './topics.js';
 
 const IDLE_MS = 500;
@@ -81,8 +82,15 @@ async function publishWill(broker: Broker, will: PendingWill, pacer: Pacer): Pro
   if (access?.allows('produce', exchange) === false) access.denied('produce', exchange);
   else {
     const message = unpack(packet);
-    if (message.retain && !(await broker.retain(vhost, message, client))) broker.counts.dropped++;
+    try {
+      if (message.retain && !(await broker.retain(vhost, message, [client, connection], true))) broker.counts.dropped++;
+    } catch (error) {
+      if (error instanceof MqttError) return;
+      throw error;
+    }
     await broker.engine.topology.whenCurrent();
+    // The next leader may have published the will during a stall of this node, and the client its next message.
+    if (!broker.handle.local?.isLeading) return;
     try {
       const found = await broker.route(vhost, clientId, message, (steps) => pacer.pace(steps), access);
       await pacer.pace(8 * (found[0]?.queues.length ?? 0));

@@ -6,6 +6,12 @@
  * Connections, sessions and retained messages are numbered by *stamps*, which are increasing sequence numbers. A
  * connection belongs to a *holder*, the machine session of its node, so a node that is lost counts as the loss of its
  * connections, and their wills are published.
+ *
+ * A node that was frozen or cut off submits its commands late. With the feature 'connection-fences', they name their connection:
+ *
+ *   connect   is refused if the client id has had a connection after the stamp that the node knew while its client still waited
+ *   retain    needs the session's connection, or its predecessor, which may finish its packets until the successor's `fence`
+ *   bare      needs the session's connection
  */
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { Deadlines } from './deadlines.js';
@@ -60,6 +66,10 @@ export interface Session {
   readonly owner?: string;
   /** True while the session needs no queue, since it has no subscription. Otherwise a missing queue means that its state is lost. */
   isBare?: boolean;
+  /** The connection that this one has taken over, while it may still retain messages. */
+  predecessor?: number;
+  /** Set if the last connection has left in order, so that no change of an earlier connection can still arrive. */
+  isReleased?: true;
 }
 
 /** The will of a connection that has ended. */
@@ -81,12 +91,33 @@ export interface Connected {
   readonly hasPendingWill: boolean;
   /** Set if a session was resumed that has no subscription. */
   readonly isBare?: true;
+  /** Set if a session was resumed whose earlier connections may still hold its messages, or change its subscriptions. */
+  readonly isContested?: true;
 }
 
+/** The connection on whose behalf a message is retained. The number 0 stands for a client that has left before it had a session. */
+export type Writer = readonly [client: string, connection: number];
+
 export type MqttCommand =
-  | readonly ['connect', client: string, isClean: boolean, expiryMs: number, will: Will | undefined, claim?: Claim]
-  | readonly ['disconnect', client: string, connection: number, expiryMs: number, sendsWill: boolean]
-  | readonly ['bare', client: string, session: number, isBare: boolean]
+  | readonly [
+      'connect',
+      client: string,
+      isClean: boolean,
+      expiryMs: number,
+      will: Will | undefined,
+      claim?: Claim | undefined,
+      knownStamp?: number,
+    ]
+  | readonly [
+      'disconnect',
+      client: string,
+      connection: number,
+      expiryMs: number,
+      sendsWill: boolean,
+      isReleased?: boolean,
+    ]
+  | readonly ['fence', client: string, connection: number]
+  | readonly ['bare', client: string, session: number, isBare: boolean, connection?: number]
   | readonly ['published', client: string, connection: number]
   | readonly [
       'retain',
@@ -95,18 +126,24 @@ export type MqttCommand =
       ttlMs: number,
       maxBytes: number,
       willOf?: string | undefined,
+      writer?: Writer,
     ]
   | readonly ['delete-vhost', vhost: string]
   | readonly ['clear-retained'];
 
-/** The result of a command. 'owned' means that the client id belongs to another user. */
-export type MqttResult = Connected | boolean | 'owned';
+/**
+ * The result of a command. 'owned' means that the client id belongs to another user, and 'replaced' that the command's connection
+ * may no longer write. A number refuses a `connect`, and is the stamp of a connection that its node did not know of.
+ */
+export type MqttResult = Connected | boolean | 'owned' | 'replaced' | number;
 
 /** The machine's answer to each kind of query. */
 export interface Answers {
   /** The connections of a node's session that were taken over and have not ended; undefined if that session itself has ended. */
   evicted(holder: number): number[] | undefined;
   hasPendingWill(client: string): boolean;
+  /** The stamp of a session's latest connection. It needs the feature 'connection-fences'. */
+  connectionOf(client: string): number | undefined;
   /** The latest sequence number (stamp); 0 if no message is retained. */
   retainedStamp(): number;
   retained(query: RetainedQuery): RetainedPage;
@@ -148,10 +185,17 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
         if (command[4] !== undefined && this.#willBytes >= MAX_WILL_BYTES) return false;
         return this.#connect(command, entry);
       case 'disconnect':
-        this.#disconnect(command[1], command[2], command[3], command[4], entry);
+        this.#disconnect(command, entry);
         return true;
+      case 'fence': {
+        const session = this.sessions.get(command[1]);
+        if (session?.connection !== command[2]) return 'replaced';
+        delete session.predecessor;
+        return true;
+      }
       case 'bare': {
         const session = this.sessions.get(command[1]);
+        if (command[4] !== undefined && session?.connection !== command[4]) return 'replaced';
         if (session?.id === command[2]) session.isBare = command[3];
         return true;
       }
@@ -159,6 +203,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
         this.#dropWills(command[1], ({ connection }) => connection === command[2]);
         return true;
       case 'retain':
+        if (command[6] !== undefined && !this.#mayRetain(command[6], command[5] !== undefined)) return 'replaced';
         // The will was deleted with its virtual host while the leader was publishing it.
         if (command[5] !== undefined && !this.#wills.has(command[5])) return false;
         return this.#retain(command[1], command[2], command[3], command[4], entry);
@@ -175,12 +220,18 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     if (name === 'retained') return this.retained.page(argument);
     if (name === 'retainedStamp') return this.retained.all.length === 0 ? 0 : this.#stamp;
     if (name === 'hasPendingWill') return this.#wills.has(argument);
+    if (name === 'connectionOf') return this.sessions.get(argument)?.connection;
     const evicted = this.#evicted.get(argument);
     return evicted && [...evicted];
   }
 
   memoryBytes(): number {
     return this.#sessionBytes + this.#willBytes + this.retained.bytes;
+  }
+
+  /** The latest sequence number (stamp) that this replica has applied. */
+  get stamp(): number {
+    return this.#stamp;
   }
 
   /** Whether a session has ended. Even on a lagging replica, true means that it has ended for good. */
@@ -237,13 +288,16 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     this.#stamp = stamp;
   }
 
-  #connect(command: Extract<MqttCommand, { 0: 'connect' }>, entry: Entry): Connected | 'owned' {
-    const [, client, isClean, expiryMs, will, claim] = command;
+  #connect(command: Extract<MqttCommand, { 0: 'connect' }>, entry: Entry): Connected | 'owned' | number {
+    const [, client, isClean, expiryMs, will, claim, knownStamp] = command;
+    const hasFences = knownStamp !== undefined;
     const [holder, connection] = [entry.session!, this.#stamp];
     const old = this.sessions.get(client);
-    if (claim?.mayTake === false && (old?.owner ?? claim.user) !== claim.user) return 'owned';
+    const isForeign = claim?.mayTake === false && (old?.owner ?? claim.user) !== claim.user;
+    if (isForeign && !(hasFences && claim.mayOwn && this.#isVacant(old!))) return 'owned';
+    if (hasFences && old !== undefined && old.connection > knownStamp) return old.connection;
     const evicted = old?.holder && { node: old.holder.node, connection: old.connection };
-    const resumes = old !== undefined && !isClean && old.expiryMs > 0 && old.expiresAt > entry.time;
+    const resumes = old !== undefined && !isClean && !isForeign && old.expiryMs > 0 && old.expiresAt > entry.time;
     if (resumes) this.#dropWills(client, ({ isDelayed }) => isDelayed);
     else if (old !== undefined) this.#end(old, entry);
     if (old?.holder !== undefined) {
@@ -262,17 +316,35 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
       expiresAt: Infinity,
       will: will && copied(will),
       ...bare,
+      ...(hasFences && evicted && { predecessor: evicted.connection }),
     };
     this.#setSession(claim?.mayOwn ? { ...session, owner: claim.user } : session);
     this.#sortDue(client);
     if (!this.#evicted.has(holder.id)) this.#evicted.set(holder.id, new Set());
-    return { connection, session: id, holder: holder.id, evicted, hasPendingWill: this.#wills.has(client), ...bare };
+    const contested = hasFences && resumes && !old.isReleased && ({ isContested: true } as const);
+    const hasPendingWill = this.#wills.has(client);
+    return { connection, session: id, holder: holder.id, evicted, hasPendingWill, ...bare, ...contested };
   }
 
-  #disconnect(client: string, connection: number, expiryMs: number, sendsWill: boolean, entry: Entry): void {
+  /** Whether a session has no connection, subscription or will, so that its owner loses nothing if another user replaces it. */
+  #isVacant({ client, holder, isBare }: Session): boolean {
+    return holder === undefined && isBare === true && !this.#wills.has(client);
+  }
+
+  /** A will is retained only while it is next in line, since a deposed leader may repeat one that its successor has published. */
+  #mayRetain([client, connection]: Writer, isWill: boolean): boolean {
+    if (isWill) return this.#wills.get(client)?.[0]?.connection === connection;
+    const session = this.sessions.get(client);
+    if (session === undefined) return connection === 0;
+    return session.predecessor === connection || (session.connection === connection && session.holder !== undefined);
+  }
+
+  #disconnect(command: Extract<MqttCommand, { 0: 'disconnect' }>, entry: Entry): void {
+    const [, client, connection, expiryMs, sendsWill, isReleased] = command;
     const session = this.sessions.get(client);
     if (session?.connection === connection && session.holder !== undefined) {
       session.expiryMs = expiryMs;
+      if (isReleased) session.isReleased = true;
       if (!sendsWill) this.#forgetWill(session);
       this.#leave(session, entry);
     } else if (this.#evicted.get(entry.session!.id)?.delete(connection)) {

@@ -101,7 +101,7 @@ export class OwedRetained<Subscription> {
         revision,
         subscriptions: owed.length > MAX_FILTERS ? 'all' : owed,
       };
-      await this.#topology.add({ key: spare, value, queue: this.#queue });
+      await this.#topology.add({ key: spare, value, queue: this.#queue }, this.#guard);
       // The queue is gone, or another connection of the session has taken the key first.
       if (this.#debtAt(spare)?.connection !== connection) {
         this.#isChanged = true;
@@ -113,7 +113,11 @@ export class OwedRetained<Subscription> {
 
   async #remove(key: string): Promise<void> {
     const debt = this.#debtAt(key);
-    if (debt !== undefined && debt.connection <= this.#connection) await this.#topology.remove(key);
+    if (debt !== undefined && debt.connection <= this.#connection) await this.#topology.remove(key, {}, this.#guard);
+  }
+
+  get #guard(): { readonly fence: readonly [queue: number, connection: number] } {
+    return { fence: [this.#queue, this.#connection] };
   }
 
   /** The key of the newer entry, and the key for the next one. */

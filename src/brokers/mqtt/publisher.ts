@@ -4,6 +4,7 @@ import { VarveError } from '../../main.js';
 import type { RoutedMessage } from '../../exchange/exchange-access.js';
 import type { Broker } from './broker.js';
 import type { Client } from './client.js';
+import type { Writer } from './machine.js';
 import { type MqttMessage, messageOf } from './messages.js';
 import { type Decoded, encode, Reason, MqttError } from './packets.js';
 
@@ -18,6 +19,7 @@ export class Publisher {
   answered: Promise<unknown> | undefined;
   readonly #broker: Broker;
   readonly #client: Client;
+  readonly #writer: Writer;
   readonly #aliases: string[] = [];
   /** Set while a message has to wait before it goes to the engine. Later ones wait behind it, and fail with it. */
   #routed: Promise<unknown> | undefined;
@@ -27,7 +29,8 @@ export class Publisher {
   #awaitsWills: boolean;
 
   /** @param wills resolves with whether the wills of the client's earlier connections were published, if there are any */
-  constructor(broker: Broker, client: Client, wills: Promise<boolean> | undefined) {
+  constructor(broker: Broker, client: Client, connection: number, wills?: Promise<boolean>) {
+    this.#writer = [client.key, connection];
     this.#awaitsWills = wills !== undefined;
     void wills?.then((arePublished) => (this.#awaitsWills = !arePublished));
     this.#broker = broker;
@@ -99,7 +102,10 @@ export class Publisher {
       this.#broker.engine.blocked !== undefined && !(isRemoval(message) && this.#broker.node.memory.alarm);
     if (lacksRoom || this.#awaitsWills) this.#unblocked ??= this.#whenUnblocked(message);
     if (this.#unblocked !== undefined) await this.#unblocked;
-    const [isKept] = await Promise.all([!message.retain || this.#broker.retain(this.#client.vhost, message), earlier]);
+    const [isKept] = await Promise.all([
+      !message.retain || this.#broker.retain(this.#client.vhost, message, this.#writer),
+      earlier,
+    ]);
     // With QoS 0, closing the connection is the only way to report the failure to the publisher.
     if (!isKept && message.qos === 0)
       throw new MqttError(Reason.quotaExceeded, 'there is no room for a retained message', 'OVERLOADED');

@@ -53,7 +53,7 @@ export class Subscriptions {
   readonly #broker: Broker;
   readonly #client: Client;
   readonly #remote: RemoteClient;
-  /** Whether the client id had a connection, which may still hold messages. */
+  /** Whether the client id had a connection, which may still hold messages or change subscriptions. */
   readonly #isSuccessor: boolean;
   #queue: Queue | undefined;
   readonly #all = new FilterIndex<Subscription>();
@@ -71,10 +71,10 @@ export class Subscriptions {
   /** Undefined unless the session has a queue that outlives the connection. */
   #owed: OwedRetained<Subscription> | undefined;
 
-  constructor(broker: Broker, client: Client, { connection, evicted }: Connected) {
+  constructor(broker: Broker, client: Client, { connection, evicted, isContested }: Connected) {
     // A session's queue has one client, so the connection's number is all that tells its consumers apart.
     this.#remote = { id: 'mqtt', connection };
-    this.#isSuccessor = evicted !== undefined;
+    this.#isSuccessor = evicted !== undefined || isContested === true;
     this.#broker = broker;
     this.#client = client;
     this.outbox = new SendWindow(broker, client.transport, client, () => this.#drain());
@@ -82,6 +82,7 @@ export class Subscriptions {
 
   /** @returns a function to call after the CONNACK, which sends the retained messages that the session is owed */
   async attach(queue: Queue): Promise<() => void> {
+    if (this.#isSuccessor) await this.#broker.engine.topology.fence?.([queue.id, this.#remote.connection]);
     const reliable = this.#load(queue).filter(({ options }) => options.qos !== 0);
     const owed = this.#owed?.resume(reliable) ?? [];
     const release = this.outbox.hold();
@@ -281,12 +282,13 @@ export class Subscriptions {
   /** The new binding is added before the old ones of its filter are removed, so no message falls between them. */
   async #rebind(old: readonly Subscription[], wanted: Subscription | undefined): Promise<void> {
     const [{ exchanges }, queue] = [this.#broker, this.#queue!];
+    const guard = { fence: [queue.id, this.#remote.connection] } as const;
     const outdated = old.filter(({ options }) => !isDeepStrictEqual({ ...options }, wanted?.options));
-    if (wanted !== undefined && !(await exchanges.bind(queue, this.#bindingOf(wanted))))
+    if (wanted !== undefined && !(await exchanges.bind(queue, this.#bindingOf(wanted), guard)))
       throw new VarveError('UNKNOWN_QUEUE', "the session's queue has been deleted");
     if (wanted !== undefined && outdated.length === old.length) this.#count(wanted, 1);
     for (const each of outdated) {
-      await exchanges.unbind(queue, this.#bindingOf(each));
+      await exchanges.unbind(queue, this.#bindingOf(each), guard);
       this.#count(each, -1);
     }
   }
