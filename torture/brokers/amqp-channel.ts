@@ -24,7 +24,12 @@ export type Delivered = Method<'basic.deliver'> & { readonly properties: Propert
 /** Thrown when the broker reports that a transaction had no effect. */
 export class Aborted extends Outage {}
 
+/** Thrown when the broker closes the channel with an error that no fault explains. */
+export class Refused extends Error {}
+
 export class AmqpChannel {
+  /** How long the broker may be silent, or take to answer. Without it, the channel uses heartbeats. */
+  readonly #patienceMs: number | undefined;
   readonly #client: ModelClient;
   readonly #connection: ModelConnection;
   readonly #frames = new FrameWriter(TUNING.frameMax);
@@ -34,7 +39,8 @@ export class AmqpChannel {
   #heardAt: number;
   #sentAt: number;
 
-  private constructor(client: ModelClient, connection: ModelConnection) {
+  private constructor(client: ModelClient, connection: ModelConnection, patienceMs?: number) {
+    this.#patienceMs = patienceMs;
     this.#client = client;
     this.#connection = connection;
     this.#heardAt = this.#sentAt = this.#now;
@@ -58,12 +64,28 @@ export class AmqpChannel {
     });
   }
 
+  /** Opens a connection without heartbeats, which the caller must `drop`. @throws Outage */
+  static async open(client: ModelClient, nodeId: number, patienceMs: number): Promise<AmqpChannel> {
+    const channel = new AmqpChannel(client, await client.connect(nodeId, frameBytes), patienceMs);
+    await channel.#open().catch((error: unknown) => {
+      channel.drop();
+      throw error;
+    });
+    return channel;
+  }
+
+  /** Closes the socket without a word. */
+  drop(): void {
+    this.#connection.close();
+  }
+
   send<N extends MethodName>(name: N, values: Partial<Arguments<N>> = {}): void {
     this.#frames.method(name.startsWith('connection.') ? 0 : 1, name, values);
     this.#flush();
   }
 
-  call<N extends MethodName>(name: N, values: Partial<Arguments<N>> = {}): Promise<void> {
+  /** @returns the answer */
+  call<N extends MethodName>(name: N, values: Partial<Arguments<N>> = {}): Promise<Method> {
     this.send(name, values);
     return this.#expect(`${name}-ok` as MethodName);
   }
@@ -106,7 +128,7 @@ export class AmqpChannel {
     await this.#expect('connection.start');
     this.send('connection.start-ok', { mechanism: 'PLAIN', response: Buffer.from('\0model\0') });
     await this.#expect('connection.tune');
-    this.send('connection.tune-ok', TUNING);
+    this.send('connection.tune-ok', this.#patienceMs === undefined ? TUNING : { ...TUNING, heartbeat: 0 });
     await this.call('connection.open', { vhost: '/' });
     await this.call('channel.open');
   }
@@ -116,25 +138,27 @@ export class AmqpChannel {
     this.#connection.write(this.#frames.take());
   }
 
-  async #expect(name: MethodName): Promise<void> {
-    let hasCome = false;
-    await this.#readUntil(
-      () => hasCome,
-      ANSWER_MS,
-      (method) => (hasCome = method.name === name),
-    );
-    if (!hasCome) throw new Outage(`no ${name}`);
+  async #expect(name: MethodName): Promise<Method> {
+    let answer: Method | undefined;
+    const isAnswer = (method: Method): boolean => {
+      if (method.name === name) answer = method;
+      return method.name === name;
+    };
+    await this.#readUntil(() => answer !== undefined, this.#patienceMs ?? ANSWER_MS, isAnswer);
+    if (answer === undefined) throw new Outage(`no ${name}`);
+    return answer;
   }
 
   async #readUntil(isDone: () => boolean, timeoutMs: number, isAnswer?: (method: Method) => boolean): Promise<void> {
     for (const deadline = this.#now + timeoutMs; !isDone() && this.#now < deadline; ) {
-      if (this.#now - this.#sentAt >= HEARTBEAT_MS / 2) {
+      if (this.#patienceMs === undefined && this.#now - this.#sentAt >= HEARTBEAT_MS / 2) {
         this.#frames.heartbeat();
         this.#flush();
       }
       const bytes = await this.#connection.poll(Math.max(1, Math.min(deadline - this.#now, HEARTBEAT_MS / 2)));
       if (bytes === undefined) {
-        if (this.#now - this.#heardAt > HEARTBEAT_MS) throw new Outage('no heartbeat');
+        if (this.#patienceMs === undefined && this.#now - this.#heardAt > HEARTBEAT_MS)
+          throw new Outage('no heartbeat');
         continue;
       }
       this.#heardAt = this.#now;
@@ -170,5 +194,5 @@ function errorOf(method: Method): Error {
   if (method.name === 'connection.close' && method.replyCode === REPLY_CODES.CONNECTION_FORCED)
     return new Outage(method.replyText);
   if (method.name === 'channel.close' && NOT_COMMITTED.test(method.replyText)) return new Aborted(method.replyText);
-  return new Error(`the broker has sent ${JSON.stringify(method)}`);
+  return new (method.name === 'channel.close' ? Refused : Error)(`the broker has sent ${JSON.stringify(method)}`);
 }

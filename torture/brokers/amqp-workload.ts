@@ -228,7 +228,8 @@ class AmqpWorkload implements Workload {
       refuse('rollbacks');
       await channel.call('tx.rollback');
       channel.send('basic.reject', { deliveryTag, requeue: true });
-      return channel.call('tx.commit');
+      await channel.call('tx.commit');
+      return;
     }
     this.#world.sending();
     await channel.call('tx.commit').catch((error: unknown) => {
@@ -266,6 +267,6 @@ function table(values: Plain): Table {
   return new Map(Object.entries(values).map(([name, value]) => [name, fieldOf(value)]));
 }
 
-function declare(channel: AmqpChannel, queue: string, args: Plain): Promise<void> {
+function declare(channel: AmqpChannel, queue: string, args: Plain): Promise<unknown> {
   return channel.call('queue.declare', { queue, durable: true, arguments: table(args) });
 }

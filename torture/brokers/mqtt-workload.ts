@@ -5,92 +5,19 @@
  * - A new subscriber gets the last acknowledged retained message.
  * - A will is published once its connection is lost.
  */
-import type { IConnectPacket, IPublishPacket, Packet } from 'mqtt-packet';
 import { listenMqtt, mqttMachines } from '../../src/brokers/mqtt/listener.js';
-import { decode, encode, packetBytes, Reason } from '../../src/brokers/mqtt/packets.js';
 import type { MachineKind, Node, NodeOptions } from '../../src/main.js';
 import type { ListenerOptions } from '../../src/listener/kit.js';
 import { RunError } from '../outcome/outcome.js';
 import { QueueChecker } from '../processes/load/queue-checker.js';
-import type { ModelClient, ModelConnection } from './model-client.js';
+import type { ModelClient } from './model-client.js';
+import { ANSWER_MS, MqttSession } from './mqtt-session.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
-const ANSWER_MS = 4000;
 const NEVER_S = 0xffff_ffff;
 const SUBSCRIBERS = ['s1', 's2'];
-/** Reason codes expected under faults. */
-const OUTAGES: readonly number[] = [
-  Reason.serverUnavailable,
-  Reason.serverBusy,
-  Reason.shuttingDown,
-  Reason.sessionTakenOver,
-  Reason.keepAliveTimeout,
-];
 
 export const mqttWorkload: WorkloadFactory = (world) => new MqttWorkload(world);
-
-class Session {
-  readonly connection: ModelConnection;
-  isResumed = false;
-  readonly #inbox: IPublishPacket[] = [];
-  #lastId = 0;
-
-  private constructor(connection: ModelConnection) {
-    this.connection = connection;
-  }
-
-  /** @throws Outage */
-  static async open(
-    client: ModelClient,
-    nodeIds: readonly number[],
-    fields: Partial<IConnectPacket>,
-  ): Promise<Session> {
-    const session = new Session(await client.connect(client.random.pick(nodeIds), packetBytes));
-    const connack = await session.ask({ cmd: 'connect', protocolVersion: 5, clientId: client.name, ...fields });
-    session.isResumed = connack.cmd === 'connack' && connack.sessionPresent;
-    return session;
-  }
-
-  send(packet: Packet): void {
-    this.connection.write(encode(packet, 5));
-  }
-
-  ask(packet: Packet): Promise<Packet> {
-    this.send(packet);
-    return this.answer();
-  }
-
-  /** The next packet other than PUBLISH. */
-  async answer(): Promise<Packet> {
-    for (;;) {
-      const packet = this.#read(await this.connection.next(ANSWER_MS));
-      if (packet !== undefined) return packet;
-    }
-  }
-
-  publish(topic: string, payload: string, retain = false): void {
-    this.send({ cmd: 'publish', topic, payload, qos: 1, retain, dup: false, messageId: ++this.#lastId });
-  }
-
-  subscribe(topic: string): Promise<Packet> {
-    return this.ask({ cmd: 'subscribe', messageId: ++this.#lastId, subscriptions: [{ topic, qos: 1 }] });
-  }
-
-  async receive(timeoutMs: number): Promise<IPublishPacket | undefined> {
-    const frame = this.#inbox.length > 0 ? undefined : await this.connection.poll(timeoutMs);
-    if (frame !== undefined) this.#read(frame);
-    return this.#inbox.shift();
-  }
-
-  #read(frame: Buffer): Packet | undefined {
-    const packet = decode(frame, 5);
-    if (packet.cmd === 'publish') return void this.#inbox.push(packet);
-    const { reasonCode = 0, properties } = packet as { reasonCode?: number; properties?: { reasonString?: string } };
-    if (OUTAGES.includes(reasonCode)) throw this.connection.close(properties?.reasonString);
-    if (reasonCode < Reason.unspecified) return packet;
-    throw new RunError('correctness', `${packet.cmd} with reason ${reasonCode}: ${properties?.reasonString}`);
-  }
-}
 
 class MqttWorkload implements Workload {
   readonly nodeOptions: Partial<NodeOptions> = {
@@ -136,7 +63,7 @@ class MqttWorkload implements Workload {
   async probe(healthyIds: readonly number[]): Promise<void> {
     const client = this.#world.client(`probe${++this.#probes}`);
     await client.retry(async () => {
-      const session = await Session.open(client, healthyIds, {});
+      const session = await MqttSession.open(client, healthyIds, {});
       await session.subscribe(client.name);
       session.publish(client.name, 'x');
       await session.answer();
@@ -163,7 +90,7 @@ class MqttWorkload implements Workload {
     const world = this.#world;
     let sequence = 0;
     return this.#write(name, async (client) => {
-      const session = await Session.open(client, world.nodeIds, {});
+      const session = await MqttSession.open(client, world.nodeIds, {});
       // Message order is guaranteed only within a connection.
       const stream = `${name}c${sequence}`;
       for (let left = 1 + client.random.below(10); left > 0 && !world.isStopped; left--) {
@@ -187,7 +114,7 @@ class MqttWorkload implements Workload {
   #retain(): Promise<void> {
     let next = 0;
     return this.#write('retainer', async (client) => {
-      const [session, value] = [await Session.open(client, this.#world.nodeIds, {}), next++];
+      const [session, value] = [await MqttSession.open(client, this.#world.nodeIds, {}), next++];
       for (const payload of ['old', 'new']) session.publish(`state/${value}`, payload, true);
       await session.answer();
       await session.answer();
@@ -199,7 +126,7 @@ class MqttWorkload implements Workload {
 
   async #readRetained(client: ModelClient): Promise<void> {
     if (this.#retained < 0) return;
-    const session = await Session.open(client, this.#world.nodeIds, {});
+    const session = await MqttSession.open(client, this.#world.nodeIds, {});
     await session.subscribe(`state/${this.#retained}/#`);
     const message = await session.receive(ANSWER_MS);
     if (message === undefined) throw session.connection.close('no retained message');
@@ -211,7 +138,7 @@ class MqttWorkload implements Workload {
     let lives = 0;
     return this.#write('mortal', async (client) => {
       const payload = `will${lives++}`;
-      const { connection } = await Session.open(client, this.#world.nodeIds, {
+      const { connection } = await MqttSession.open(client, this.#world.nodeIds, {
         keepalive: 4,
         will: { topic: 'data/will', payload, qos: 1 },
       });
@@ -229,7 +156,7 @@ class MqttWorkload implements Workload {
       await client.retry(async () => {
         const consumer = `${name}#${round++}`;
         const properties = { sessionExpiryInterval: NEVER_S, receiveMaximum: 1 + client.random.below(8) };
-        const session = await Session.open(client, world.nodeIds, { clean: false, properties });
+        const session = await MqttSession.open(client, world.nodeIds, { clean: false, properties });
         if (!this.#subscribed.has(name)) await session.subscribe('data/#');
         else if (!session.isResumed) throw new RunError('correctness', `the session of ${name} is lost`);
         this.#subscribed.add(name);

@@ -74,6 +74,7 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   amqp: async () => (await import('./amqp-workload.js')).amqpWorkload,
   clients: async () => (await import('./clients-workload.js')).clientsWorkload,
   deletion: async () => (await import('./deletion-workload.js')).deletionWorkload,
+  devices: async () => (await import('./devices-workload.js')).devicesWorkload,
   healing: async () => (await import('./healing-workload.js')).healingWorkload,
   health: async () => (await import('./health-workload.js')).healthWorkload,
   kafka: async () => (await import('./kafka-workload.js')).kafkaWorkload,

@@ -1,0 +1,181 @@
+/** What AMQP clients do around a stall: see devices-workload.ts. */
+import type { Arguments, Method } from '../../src/brokers/amqp/protocol/methods.js';
+import { AmqpChannel, Refused } from './amqp-channel.js';
+import { check, type ModelClient, Outage, unlessOutage } from './model-client.js';
+import { type Scene, UNTIL_STALLED_MS } from './stall.js';
+
+const TIMEOUT_MS = 3000;
+/** The time-out of a client that outlasts every stall. */
+const PATIENT_MS = 60_000;
+/** No session ends in a shorter stall. */
+const HARMLESS_MS = 5000;
+/** By this time, the other nodes have missed the node's heartbeats. */
+const NOTICED_MS = 1200;
+const MESSAGES = ['0', '1', '2', '3', '4', '5'];
+
+/** Connects and does the work, until both succeed. @returns the channel, which is still open */
+function withChannel(
+  client: ModelClient,
+  nodeIds: readonly number[],
+  work: (channel: AmqpChannel) => Promise<unknown>,
+  patienceMs = PATIENT_MS,
+): Promise<AmqpChannel> {
+  return client.retry(async () => {
+    const channel = await AmqpChannel.open(client, client.random.pick(nodeIds), patienceMs);
+    await work(channel).catch((error: unknown) => {
+      channel.drop();
+      throw error;
+    });
+    return channel;
+  });
+}
+
+async function fill(channel: AmqpChannel, exchange: string, routingKey: string): Promise<void> {
+  await channel.call('confirm.select');
+  let isStored = true;
+  for (const text of MESSAGES) channel.publish(exchange, routingKey, text, {}, (isAcked) => (isStored &&= isAcked));
+  await channel.whenConfirmed();
+  if (!isStored) throw new Outage('a message was not stored');
+}
+
+/** @returns how many messages are ready */
+async function declare(
+  channel: AmqpChannel,
+  queue: string,
+  more: Partial<Arguments<'queue.declare'>> = {},
+): Promise<number> {
+  return ((await channel.call('queue.declare', { queue, durable: true, ...more })) as Method<'queue.declare-ok'>)
+    .messageCount;
+}
+
+/** Takes a message through a new queue. */
+export async function roundTrip(client: ModelClient, nodeIds: readonly number[]): Promise<void> {
+  await AmqpChannel.use(client, nodeIds, async (channel) => {
+    await declare(channel, client.name);
+    await fill(channel, '', client.name);
+  });
+}
+
+/** The requests that destroy a part of a route, in which the exchange, the queue and the routing key have one name. */
+const DESTRUCTIVE: readonly ((channel: AmqpChannel, name: string) => Promise<unknown>)[] = [
+  (channel, queue) => channel.call('queue.delete', { queue }),
+  (channel, queue) => channel.call('queue.purge', { queue }),
+  (channel, exchange) => channel.call('exchange.delete', { exchange }),
+  (channel, name) => channel.call('queue.unbind', { queue: name, exchange: name, routingKey: name }),
+];
+
+async function declareRoute(channel: AmqpChannel, name: string): Promise<void> {
+  await channel.call('exchange.declare', { exchange: name, type: 'direct', durable: true });
+  await declare(channel, name);
+  await channel.call('queue.bind', { queue: name, exchange: name, routingKey: name });
+}
+
+/** A successor is spared even if the old socket stays open. A purged queue stays the same queue, so that client must close. */
+const rebuiltRoute: Scene = async (client, stall) => {
+  const { name, random } = client;
+  const destroy = random.pick(DESTRUCTIVE);
+  const first = await withChannel(client, [stall.node], (channel) => declareRoute(channel, name), TIMEOUT_MS);
+  await stall.begin();
+  if ((await destroy(first, name).catch(unlessOutage)) === undefined) stall.world.count('requests given up');
+  if (destroy === DESTRUCTIVE[1] || random.chance(0.7)) first.drop();
+  const second = await withChannel(client, stall.others, async (channel) => {
+    await destroy(channel, name);
+    await declareRoute(channel, name);
+    await fill(channel, name, name);
+  });
+  await stall.settled;
+  const survives = async (): Promise<boolean> => {
+    const kept = await declare(second, name, { passive: true });
+    await fill(second, name, name);
+    return kept >= MESSAGES.length;
+  };
+  const why = await survives().then(
+    (hasMessages) => (hasMessages ? undefined : 'its messages are gone'),
+    (error: Error) => error.message,
+  );
+  check(why === undefined, `${name}: a request that was given up has destroyed the later route: ${why}`);
+  for (const channel of [first, second]) channel.drop();
+};
+
+/** An exclusive queue serves as a lock. Its holder may close its socket during the stall, and take the lock again elsewhere. */
+const lock: Scene = async (client, stall) => {
+  const { name, random } = client;
+  const take = (channel: AmqpChannel): Promise<unknown> =>
+    declare(channel, name, { exclusive: true, autoDelete: true });
+  const first = await withChannel(client, [stall.node], take);
+  await stall.begin();
+  await client.sleep(UNTIL_STALLED_MS + random.below(stall.ms));
+  const hasLeft = random.chance(0.3);
+  if (hasLeft) first.drop();
+  const second = await withChannel(client, stall.others, take).catch((error: unknown) => {
+    if (!(error instanceof Refused)) throw error;
+  });
+  check(!hasLeft || second !== undefined, `${name}: a client was refused the exclusive queue of its closed connection`);
+  await stall.settled;
+  const isHeld = (await first.call('basic.qos').catch(unlessOutage)) !== undefined;
+  check(!isHeld || second === undefined, `${name}: an exclusive queue has two owners`);
+  check(isHeld || hasLeft || stall.ms >= HARMLESS_MS, `${name}: a stall of ${stall.ms} ms has disconnected an owner`);
+  if (!isHeld && !hasLeft) stall.world.count('owners disconnected');
+  for (const channel of [first, second]) channel?.drop();
+};
+
+/** A publisher without confirms that closes normally. It connects to the node after the stall, or before a freeze. */
+const unconfirmed: Scene = async (client, stall) => {
+  const { name, random } = client;
+  const queues = ['a', 'b', 'c'].map((each) => `${name}-${each}`);
+  const earlier = await withChannel(client, [stall.node], async (channel) => {
+    for (const queue of queues) await declare(channel, queue);
+  });
+  await stall.begin();
+  const isEarly = stall.kind === 'frozen' && random.chance(0.3);
+  await (isEarly ? client.sleep(UNTIL_STALLED_MS) : stall.ended.then(() => client.sleep(random.pick([0, 300, 3000]))));
+  const publisher = isEarly ? earlier : await withChannel(client, [stall.node], async () => {});
+  for (const queue of queues) for (const text of MESSAGES) publisher.publish('', queue, text);
+  await publisher.call('connection.close').catch(unlessOutage);
+  const reader = await withChannel(client, stall.others, async (channel) => {
+    for (const queue of queues) {
+      const stored = await declare(channel, queue);
+      check(
+        stored === MESSAGES.length,
+        `${name}: a node that had returned stored ${stored} of ${MESSAGES.length} messages`,
+      );
+    }
+  });
+  for (const channel of [earlier, publisher, reader]) channel.drop();
+};
+
+/** A consumer closes its socket shortly before its node returns, and must not compete with what that socket still holds. */
+const returningConsumer: Scene = async (client, stall) => {
+  const { name: queue, random } = client;
+  const exclusive = random.chance(0.5);
+  const consume = async (channel: AmqpChannel): Promise<void> => {
+    await channel.call('basic.qos', { prefetchCount: 2 });
+    await channel.call('basic.consume', { queue, exclusive });
+  };
+  const first = await withChannel(client, [stall.node], async (channel) => {
+    await declare(channel, queue);
+    await channel.call('queue.purge', { queue });
+    await fill(channel, '', queue);
+    await consume(channel);
+  });
+  await stall.begin();
+  // A client cannot notice a stall before the cluster does.
+  if (stall.ms < 2 * NOTICED_MS) return first.drop();
+  await client.sleep(NOTICED_MS + random.below(stall.ms - NOTICED_MS - UNTIL_STALLED_MS));
+  first.drop();
+  const second = await withChannel(client, stall.others, consume).catch((error: unknown) => {
+    check(!(error instanceof Refused), `${queue}: an exclusive consumer was refused because of its closed connection`);
+    throw error;
+  });
+  for (const expected of MESSAGES) {
+    const delivery = await second.delivery(PATIENT_MS);
+    check(
+      delivery?.text === expected,
+      `${queue}: message ${delivery?.text} came before ${expected}, which a closed connection held`,
+    );
+    second.send('basic.ack', { deliveryTag: delivery.deliveryTag });
+  }
+  second.drop();
+};
+
+export const AMQP_SCENES: Readonly<Record<string, Scene>> = { rebuiltRoute, lock, unconfirmed, returningConsumer };
