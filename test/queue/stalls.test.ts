@@ -78,7 +78,8 @@ test.each([
     const owner = engine.owner({ hasLeft: () => false, onLost: ({ code }) => losses.push(code) });
     await engine.declare('lock', {}, owner);
     await engine.declare('expiring', { expiresMs: 200 }, owner);
-    await cluster.until(() => engine.topology.queue('expiring') === undefined);
+    await cluster.sleep(1000);
+    expect(engine.topology.queue('expiring')).toBeUndefined();
     await freeze(cluster, id, ms);
     await cluster.sleep(10_000);
     expect([losses, engine.topology.queue('lock') === undefined]).toEqual([isLost ? ['SESSION_EXPIRED'] : [], isLost]);

@@ -253,7 +253,11 @@ export class Broker {
     const { isClean, expiryMs, will } = request;
     for (;;) {
       const knownStamp = Math.max(this.#lastConnection, this.handle.local?.machine.stamp ?? 0);
-      if (await request.hasGivenUp()) return undefined;
+      if (await request.hasGivenUp()) {
+        // This command has no effect. It renews a session that has expired, before the client's retained messages need it.
+        await this.submit(['published', client.key, 0]);
+        return undefined;
+      }
       const command = ['connect', client.key, isClean, expiryMs, will, client.claimOf(isClean)] as const;
       const answer = this.submit(this.#hasFences ? [...command, knownStamp] : command);
       const session = this.#session;

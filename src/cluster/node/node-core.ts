@@ -524,13 +524,15 @@ export class NodeCore {
     if (handshake.kind === 'client') {
       new ClientSession(connection, this.#sessionHost(0), this.nodeSecurity.accessOf(certificate, connection.remote));
       this.activity.addClient(connection, certificate);
-    } else
+    } else {
       new ClientSession(
         connection,
         this.#sessionHost(handshake.nodeId),
         this.nodeSecurity.accessOfNode(handshake.nodeId),
         FORWARDED_MAX,
       );
+      this.cluster?.forwarder.accept(handshake.nodeId, connection);
+    }
   }
 
   #sessionHost(forwardingNode: number): SessionHost {

@@ -35,6 +35,8 @@ interface Route {
 export class Forwarder {
   readonly #host: ForwarderHost;
   readonly #routes = new Map<NodeId, Route>();
+  /** The forwarding connections of other nodes to this one. */
+  readonly #accepted = new Map<Connection, NodeId>();
 
   constructor(host: ForwarderHost) {
     this.#host = host;
@@ -79,8 +81,26 @@ export class Forwarder {
     if (this.isBlocked(node)) await new Promise<void>((resolve) => this.#routes.get(node)!.blocked.push(resolve));
   }
 
-  /** Closes the forwarding connections, and fails their calls, for nodes whose control connection is down. */
+  /** Ties a node's incoming connection to its control connection. Call it once the connection is served. */
+  accept(node: NodeId, connection: Connection): void {
+    if (!this.#host.links.get(node)?.isUp('control')) return;
+    const { onClose } = connection;
+    this.#accepted.set(connection, node);
+    connection.onClose = (error) => {
+      this.#accepted.delete(connection);
+      onClose?.(error);
+    };
+  }
+
+  /**
+   * Closes the forwarding connections, and fails their calls, for nodes whose control connection is down. It closes their incoming ones
+   * too: the other side's kernel keeps sending what was written before, and would deliver it whenever the network heals.
+   */
   dropDisconnected(): void {
+    for (const [connection, node] of this.#accepted) {
+      if (!this.#host.links.get(node)?.isUp('control'))
+        connection.destroy(new VarveError('CONNECTION_LOST', `node ${node} is not connected`));
+    }
     for (const [node, { aborter, connection }] of this.#routes) {
       if (this.#host.links.get(node)?.isUp('control')) continue;
       aborter.abort();
