@@ -27,7 +27,8 @@ export class ChangeSender {
     const { monotonic } = this.#environment;
     return this.#numbers.run(async (idAt) => {
       let identity: Buffer[] | undefined;
-      const silent = new Set<NodeLink>();
+      /** Closes the connections on which an attempt is still unanswered. */
+      const withdrawals: (() => void)[] = [];
       const send: Send = async (link, header, timeoutMs) => {
         const deadline = monotonic() + timeoutMs;
         const leftMs = (): number => Math.max(1, deadline - monotonic());
@@ -37,20 +38,24 @@ export class ChangeSender {
         const isIdentified = supports(link.featureLevel, 'change-identities');
         if (isIdentified) identity ??= [Buffer.from(JSON.stringify(idAt(await timeOf(link, leftMs()))))];
         return link.request(type, header, leftMs(), isIdentified ? identity : undefined).catch((error: VarveError) => {
-          if (error.code === 'TIMEOUT' || error.code === 'OUTCOME_UNKNOWN') silent.add(link);
+          if (error.code === 'TIMEOUT' || error.code === 'OUTCOME_UNKNOWN') withdrawals.push(withdrawalOn(link));
           throw error;
         });
       };
       try {
         return await attempts(send);
-      } catch (error) {
-        // No log may know this identity yet, so a node that still holds a copy must learn that nobody waits for it.
-        for (const link of silent)
-          link.reset(new VarveError('CONNECTION_LOST', `${link.address} has not answered a change`));
-        throw error;
+      } finally {
+        // A node that still holds a copy must learn that nobody waits for it. Even after a success, no log may know this identity: the
+        // cluster may be below its feature level, or the change may have needed no entry.
+        for (const withdraw of withdrawals) withdraw();
       }
     });
   }
+}
+
+/** @returns a function that closes the link's present connection. A later one holds no copy, and other requests are using it. */
+function withdrawalOn({ connection, address }: NodeLink): () => void {
+  return () => connection?.destroy(new VarveError('CONNECTION_LOST', `${address} has not answered a change`));
 }
 
 /** The cluster's time, as one node knows it. The client's own clock may be wrong by any amount. */

@@ -99,6 +99,10 @@ export class NodeLink {
     return this.#connection?.isOpen === true;
   }
 
+  get connection(): Connection | undefined {
+    return this.#connection;
+  }
+
   get isDialing(): boolean {
     return this.#dialing !== undefined;
   }

@@ -19,6 +19,8 @@ import { pack, unpack } from './values.js';
 const MAX_BYTES = 2 * 1024 * 1024;
 const CALLER_BYTES = 128;
 const OUTCOME_BYTES = 32;
+/** A refusal counts as this much, since replicas of two releases may word it differently and must still forget the same callers. */
+const REFUSAL_BYTES = 256;
 
 /** The answer to a change record. It is plain data, unlike the errors that some machines answer with. */
 export type ChangeOutcome =
@@ -35,6 +37,9 @@ const FORGOTTEN: ChangeOutcome = [
   'OUTCOME_UNKNOWN',
   'the change is older than those that the cluster remembers, and may have been applied: check that, and repeat it',
 ];
+
+/** How every encoded refusal begins. Its two empty strings take a byte each. */
+const REFUSAL_PREFIX = pack(['refused', '', '']).toString('latin1').slice(0, -2);
 
 interface Caller {
   /** The latest `since` of the caller's changes. */
@@ -128,6 +133,7 @@ export function answerOf(outcome: ChangeOutcome): unknown {
 
 function bytesOf({ outcomes }: Caller): number {
   let bytes = CALLER_BYTES;
-  for (const outcome of outcomes.values()) bytes += OUTCOME_BYTES + outcome.length;
+  for (const outcome of outcomes.values())
+    bytes += OUTCOME_BYTES + (outcome.startsWith(REFUSAL_PREFIX) ? REFUSAL_BYTES : outcome.length);
   return bytes;
 }

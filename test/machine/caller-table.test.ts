@@ -62,6 +62,19 @@ test('in any order of copies, a change is applied once, and never after one that
   );
 });
 
+test('replicas whose releases word a refusal differently forget the same callers', () => {
+  const forgottenWith = (message: string) => {
+    const table = new CallerTable();
+    for (let caller = 1; caller <= 300; caller++) {
+      table.once([callerOf(caller), caller, 0, 0, []], () => 'x'.repeat(10_000));
+      table.once([callerOf(caller), caller, 1, 0, []], () => new VarveError('TOPIC_EXISTS', message));
+    }
+    return table.snapshot()[0];
+  };
+  expect(forgottenWith('taken')).toBeGreaterThan(0);
+  expect(forgottenWith('this name is taken. '.repeat(10))).toBe(forgottenWith('taken'));
+});
+
 test('a full table forgets its oldest callers and refuses their copies, but a wrong clock locks nobody out', () => {
   const table = new CallerTable();
   const idOf = (caller: number, since = caller) => [callerOf(caller), since, 0, 0, []];

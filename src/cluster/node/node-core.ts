@@ -9,6 +9,7 @@ import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
+import { requireAwaited } from '../../concurrency/change-origin.js';
 import { checkCallback } from '../../errors/arguments.js';
 import { shortageText } from '../../disk/disk-errors.js';
 import { VarveError } from '../../errors/errors.js';
@@ -33,7 +34,7 @@ import { LastingFailures } from '../health/lasting-failures.js';
 import { isUnopened, lostReplicas, missingListeners, waitingMoves } from '../health/node-findings.js';
 import { Probe } from '../health/probe.js';
 import { StalledApplications } from '../health/stalled-applications.js';
-import { Channels } from '../machine/channels.js';
+import { Channels, type ClientDenials } from '../machine/channels.js';
 import { HostedMachines } from '../machine/hosted-machines.js';
 import { MachineHandles } from '../machine/machine-handles.js';
 import type { Address, NodeOptions, ResolvedNodeOptions } from '../node-options.js';
@@ -341,7 +342,10 @@ export class NodeCore {
     tiering.clusterStore.connect(this.#node.channel(STORE_CHANNEL));
     this.#node.channel(OBJECT_CHECK_CHANNEL).serve((request) => tiering.checkObjects(request), { admins: true });
     this.plane.release.connect(this.#node.channel(COPY_PROOF_CHANNEL));
-    const onRemedy = (request: unknown): unknown => serveRemedy(request, this.replication, this.store, this.#events);
+    const onRemedy = async (request: unknown, _from: number, client?: ClientDenials): Promise<unknown> => {
+      await requireAwaited(environment, client?.origin);
+      return serveRemedy(request, this.replication, this.store, this.#events);
+    };
     this.#node.channel(REMEDY_CHANNEL).serve(onRemedy, { admins: true });
     this.access = new ClusterAccess({
       environment,

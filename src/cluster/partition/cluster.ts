@@ -51,6 +51,8 @@ export interface RetryOptions extends AbortOptions {
   readonly origin?: Origin | undefined;
 }
 
+const RETRY_OPTIONS = ['timeoutMs', 'signal', 'origin'];
+
 export interface ClusterParts
   extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireFeature' | 'closing' | 'compressor' | 'compressionOf'>,
     Omit<ForwarderHost, 'nodes'> {
@@ -490,15 +492,19 @@ export class Cluster {
 
   /** Retries a command under one identity: the client's, or else this node's. */
   #change(command: ControllerCommand, options: RetryOptions): Promise<unknown> {
+    checkOptionNames(options, RETRY_OPTIONS);
     const { origin } = options;
-    return this.#changes.run((idAt) => {
-      const changeId = origin?.changeId ?? idAt(Math.floor(this.#environment.now()));
-      return this.#retry('the controller', options, () => this.#plane.controller.submit(command, origin, changeId));
-    });
+    // The signal also ends the wait for room in the window.
+    return unlessAborted(options, () =>
+      this.#changes.run((idAt) => {
+        const changeId = origin?.changeId ?? idAt(Math.floor(this.#environment.now()));
+        return this.#retry('the controller', options, () => this.#plane.controller.submit(command, origin, changeId));
+      }),
+    );
   }
 
   async #retry<T>(what: string, options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
-    checkOptionNames(options, ['timeoutMs', 'signal', 'origin']);
+    checkOptionNames(options, RETRY_OPTIONS);
     const timeoutMs = timeoutOf(options);
     const when = ({ code }: VarveError): boolean => RETRIED.has(code) && !options.signal?.aborted;
     const timedOut = (cause: VarveError): VarveError =>

@@ -1,6 +1,10 @@
 // Administrative requests that a node held, or that arrive a second time. The workload `operators` generates more of them.
+import { setMaxListeners } from 'node:events';
 import { expect, test } from 'vitest';
+import { REMEDY_CHANNEL } from '../../../src/cluster/remedy.js';
+import { CHANGE_WINDOW } from '../../../src/concurrency/change-origin.js';
 import { FEATURES } from '../../../src/conventions/features.js';
+import { pack, unpack } from '../../../src/machine/values.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
 
@@ -40,6 +44,51 @@ test.each([
     expect((await cluster.admin().describeAccess()).rules).toEqual([]);
   };
   await SimulatedCluster.run(1, scenario, options);
+});
+
+test('a client that succeeds elsewhere, and stays open, takes its first copy back below the feature level of identities', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const first = followerOf(cluster);
+    const admin = cluster.admin({ brokers: [first, (first % 3) + 1].map((id) => `n${id}:1000`) });
+    cluster.isolate(first);
+    await admin.changeAccess([{ type: 'add-rule', rule }]);
+    await cluster.sim((first % 3) + 1).node.access.change([{ type: 'remove-rule', rule }]);
+    cluster.heal();
+    await cluster.sleep(10_000);
+    expect((await admin.describeAccess()).rules).toEqual([]);
+  };
+  await SimulatedCluster.run(1, scenario, { ...OPTIONS, featureLevel: FEATURES['change-identities'] - 1 });
+});
+
+test("a node drops an administrator's remedy whose client has gone", async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const remedies = cluster.sim(1).node.channel(REMEDY_CHANNEL);
+    const found = (origin: object) => remedies.answer(pack(['found']), 0, { origin });
+    await expect(found({ isAbandoned: true })).rejects.toMatchObject({ code: 'CHANGE_FAILED' });
+    expect(unpack(await found(WAITING))).toBe(true);
+  };
+  await SimulatedCluster.run(1, scenario, OPTIONS);
+});
+
+test('a signal ends a change that waits for room in the window', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const { node, id } = cluster.sim(followerOf(cluster));
+    cluster.isolate(id);
+    const [earlier, last] = [new AbortController(), new AbortController()];
+    setMaxListeners(0, earlier.signal);
+    let ended = 0;
+    const create = (name: string, { signal }: AbortController) =>
+      node.cluster.createTopic(name, {}, { signal }).catch(() => ended++);
+    const calls = Array.from({ length: CHANGE_WINDOW }, (_, i) => create(`t${i}`, earlier));
+    calls.push(create('last', last));
+    await cluster.sleep(10);
+    last.abort();
+    await cluster.sleep(10);
+    expect(ended).toBe(1);
+    earlier.abort();
+    await Promise.all(calls);
+  };
+  await SimulatedCluster.run(1, scenario, OPTIONS);
 });
 
 test('a client that gives up, and stays open, takes its change back from a node that is cut off', async () => {
