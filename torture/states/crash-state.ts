@@ -102,5 +102,7 @@ function without(data: DataChange, [start, end]: Range, { isAppend, sizeBefore }
     return to > position ? [{ do: 'write', position, length: to - position, bytes }] : [];
   };
   const head = part(data.position, Math.min(start, size));
-  return end === Infinity ? head : [...head, ...part(Math.max(end, data.position), size), { do: 'extend', size }];
+  if (end < Infinity) return [...head, ...part(Math.max(end, data.position), size), { do: 'extend', size }];
+  // A write beyond the end of a file zeroes the gap first. XFS can store those zeros and their size without the write.
+  return head.length === 0 && start > sizeBefore! ? [{ do: 'extend', size: start }] : head;
 }

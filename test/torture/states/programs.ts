@@ -2,7 +2,7 @@
 // rules alone, with none of the tool's code:
 //
 // - A directory keeps a prefix of its unsynced changes.
-// - A file has any size that it has had since its last sync, or ends at a page within an append.
+// - A file has any size that it has had since its last sync, or ends at a page within an append or the gap before it.
 // - Each of its pages is as it was at some time since that sync.
 // - A truncation that shrinks the file is lost with all later changes, or kept.
 import { Prng } from '../../../harness/prng.js';
@@ -80,7 +80,7 @@ function contentsOf(base, operations) {
     versions.push(after);
     sizes.push(after.length);
     for (let at = PAGE; operation.do === 'write' && at < after.length; at += PAGE)
-      if (at > Math.max(before.length, operation.position)) sizes.push(at);
+      if (at > before.length) sizes.push(at);
   }
   return distinct([...contents, ...combine()]);
 }

@@ -108,6 +108,11 @@ test('a longer program gets every class of state at every call site', async () =
   }
 });
 
+test('a write beyond the end of a file can be lost while the zeros before it are kept, as on XFS', async () => {
+  const { built } = await search([{ do: 'write', file: 'b', position: 5000, bytes: Buffer.alloc(10, 1) }], STATES);
+  expect(built).toContain('a: 61*4196, b: 62*100 0*3996');
+});
+
 test('ext4 can keep a header while it loses the growth of the file, and the pages that needed space', async () => {
   const write = (position: number) => ({ do: 'write', file: 'a', position, bytes: Buffer.alloc(10, 1) });
   const resize = (size: number) => ({ do: 'truncate', file: 'a', size });
