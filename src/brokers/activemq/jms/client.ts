@@ -176,6 +176,15 @@ export class Client implements Requester {
     });
   }
 
+  /** Like `inOrder`, for a change that would undo later ones if it ran after its client had given up. */
+  #unlessGivenUp(work: () => Promise<void>): Promise<void> {
+    const origin = this.#transport.originOfRequest();
+    return this.inOrder(async () => {
+      if (await origin.hasGivenUp()) throw new JmsError('IllegalState', 'the connection is closed');
+      return work();
+    });
+  }
+
   /** Runs `work` with the socket paused. Reading resumes one event-loop turn after it ends, so that the caller continues first. */
   async paused<T>(work: () => Promise<T>): Promise<T> {
     this.#pauses++;
@@ -197,7 +206,7 @@ export class Client implements Requester {
    * @param isReconnection the connection had an earlier socket, whose messages and temporary destinations this one takes over
    */
   claimId(isReconnection = false): Promise<void> {
-    return this.inOrder(async () => {
+    const claim = async (): Promise<void> => {
       const name = internalName('client', this.clientId);
       const versionAtStart = this.#engine.topology.version!;
       // Adopt first: the earlier socket deletes what it still owns as soon as it loses the client id.
@@ -210,7 +219,9 @@ export class Client implements Requester {
       this.#isSuccessor = isReconnection;
       // Adopt again with that higher version. It refuses an abandoned socket whose node is slow, and whose request is still on its way.
       await this.#adopt(temporary, this.#remote.connection);
-    });
+    };
+    // A reconnection replaces the connection's other socket, which may be a later one.
+    return isReconnection ? this.#unlessGivenUp(claim) : this.inOrder(claim);
   }
 
   /** Tells that the broker is about to close the connection for reasons of its own. Its deliveries then do not count as failed. */
@@ -416,7 +427,7 @@ export class Client implements Requester {
 
   /** Deletes a durable subscription. Await the `close` of its consumer first. */
   unsubscribe(durableName: string): Promise<void> {
-    return this.inOrder(async () => {
+    return this.#unlessGivenUp(async () => {
       const queue = this.#engine.topology.queue(this.#durableQueueName(durableName));
       if (queue === undefined) {
         const message = `No durable subscription exists for clientID: ${this.clientId} and subscriptionName: ${durableName}`;
@@ -443,7 +454,7 @@ export class Client implements Requester {
 
   /** Deletes a queue that has no consumer, or one of this connection's temporary destinations. */
   remove(destination: Destination): Promise<void> {
-    return this.inOrder(async () => {
+    return this.#unlessGivenUp(async () => {
       for (const part of partsOf(destination)) {
         this.#authorize('admin', part);
         const queue = this.#engine.topology.queue(queueNameOf(part));
