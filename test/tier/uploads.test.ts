@@ -94,12 +94,12 @@ describe('uploads', () => {
   });
 
   it('continues in the middle of a segment if the next leader has rolled its segments at other offsets', async () => {
-    const tiered = await TieredCluster.start(NODES, { segmentMs: 3000, localRetentionBytes: -1 });
+    const tiered = await TieredCluster.start(NODES, { segmentMs: 60_000, localRetentionBytes: -1 });
     await tiered.transferTo(1);
     await tiered.append();
     const [first, second] = [1, 2].map((id) => tiered.cluster.node(id).replica(TOPIC, 0));
     first.log.reconfigure({ ...first.log.options, segmentMs: 1 });
-    first.log.reconfigure({ ...first.log.options, segmentMs: 3000 });
+    first.log.reconfigure({ ...first.log.options, segmentMs: 60_000 });
     await until('it is uploaded', () => second.remote?.objects.length === 1);
     expect(second.log.timedSegments).toHaveLength(1);
     await tiered.append();
