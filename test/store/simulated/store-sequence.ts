@@ -36,6 +36,8 @@ const BOOT_ID = '11111111-2222-3333-4444-555555555555';
 const META = { formatVersion: 1, clusterId: 'twin', nodeId: 1, directoryId: '00112233445566778899aabbccddeeff' };
 /** Above this size, space is preallocated, by an amount that depends on thread timing. */
 const PREPARED_BYTES = 250 * KIB;
+/** A roll of the dice below this makes an append. */
+const APPEND_DICE = 55;
 
 interface Side {
   readonly disk: Disk;
@@ -79,6 +81,8 @@ class StoreSequence {
   #now = 1_700_000_000_000;
   #payload = 0;
   #isKilling = false;
+  /** The twin's open logs that have had their first async append. */
+  readonly #appending = new WeakSet<Log>();
   readonly #writesMuch: boolean;
 
   constructor(seed: number) {
@@ -143,6 +147,7 @@ class StoreSequence {
     } else if (log === undefined) {
       await this.#openLog(settings);
     } else {
+      if (dice < APPEND_DICE && settings.flush === 'async') await this.#beginAppending(nameOf(settings), log);
       await this.#logCall(dice, nameOf(settings), log, settings.replicated ?? false);
     }
     await this.#settle();
@@ -218,6 +223,24 @@ class StoreSequence {
 
   // ---- a log ----
 
+  /**
+   * A log's first relaxed append submits two records: its batches, and then its `relaxed` flag. If the batches reached `asyncMaxBytes`,
+   * the native thread would sync them either with the flag or before it, by chance. So the first append is small, and finds nothing pending.
+   */
+  async #beginAppending(name: string, log: Log): Promise<void> {
+    if (this.#appending.has(log)) return;
+    this.#appending.add(log);
+    await this.#each(`${name}.flush`, ({ logs }) => logs.get(name)!.flush());
+    await this.#settle();
+    const builder = new BatchBuilder();
+    builder.append(this.#now, 'first', Buffer.alloc(1));
+    const [batch, epoch] = [builder.finish(), Math.max(0, log.lastEpoch)];
+    await this.#each(`${name}.appendProduced ${batch.length} ${epoch}`, ({ logs }) =>
+      logs.get(name)!.appendProduced(Buffer.from(batch), 0, batch.length, epoch),
+    );
+    await this.#settle();
+  }
+
   async #logCall(dice: number, name: string, log: Log, replicated: boolean): Promise<void> {
     const random = this.#random;
     const on = (what: string, run: (log: Log) => unknown): Promise<void> =>
@@ -225,7 +248,7 @@ class StoreSequence {
         const each = logs.get(name)!;
         return [await run(each), cursors(each)];
       });
-    if (dice < 55) {
+    if (dice < APPEND_DICE) {
       this.coverage.appends++;
       if (!replicated && random.chance(0.5)) {
         const records = this.#records();
