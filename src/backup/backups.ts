@@ -1,12 +1,9 @@
 /** The public calls of backups. Each loads its code when it is first used, since that includes most of a node's. */
-import { isObject } from '../errors/arguments.js';
+import { optionsAtCall, pathAtCall } from '../system/options-at-call.js';
 import type { BackupOptions } from './create-backup.js';
 import type { BackupManifest } from './manifest.js';
 import type { RestoreOptions } from './restore-backup.js';
 import type { SurvivorOptions, SurvivorReport } from './survivor.js';
-
-/** The caller may change its options while the code loads. */
-const copyOf = <Options>(options: Options): Options => (isObject(options as unknown) ? { ...options } : options);
 
 /**
  * Backs up a running cluster: docs/guides/operations.md. If some partitions have no leader or cannot be read, the backup of the
@@ -16,7 +13,7 @@ const copyOf = <Options>(options: Options): Options => (isObject(options as unkn
  *   signal's reason
  */
 export async function createBackup(options: BackupOptions): Promise<BackupManifest> {
-  const given = copyOf(options);
+  const given = optionsAtCall(options);
   return (await import('./create-backup.js')).createBackup(given);
 }
 
@@ -26,7 +23,7 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
  *   OBJECT_STORE_UNAVAILABLE
  */
 export async function restoreBackup(options: RestoreOptions): Promise<BackupManifest> {
-  const given = copyOf(options);
+  const given = optionsAtCall(options);
   return (await import('./restore-backup.js')).restoreBackup(given);
 }
 
@@ -37,8 +34,9 @@ export async function restoreBackup(options: RestoreOptions): Promise<BackupMani
  * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION, OBJECT_STORE_UNAVAILABLE
  */
 export async function verifyBackup(directory: string, options?: { readonly backup?: string }): Promise<BackupManifest> {
-  const given = copyOf(options);
-  return (await import('./verify-backup.js')).verifyBackup(directory, given);
+  const given = optionsAtCall(options);
+  const path = pathAtCall(directory);
+  return (await import('./verify-backup.js')).verifyBackup(path, given);
 }
 
 /**
@@ -47,6 +45,6 @@ export async function verifyBackup(directory: string, options?: { readonly backu
  *   CORRUPT_LOG, DISK_FULL, DISK_FAILED
  */
 export async function continueFromSurvivor(options: SurvivorOptions): Promise<SurvivorReport> {
-  const given = copyOf(options);
+  const given = optionsAtCall(options);
   return (await import('./survivor.js')).continueFromSurvivor(given);
 }

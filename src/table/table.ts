@@ -9,6 +9,7 @@ import {
   type AbstractPutOptions,
   type AbstractSnapshot,
 } from 'abstract-level';
+import { pathAtCall } from '../system/options-at-call.js';
 import { abortable, checkSignal } from '../concurrency/abort.js';
 import { checkInteger, checkOptionNames, invalid, isObject } from '../errors/arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
@@ -113,7 +114,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   constructor(options: TableOptions<Key, Value>, runtime?: ClientRuntime) {
     checkLocation(options);
     super(MANIFEST, levelOptionsOf(options));
-    this.#options = { ...options };
+    this.#options = { ...options, ...(options.directory && { directory: pathAtCall(options.directory) }) };
     this.#runtime = runtime;
   }
 

@@ -1,4 +1,5 @@
 /** `startKafka` and its siblings: a test broker with one listener in the caller's own thread, so that its `Node` can be used. */
+import { optionsAtCall } from '../system/options-at-call.js';
 import type { StompOptions } from '../brokers/activemq/listener.js';
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
@@ -88,7 +89,7 @@ export async function startKafka(options: EmbeddedKafkaOptions = {}): Promise<Em
  * @throws VarveError as `Node.start` and `listenAmqp`
  */
 export async function startAmqp(options: EmbeddedAmqpOptions = {}): Promise<EmbeddedAmqp> {
-  return withUrl(await startEmbedded('amqp', options), options.tls ? 'amqps' : 'amqp');
+  return withUrl(options.tls ? 'amqps' : 'amqp', await startEmbedded('amqp', options));
 }
 
 /**
@@ -96,7 +97,7 @@ export async function startAmqp(options: EmbeddedAmqpOptions = {}): Promise<Embe
  * @throws VarveError as `Node.start` and `listenOpenWire`
  */
 export async function startOpenWire(options: EmbeddedActiveMqOptions = {}): Promise<EmbeddedActiveMq> {
-  return withUrl(await startEmbedded('openwire', options), options.tls ? 'ssl' : 'tcp');
+  return withUrl(options.tls ? 'ssl' : 'tcp', await startEmbedded('openwire', options));
 }
 
 /**
@@ -104,7 +105,7 @@ export async function startOpenWire(options: EmbeddedActiveMqOptions = {}): Prom
  * @throws VarveError as `Node.start` and `listenStomp`
  */
 export async function startStomp(options: EmbeddedStompOptions = {}): Promise<EmbeddedActiveMq> {
-  return withUrl(await startEmbedded('stomp', options), options.tls ? 'ssl' : 'tcp');
+  return withUrl(options.tls ? 'ssl' : 'tcp', await startEmbedded('stomp', options));
 }
 
 /**
@@ -112,7 +113,7 @@ export async function startStomp(options: EmbeddedStompOptions = {}): Promise<Em
  * @throws VarveError as `Node.start` and `listenMqtt`
  */
 export async function startMqtt(options: EmbeddedMqttOptions = {}): Promise<EmbeddedMqtt> {
-  return withUrl(await startEmbedded('mqtt', options), options.tls ? 'mqtts' : 'mqtt');
+  return withUrl(options.tls ? 'mqtts' : 'mqtt', await startEmbedded('mqtt', options));
 }
 
 /**
@@ -124,11 +125,12 @@ export async function startRocketmq(options: EmbeddedRocketmqOptions = {}): Prom
   return Object.assign(broker, { nameServer: broker.brokers.join(';'), endpoints: broker.brokers[0]! });
 }
 
-function withUrl(broker: EmbeddedBroker, scheme: string): EmbeddedBroker & { readonly url: string } {
+function withUrl(scheme: string, broker: EmbeddedBroker): EmbeddedBroker & { readonly url: string } {
   return Object.assign(broker, { url: `${scheme}://${broker.brokers[0]}` });
 }
 
-async function startEmbedded(name: ListenerName, options: EmbeddedOptions): Promise<EmbeddedBroker> {
+async function startEmbedded(name: ListenerName, given: EmbeddedOptions): Promise<EmbeddedBroker> {
+  const options = optionsAtCall(given);
   // Import lazily, because a production node imports its listener from the same module.
   const { controlsOf, startCluster } = await import('./controls.js');
   const { FIXTURE_KEYS } = await import('./options.js');

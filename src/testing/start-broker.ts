@@ -1,5 +1,6 @@
 /** `startBroker`: a handle in the test's thread for a cluster in the worker thread. */
 import { fileURLToPath } from 'node:url';
+import { optionsAtCall } from '../system/options-at-call.js';
 import { VarveError } from '../errors/errors.js';
 import { BrokerThread } from './broker-thread.js';
 import { LISTENER_NAMES } from './listeners.js';
@@ -15,7 +16,7 @@ import type { Started } from './worker.js';
 export async function startBroker(options: BrokerOptions = {}): Promise<TestBroker> {
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw new VarveError('INVALID_ARGUMENT', 'options: give an object, such as { kafka: true }');
-  const { onEvent, ...sent } = options;
+  const { onEvent, ...sent } = optionsAtCall(options);
   if (onEvent !== undefined && typeof onEvent !== 'function')
     throw new VarveError('INVALID_ARGUMENT', 'invalid onEvent: expected a function');
   // A URL cannot be sent to a thread.

@@ -5,6 +5,8 @@
  * loads none of its code. Import only types and small modules here.
  */
 
+import { callSafely } from '../../diagnostics/callback-errors.js';
+import { optionsAtCall } from '../../system/options-at-call.js';
 import type { FullBrokerSecurity } from '../../access/broker-security.js';
 import { checkCallback, checkOptionNames } from '../../errors/arguments.js';
 import type { Environment } from '../../system/environment.js';
@@ -73,10 +75,15 @@ export class Node {
    * @throws VarveError INVALID_CONFIG, INVALID_TOPIC, DIRECTORY_*, CORRUPT_*, DISK_*
    */
   static async start(options: NodeOptions, runtime?: NodeRuntime): Promise<Node> {
-    const resolved = resolveNodeOptions(options);
+    const checked = optionsAtCall(resolveNodeOptions(options));
+    // An exception of `onEvent` must not interrupt the node's work. In a simulator's runtime it fails the run instead.
+    const onEvent: typeof checked.onEvent =
+      runtime === undefined ? (event) => callSafely(() => checked.onEvent(event)) : checked.onEvent;
+    const resolved = { ...checked, onEvent };
+    const given = { ...options };
     runtime ??= (await import('./node-runtime.js')).systemRuntime;
     const openCore = runtime.openCore as typeof NodeCore.open;
-    const node = new Node(await openCore(options, resolved, runtime));
+    const node = new Node(await openCore(given, resolved, runtime));
     await node.#core.start();
     return node;
   }
