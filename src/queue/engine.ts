@@ -204,7 +204,7 @@ export class Engine implements QueueEngine {
 
   owner(connection?: OwnerConnection): QueueOwner {
     const id = this.#lifetime.environment.randomBytes(12).toString('base64url');
-    const owner = new Owner(id, this.shards, this.topology, connection);
+    const owner = new Owner(id, this.shards, this.topology, this.#lifetime, connection);
     const { owners } = this.#departures;
     if (connection !== undefined) owners.add(owner);
     void owner.closed.then(() => owners.delete(owner));

@@ -6,8 +6,12 @@ import { VarveError } from '../main.js';
 import type { OwnerConnection } from './contract/connections.js';
 import type { Queue, QueueOwner } from './contract/types.js';
 import type { ShardSession } from './shard-session.js';
+import type { Lifetime } from './contract/waiting.js';
 import type { Shards } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
+
+/** How long `close` waits for the deletions, which then continue. */
+const CLOSE_MS = 30_000;
 
 export class Owner implements QueueOwner {
   readonly id: string;
@@ -15,6 +19,7 @@ export class Owner implements QueueOwner {
   readonly closed: Promise<void>;
   readonly #shards: Shards;
   readonly #topology: TopologyCopy;
+  readonly #lifetime: Lifetime;
   readonly #connection: OwnerConnection | undefined;
   /** The owner's queues by id, each with the session that it is tied to. */
   readonly #queues = new Map<number, { readonly queue: Queue; readonly session: ShardSession }>();
@@ -23,12 +28,13 @@ export class Owner implements QueueOwner {
   #unwatch: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(id: string, shards: Shards, topology: TopologyCopy, connection?: OwnerConnection) {
+  constructor(id: string, shards: Shards, topology: TopologyCopy, lifetime: Lifetime, connection?: OwnerConnection) {
     this.closed = new Promise((resolve) => (this.#onClosed = resolve));
     this.#connection = connection;
     this.id = id;
     this.#shards = shards;
     this.#topology = topology;
+    this.#lifetime = lifetime;
   }
 
   get isOpen(): boolean {
@@ -72,13 +78,17 @@ export class Owner implements QueueOwner {
   }
 
   close(): Promise<void> {
-    // Ignore failed deletions: they mean that the session has failed, which deletes its queues anyway.
-    this.#closing ??= this.#declarations.then(async () => {
+    this.#closing ??= this.#lifetime.within(CLOSE_MS, this.#deleteAll());
+    return this.#closing;
+  }
+
+  /** Ignores failed deletions: they mean that the session has failed, which deletes its queues anyway. */
+  #deleteAll(): Promise<void> {
+    return this.#declarations.then(async () => {
       this.#unwatch?.();
       await Promise.allSettled(Array.from(this.#queues.values(), ({ queue }) => this.#delete(queue)));
       this.#onClosed();
     });
-    return this.#closing;
   }
 
   #closeAfter(work: Promise<unknown>): void {

@@ -124,7 +124,10 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     this.#batcher.flush(commands);
   }
 
-  /** Ends the session after its pending commands. Resolves when the machine has ended it or failed, the topic is deleted or the node stops. */
+  /**
+   * Ends the session after its pending commands. Resolves when the machine has ended it or failed, the topic is deleted or the node stops.
+   * Without an answer it resolves after 30 s, and the node keeps trying.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -138,7 +141,13 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
   async #close(): Promise<void> {
     this.#batcher.flush();
     this.#ended ??= new VarveError('CLOSED', `${this.#route.name}: the session was closed`);
+    const { environment } = this.#route;
+    const deadline = environment.monotonic() + TIMEOUT_MS;
     await this.#pumping;
+    await this.#waitAtMost(Math.max(0, deadline - environment.monotonic()), this.#end());
+  }
+
+  async #end(): Promise<void> {
     const id = await this.#opened;
     if (id === undefined) return;
     const end = (codes: ReadonlySet<string>): Promise<unknown> =>
@@ -242,15 +251,20 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     this.#batcher.hold(this.#queue.length > 0);
   }
 
-  async #whenOpened(): Promise<void> {
+  /** @param work never rejects */
+  #waitAtMost(ms: number, work: Promise<unknown>): Promise<void> {
     const { environment } = this.#route;
-    await new Promise<void>((resolve) => {
-      const timer = environment.after(TIMEOUT_MS, resolve);
-      void this.#opened.then(() => {
+    return new Promise((resolve) => {
+      const timer = environment.after(ms, resolve);
+      void work.then(() => {
         environment.cancel(timer);
         resolve();
       });
     });
+  }
+
+  async #whenOpened(): Promise<void> {
+    await this.#waitAtMost(TIMEOUT_MS, this.#opened);
     if (this.#id === undefined) throw this.#expired(`no leader opened it in ${TIMEOUT_MS} ms`);
   }
 
