@@ -81,7 +81,7 @@ export type Partitioner = (record: ProducerRecord, partitions: number) => number
 
 /**
  * Observes each record before it is sent, and its outcome. Interceptors run in order. An exception in `onSend` goes to the
- * sender, and nothing is sent. `onAcknowledged` must not throw.
+ * sender, and nothing is sent. One in `onAcknowledged` becomes a warning of the process.
  */
 export interface ProducerInterceptor {
   /** @returns the record to send, which may be the given one or a replacement */

@@ -2,8 +2,8 @@
 import { shown } from '../errors/shown.js';
 import type { NodeEvent } from './node-event.js';
 
-/** The events that may carry the error of a user's callback. */
-const CALLBACK_EVENTS: ReadonlySet<string> = new Set(['job-failed', 'queue-work-failed']);
+/** The events that may carry the error of a user's callback, besides those with a `stack`. */
+const CALLBACK_EVENTS: ReadonlySet<string> = new Set(['authorize-failed', 'queue-work-failed']);
 
 /** JavaScript can throw any value. */
 export function asError(thrown: unknown): Error {
@@ -31,9 +31,14 @@ export function callSafely(callback: () => unknown, report: (error: Error) => vo
   }
 }
 
+/** The event for the error of a callback that has no other. */
+export function callbackFailed(callback: string, { message, stack }: Error): NodeEvent {
+  return { level: 'error', event: 'callback-failed', details: { callback, message, stack } };
+}
+
 /** The `onEvent` of a node that was given none. It drops all events but the errors of callbacks, which become warnings of the process. */
 export function warnOfCallbackErrors({ event, details }: NodeEvent): void {
-  if (!CALLBACK_EVENTS.has(event)) return;
+  if (!CALLBACK_EVENTS.has(event) && !('stack' in details)) return;
   const detail = typeof details['stack'] === 'string' ? details['stack'] : '';
   process.emitWarning(`${event}: ${details['message']}`, { type: 'VarveWarning', detail });
 }

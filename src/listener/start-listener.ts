@@ -1,4 +1,5 @@
 /** A broker's life cycle on a node: check its state machines, listen, open its state in the background, and close with the node. */
+import { asError } from '../diagnostics/callback-errors.js';
 import { type Address, type Node, retry, sleep, VarveError } from '../main.js';
 import { checkInteger } from '../errors/arguments.js';
 import type { Protocol } from './connection.js';
@@ -64,8 +65,10 @@ export async function startListener<State = void>(
   }
   const { port, address } = server;
   const reported = new Set<string>(['CLOSED', 'TIMEOUT']);
-  const report = (event: string, { code, message }: VarveError): void => {
-    if (!reported.has(code)) node.options.onEvent({ level: 'error', event, details: { message } });
+  const report = (event: string, thrown: unknown): void => {
+    const { code, message, stack } = asError(thrown) as VarveError;
+    const details = thrown instanceof VarveError ? { message } : { message, stack };
+    if (!reported.has(code)) node.options.onEvent({ level: 'error', event, details });
     reported.add(code);
   };
   let problems: string[] = [];
@@ -86,9 +89,10 @@ export async function startListener<State = void>(
     stop.abort(new VarveError('CLOSED', `the ${protocol.name} listener is closed`));
     await server.close();
     const timer = new AbortController();
-    await Promise.race([service.finish?.(opened), sleep(environment, finishMs, timer.signal)]).finally(() =>
-      timer.abort(),
-    );
+    const finished = Promise.resolve(service.finish?.(opened));
+    await Promise.race([finished, sleep(environment, finishMs, timer.signal)]).finally(() => timer.abort());
+    // Nobody awaits a `finish` that has outlasted its time.
+    finished.catch((error: unknown) => error instanceof VarveError || report(`${protocol.name}-close-failed`, error));
   };
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => (closing ??= finish());

@@ -8,6 +8,7 @@ export const EVENTS = {
   'authorize-failed': 'The `authorize` hook threw; access was denied',
   'bad-batches': 'A peer reported corrupted batches from this node',
   'bad-message': 'A peer sent an unreadable message',
+  'callback-failed': 'A `callback` of the host program threw, and the node continues. Logged with the stack',
   'cleanup-disputed':
     'The `peers` are configured to keep more of a static `topic`, so this node applies neither retention nor compaction to it',
   'client-closed-by-operator': 'An operator closed a connection',

@@ -1,4 +1,5 @@
 /** The producer. Batching is in accumulator.ts, sending in produce-transport.ts. */
+import { callSafely } from '../../diagnostics/callback-errors.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -230,7 +231,7 @@ export class Producer {
   #reporting(record: ProducerRecord, callback: SendCallback): SendCallback {
     if (this.#interceptors.length === 0) return callback;
     return (error, offset, partition) => {
-      for (const { onAcknowledged } of this.#interceptors) onAcknowledged?.(record, error, offset, partition);
+      this.#tellInterceptors(record, error, offset, partition);
       callback(error, offset, partition);
     };
   }
@@ -240,10 +241,15 @@ export class Producer {
     try {
       this.#take(record, callback);
     } catch (error) {
-      const partition = record.partition ?? -1;
-      for (const { onAcknowledged } of this.#interceptors) onAcknowledged?.(record, error as Error, -1, partition);
+      this.#tellInterceptors(record, error as Error, -1, record.partition ?? -1);
       throw error;
     }
+  }
+
+  /** An interceptor's exception must not keep the outcome from the sender. */
+  #tellInterceptors(record: ProducerRecord, error: Error | null, offset: number, partition: number): void {
+    for (const { onAcknowledged } of this.#interceptors)
+      callSafely(() => onAcknowledged?.(record, error, offset, partition));
   }
 
   /** Adds the record to the accumulator, or to the list that waits for its topic's metadata. */

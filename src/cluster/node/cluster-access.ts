@@ -1,4 +1,5 @@
 /** `node.access`: lists and changes the cluster's stored users, ACL rules, virtual hosts and policies, and applies them on this node. */
+import { asError, callbackFailed } from '../../diagnostics/callback-errors.js';
 import { checkCallback } from '../../errors/arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
@@ -86,7 +87,9 @@ export class ClusterAccess {
     return this.#watchers.addDeferred(() => {
       const result = onChange();
       if (!(result instanceof Promise)) return;
-      const effect: Promise<unknown> = Promise.allSettled([result]).then(() => this.#effects.delete(effect));
+      const effect: Promise<unknown> = result
+        .catch((thrown: unknown) => this.#parts.onEvent(callbackFailed('access.watch', asError(thrown))))
+        .finally(() => this.#effects.delete(effect));
       this.#effects.add(effect);
     });
   }

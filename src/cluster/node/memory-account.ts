@@ -7,6 +7,7 @@
  * Clients of any node fill every replica, so a node that nears its limit tells the others, and all raise the alarm. The alarm differs
  * between nodes and over time: read it before submitting a command, never while applying one.
  */
+import { asError, callbackFailed, callSafely } from '../../diagnostics/callback-errors.js';
 import { checkCallback, invalid } from '../../errors/arguments.js';
 import type { Channel } from '../machine/channels.js';
 import type { Metric } from '../../diagnostics/metric.js';
@@ -87,22 +88,36 @@ export class MemoryAccount {
   }
 
   /**
-   * Registers a component's memory usage. `bytes` is called ten times a second, so it should read a counter, and must
-   * not throw. Components with the same name are added up.
+   * Registers a component's memory usage. `bytes` is called ten times a second, so it should read a counter. An
+   * exception counts as 0, and the first is logged. Components with the same name are added up.
    * @returns a function that unregisters the component
    */
   track(name: string, bytes: () => number): () => void {
     if (typeof name !== 'string' || name === '') throw invalid('memory holder', name, 'a name');
     checkCallback('memory estimate', bytes);
-    const holder = { name, bytes };
+    let hasFailed = false;
+    const measure = (): number => {
+      try {
+        return bytes();
+      } catch (thrown) {
+        if (!hasFailed) this.#report('memory.track', asError(thrown));
+        hasFailed = true;
+        return 0;
+      }
+    };
+    const holder = { name, bytes: measure };
     this.#holders.add(holder);
     return () => void this.#holders.delete(holder);
   }
 
-  /** Calls back when the alarm begins or ends; must not throw. @returns a function that ends the watch */
+  /** Calls back when the alarm begins or ends. @returns a function that ends the watch */
   watch(onChange: (alarm: string | undefined) => void): () => void {
     checkCallback('memory watcher', onChange);
-    const watcher = (alarm: string | undefined): void => onChange(alarm);
+    const watcher = (alarm: string | undefined): void =>
+      callSafely(
+        () => onChange(alarm),
+        (error) => this.#report('memory.watch', error),
+      );
     this.#watchers.add(watcher);
     return () => void this.#watchers.delete(watcher);
   }
@@ -182,6 +197,11 @@ export class MemoryAccount {
       this.#telling.add(id);
       channel.request(id, report).then(done, done);
     }
+  }
+
+  #report(callback: string, error: Error): void {
+    const { level, event, details } = callbackFailed(callback, error);
+    this.#options.event(level, event, details);
   }
 
   #note(node: number, report: Report | undefined): void {

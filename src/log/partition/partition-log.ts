@@ -186,7 +186,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.#health = new LogHealth(this.#parts, this.#tail, this.#locator, this.compaction, () => {
       // Wake long polls, since a repair may have restored a transaction marker and so advanced the last stable offset.
       this.#reader.wake();
-      this.onHealth?.();
+      callHook(() => this.onHealth?.());
     });
     this.#readCheck = replicated ? new ReadCheck(this.#parts, this.#locator) : undefined;
     this.#reader = new LogReader(this, segments.list, this.#locator, host.environment, this.#readCheck);
@@ -614,7 +614,7 @@ export class PartitionLog implements Log, CommitTarget {
       await finish();
     } finally {
       this.#embedded.fail(error);
-      this.onClosed?.();
+      callHook(() => this.onClosed?.());
     }
   }
 
@@ -734,14 +734,7 @@ export class PartitionLog implements Log, CommitTarget {
       this.advanceHighWatermark(this.#cursors.durable);
       this.#embedded.resolveUpTo(this.#cursors.durable);
     }
-    try {
-      this.onProgress?.();
-    } catch (error) {
-      // An exception in the callback must not keep other logs from being notified.
-      queueMicrotask(() => {
-        throw error;
-      });
-    }
+    if (this.onProgress !== undefined) callHook(() => this.onProgress!());
   }
 
   #stored(baseOffset: number, mode: FlushMode): void {
@@ -756,11 +749,22 @@ export class PartitionLog implements Log, CommitTarget {
     this.#reader.wakeAll(error);
     this.#embedded.fail(error);
     this.segments.close();
-    this.onClosed?.();
+    callHook(() => this.onClosed?.());
   }
 
   /** Rejects waiting appends. Reads continue. */
   storeFailed(error: Error): void {
     this.#embedded.fail(error);
+  }
+}
+
+/** An exception in a hook must not keep other logs from being notified or closed, so it becomes an uncaught exception. */
+function callHook(hook: () => void): void {
+  try {
+    hook();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
   }
 }

@@ -176,7 +176,7 @@ export interface QueueOwner {
   adopt?(queue: Queue, connection: number): Promise<boolean>;
   /** @internal */
   readonly hasQueues?: boolean;
-  /** Deletes the owner's queues. Never rejects. */
+  /** Deletes the owner's queues, and waits up to 30 s for that. Never rejects. */
   close(): Promise<void>;
 }
 
@@ -431,7 +431,7 @@ export interface Topology {
   entry(key: string): TopologyEntry | undefined;
   /** All entries, oldest first. */
   entries(): Iterable<TopologyEntry>;
-  /** Calls back synchronously after each change; must not throw. @returns a function that ends the watch */
+  /** Calls back synchronously after each change. @returns a function that ends the watch */
   watch(onChange: (change: TopologyChange) => void): () => void;
   /** Adds an entry unless its key exists. @returns the key's entry; undefined if something it refers to is missing */
   add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
@@ -508,7 +508,7 @@ export interface QueueEngine {
    * and settling, which is what frees the space.
    */
   readonly blocked: string | undefined;
-  /** Calls back when `blocked` begins or ends; must not throw. @returns a function that ends the watch */
+  /** Calls back when `blocked` begins or ends. @returns a function that ends the watch */
   watchBlocked(onChange: (reason: string | undefined) => void): () => void;
   /** Resolves when `blocked` is undefined, or the engine has closed. */
   whenUnblocked(options?: AbortOptions): Promise<void>;
