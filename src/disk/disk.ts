@@ -76,8 +76,9 @@ export interface Disk {
   /**
    * Set by the disk's owner, which may repeat a call that finds no space. It gets each system call that creates, writes or renames a
    * file, except those of segments and the journal.
+   * @param callNow an alternative that takes the space before it returns
    */
-  lender?: (<T>(call: () => Promise<T>, bytes: number) => Promise<T>) | undefined;
+  lender?: (<T>(call: () => Promise<T>, bytes: number, callNow?: () => T | Promise<T>) => Promise<T>) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
   /** Bytes of a file from `position`, at most `length` of them; undefined when the file does not exist. */

@@ -88,6 +88,16 @@ export function resizeWithZerosSync(path: string, bytes: number): void {
   }
 }
 
+/** Writes into an existing file, without a sync. */
+export function writeAllSync(path: string, bytes: Uint8Array, position: number): void {
+  const fd = fs.openSync(path, OPEN_FLAGS['r+']);
+  try {
+    for (let at = 0; at < bytes.length; ) at += fs.writeSync(fd, bytes, at, bytes.length - at, position + at);
+  } finally {
+    fs.closeSync(fd);
+  }
+}
+
 /** Makes the entries of a directory durable. */
 export async function syncDirectory(path: string, files: FileCalls = fileCalls): Promise<void> {
   const directory = await files.openDirectory(path);
@@ -134,7 +144,7 @@ export interface BlockingCalls {
   unlink(path: string): void;
 }
 
-const FILE_MODE = 0o600;
+export const FILE_MODE = 0o600;
 
 const { O_RDONLY, O_RDWR, O_WRONLY, O_CREAT, O_TRUNC, O_EXCL, O_NOFOLLOW } = constants;
 

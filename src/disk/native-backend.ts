@@ -1,4 +1,5 @@
 /** The backend for production: the addon's mapped segments, journal thread and flock. Linux only. */
+import { renameSync } from 'node:fs';
 import type { VarveError } from '../errors/errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
 import { DeletedFiles } from './deleted-files.js';
@@ -57,7 +58,7 @@ export class NativeBackend implements DiskBackend {
       ...files,
       rename: async (from, to) => {
         await files.rename(from, to);
-        for (const each of [store, ...this.#earlier]) native.segmentFileRenamed(each, from, to);
+        this.#noteRenamed(from, to);
       },
       unlink: async (path) => {
         await files.unlink(path);
@@ -82,6 +83,15 @@ export class NativeBackend implements DiskBackend {
 
   freeGradually(targets: readonly string[], remove: () => Promise<void>): Promise<void> {
     return this.#deleted.freeGradually(targets, remove);
+  }
+
+  renameSync(from: string, to: string): void {
+    renameSync(from, to);
+    this.#noteRenamed(from, to);
+  }
+
+  #noteRenamed(from: string, to: string): void {
+    for (const each of [this.#store, ...this.#earlier]) this.#native.segmentFileRenamed(each, from, to);
   }
 
   allocateFile(target: string, bytes: number): Promise<void> {

@@ -28,6 +28,7 @@ import type {
 import { type BackendJournal, chooseBackend, type DiskBackend, type DiskChoice } from './disk-backend.js';
 import { diskError, isDiskFull, isMissing, isOutOfFiles, shortageOf } from './disk-errors.js';
 import {
+  FILE_MODE,
   type FileCalls,
   freeSpace,
   hasBytes,
@@ -38,6 +39,7 @@ import {
   readRange,
   syncDirectory,
   writeAll,
+  writeAllSync,
 } from './file-calls.js';
 import { NativeBackend } from './native-backend.js';
 import { PortableBackend } from './portable-backend.js';
@@ -81,7 +83,7 @@ export async function openDisk(root: string, options: DiskOptions = {}): Promise
     chooseBackend(options) === 'native'
       ? new NativeBackend(absolute, maxOpenFiles, trace)
       : await PortableBackend.open(absolute, { maxOpenFiles, isTemporary, trace });
-  return new DirectoryDisk(absolute, backend, new SharedMemoryFile(found));
+  return new DirectoryDisk(absolute, backend, new SharedMemoryFile(found), trace !== undefined);
 }
 
 class DirectoryDisk implements Disk {
@@ -93,12 +95,14 @@ class DirectoryDisk implements Disk {
   readonly #files: FileCalls;
   readonly #directorySyncs = new SharedCalls((directory) => this.#syncDirectory(directory));
   readonly #unsynced: UnsyncedFiles;
+  readonly #isTraced: boolean;
   onShortage: Disk['onShortage'];
   lender: Disk['lender'];
   #journal: BackendJournal | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(root: string, backend: DiskBackend, volatileFile: SharedMemoryFile) {
+  constructor(root: string, backend: DiskBackend, volatileFile: SharedMemoryFile, isTraced: boolean) {
+    this.#isTraced = isTraced;
     this.volatileFile = volatileFile;
     this.#root = root;
     this.#prefix = join(root, '/');
@@ -230,9 +234,8 @@ class DirectoryDisk implements Disk {
       await this.#finally(target, () => this.#lent(() => writeAnew(target, position, bytes), bytes.length));
     await this.#change(path, created ? 'wx' : 'r+', syncLater, async (file) => {
       if (isPastCache) return;
-      const write = (): Promise<void> =>
-        unreferenced ? writeUnreferenced(file, bytes, position, target) : writeAll(file, bytes, position);
-      await (isOptional ? write() : this.#lent(write, bytes.length));
+      const writing = isOptional ? writeAll(file, bytes, position) : this.#write(file, target, bytes, position);
+      await (unreferenced ? whileUnreferenced(writing, target) : writing);
     });
     if (created) await this.#syncDirectories([dirname(target)]);
   }
@@ -436,15 +439,30 @@ class DirectoryDisk implements Disk {
   }
 
   #open(path: string, flags: OpenFlags): Promise<OpenFile> {
-    return this.#withDescriptor(() => this.#lent(() => this.#files.open(path, flags)));
+    const open = (): Promise<OpenFile> => this.#files.open(path, flags);
+    const createNow = (): Promise<OpenFile> => {
+      closeSync(openSync(path, OPEN_FLAGS[flags], FILE_MODE));
+      return this.#files.open(path, 'r+');
+    };
+    return this.#withDescriptor(() => this.#lent(open, 0, flags === 'w' ? createNow : undefined));
+  }
+
+  #write(file: OpenFile, path: string, bytes: Uint8Array, position: number): Promise<void> {
+    return this.#lent(
+      () => writeAll(file, bytes, position),
+      bytes.length,
+      () => writeAllSync(path, bytes, position),
+    );
   }
 
   #rename(from: string, to: string): Promise<void> {
-    return this.#lent(() => this.#files.rename(from, to));
+    const renameNow = this.#backend.renameSync?.bind(this.#backend, from, to);
+    return this.#lent(() => this.#files.rename(from, to), 0, renameNow);
   }
 
-  #lent<T>(call: () => Promise<T>, bytes = 0): Promise<T> {
-    return this.lender === undefined ? call() : this.lender(call, bytes);
+  #lent<T>(call: () => Promise<T>, bytes: number, callNow?: () => T | Promise<T>): Promise<T> {
+    // A trace would miss the synchronous call.
+    return this.lender === undefined ? call() : this.lender(call, bytes, this.#isTraced ? undefined : callNow);
   }
 
   /** Retries `run` for a while if the process is out of file descriptors, as after a burst of client connections. */
@@ -471,7 +489,7 @@ class DirectoryDisk implements Disk {
   /** Writes a temporary file. A full disk only abandons the file, and does not fail the store. */
   async #writeTemporary(file: OpenFile, bytes: Uint8Array, path: string): Promise<void> {
     try {
-      await this.#lent(() => writeUnreferenced(file, bytes, 0, path), bytes.length);
+      await whileUnreferenced(this.#write(file, path, bytes, 0), path);
     } catch (error) {
       if (isDiskFull(error)) await this.#files.unlink(path).catch(() => {});
       throw error;
@@ -538,9 +556,9 @@ class DirectoryDisk implements Disk {
 }
 
 /** Nothing relies on these bytes yet, so a full disk does not fail the store. */
-async function writeUnreferenced(file: OpenFile, bytes: Uint8Array, position: number, path: string): Promise<void> {
+async function whileUnreferenced(writing: Promise<void>, path: string): Promise<void> {
   try {
-    await writeAll(file, bytes, position);
+    await writing;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== 'ENOSPC' && code !== 'EDQUOT') throw error;

@@ -6,7 +6,8 @@
  *
  *   1. An append is accepted only once the journal's space for it is allocated in the reserve (`admit`). Only the journal may take that
  *      space, so every accepted append becomes durable, and no deletion waits behind one for good.
- *   2. Space is lent to one system call that has failed without it, in growing slices. What the call leaves over is taken back at once.
+ *   2. Space is lent to one system call that has failed without it, in growing slices, and where possible synchronously. What the
+ *      call leaves over is taken back at once.
  *   3. Whatever becomes free later refills the reserve first. Records are refused until it is whole.
  *
  * A program that takes a slice in the moment between its release and the call costs the store that slice. On copy-on-write file
@@ -45,7 +46,7 @@ const STEPS: Readonly<Record<SpaceClaim | 'journal', readonly Part[]>> = {
 
 type Part = 'surplus' | 'reserve' | 'last part' | 'an eighth of the headroom' | 'half of the headroom' | 'headroom';
 
-/** The last part of the reserve. XFS wants about 200 KiB free to create a file, and uses none of it. */
+/** The last part of the reserve. XFS wants about 200 KiB free to create or rename a file, and seldom uses any. */
 const LAST_PART_BYTES = MIB / 2;
 /** What a slice has beyond the bytes of its write: a page, and a block for the file's metadata. It doubles with each attempt. */
 const SLACK_BYTES = 8 * 1024;
@@ -85,8 +86,6 @@ export class DiskSpace implements LogSpace {
   #journalSpace: JournalSpace = 'enough';
   /** The slices that the journal was given since it stalled. */
   #journalSlices = 0;
-  /** Whether no earlier run has left a reserve. */
-  #isNew = false;
   /** False while the store opens or closes. */
   #waits = false;
   /** Why the reserve is not whole. */
@@ -99,7 +98,7 @@ export class DiskSpace implements LogSpace {
   #timer: Timer | undefined;
   #isStopped = false;
 
-  private constructor(runtime: ResolvedRuntime, bounds: SpaceBounds) {
+  constructor(runtime: ResolvedRuntime, bounds: SpaceBounds) {
     this.#runtime = runtime;
     this.#bounds = bounds;
     this.#reserve = new Placeholder(runtime.disk, RESERVE_FILE);
@@ -108,13 +107,10 @@ export class DiskSpace implements LogSpace {
   }
 
   /** Takes over the space that an earlier run has left, and lends it to the disk's file calls from now on. */
-  static async adopt(runtime: ResolvedRuntime, bounds: SpaceBounds): Promise<DiskSpace> {
-    const space = new DiskSpace(runtime, bounds);
-    await space.#reserve.adopt();
-    space.#isNew = space.#reserve.bytes === 0;
-    await space.headroom.adopt();
-    runtime.disk.lender = (call, bytes) => space.lend(call, bytes);
-    return space;
+  async adopt(): Promise<void> {
+    await this.#reserve.adopt();
+    await this.headroom.adopt();
+    this.#runtime.disk.lender = (call, bytes, callNow) => this.lend(call, bytes, callNow);
   }
 
   attach(user: SpaceUser): void {
@@ -123,12 +119,14 @@ export class DiskSpace implements LogSpace {
 
   /** Ends the opening. From now on, a journal without space waits for it. */
   async start(): Promise<void> {
-    const { disk } = this.#runtime;
+    const reserve = this.#reserve;
     this.#waits = true;
-    if (this.#isNew && this.#wholeBytes > 0) await this.#reserve.growLater(this.#wholeBytes);
-    else this.#reserve.fillHoles();
-    if (this.#bounds.isReserveGiven || (await disk.freeSpace()).freeBytes >= this.#reserve.bytes) this.trim();
+    const { freeBytes } = await this.#runtime.disk.freeSpace();
+    // A disk that is short of space keeps the surplus for now, since the opening of the logs is still to come.
+    if (this.#bounds.isReserveGiven || freeBytes >= reserve.bytes) this.trim();
     await this.review();
+    // This syncs the file, and allocates the holes that a copied data directory may have in it.
+    if (reserve.bytes > 0) await reserve.growLater(reserve.bytes);
   }
 
   get wholeBytes(): number {
@@ -205,18 +203,23 @@ export class DiskSpace implements LogSpace {
   }
 
   /** Like `withSpace`, for an asynchronous call. The store's own file calls come here through `Disk.lender`. */
-  async lend<T>(call: () => Promise<T>, bytes: number): Promise<T> {
+  async lend<T>(call: () => Promise<T>, bytes: number, callNow?: () => T | Promise<T>): Promise<T> {
     let slices = 0;
     try {
       for (; ; slices++) {
         try {
           return await call();
         } catch (error) {
-          if (!isOutOfSpace(error) || !this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw error;
+          if (!isOutOfSpace(error)) throw error;
+          // A slice should not lie free while a thread is woken.
+          if (callNow !== undefined) return await this.withSpace(this.fileClaim, callNow, bytes);
+          if (!this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw error;
         }
       }
     } finally {
       this.#endLoan(slices);
+      // The call may have freed a file by replacing it. A directory that is still being checked or formatted gets no reserve yet.
+      if (this.isSpent && this.#reserve.bytes > 0 && this.#journalSpace !== 'waiting') void this.review();
     }
   }
 
@@ -266,7 +269,7 @@ export class DiskSpace implements LogSpace {
       if (partBytes <= 0) continue;
       if (how === 'count') return partBytes;
       freedBytes += file.release(partBytes, keptBytes === 0);
-      if (file === headroom.file) headroom.isInUse = true;
+      if (file === headroom.file && headroom.topics.size > 0) headroom.isInUse = true;
     }
     return freedBytes;
   }
@@ -307,7 +310,7 @@ export class DiskSpace implements LogSpace {
   }
 
   #noteLack(): void {
-    this.#user!.onLack();
+    this.#user?.onLack();
     if (this.#lackedAt !== undefined) return;
     this.#lackedAt = 0;
     // Measure the free space before anything is deleted.

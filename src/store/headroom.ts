@@ -41,23 +41,14 @@ export class Headroom {
   level: DiskLevel = 'ample';
   /** The size of the file before it came into use. */
   wholeBytes = 0;
+  isInUse = false;
   readonly #disk: Disk;
-  #isInUse = false;
   #mostLogBytes = 0;
   #checking: Promise<DiskRoom> | undefined;
 
   constructor(disk: Disk) {
     this.#disk = disk;
     this.file = new Placeholder(disk, HEADROOM_FILE);
-  }
-
-  get isInUse(): boolean {
-    return this.#isInUse;
-  }
-
-  /** Only `check` ends the use, so it does not begin in a store whose owner never calls that. */
-  set isInUse(isInUse: boolean) {
-    this.#isInUse = isInUse && this.topics.size > 0;
   }
 
   async adopt(): Promise<void> {

@@ -256,7 +256,8 @@ export class Store {
     try {
       const options = resolveStoreOptions(given);
       const bounds = spaceBoundsOf(given, options);
-      space = await DiskSpace.adopt(runtime, bounds);
+      space = new DiskSpace(runtime, bounds);
+      await space.adopt();
       const opened = await openDirectory(runtime, options, bounds);
       const store = new Store(runtime, options, bounds, space, opened);
       await store.#start(opened.markStarted);

@@ -25,11 +25,6 @@ export class Placeholder {
     this.bytes = (await this.#disk.fileSize(this.#path)) ?? 0;
   }
 
-  /** Allocates the holes that a copied data directory may have. If they do not fit, the file is emptied, and so counts truly. */
-  fillHoles(): void {
-    if (this.bytes > 0 && this.#allocate(this.bytes) === 'space') this.release(this.bytes);
-  }
-
   /**
    * Frees up to `bytes`.
    * @param mayDrop whether the whole file goes if there is no descriptor with which to shorten it
@@ -46,16 +41,20 @@ export class Placeholder {
   /** Makes the file hold at least `bytes`, or leaves it as it is. @returns what was lacking */
   grow(bytes: number): Shortage | undefined {
     if (bytes <= this.bytes) return undefined;
-    return this.#growing === undefined ? this.#allocate(bytes) : 'space';
+    if (this.#growing !== undefined) return 'space';
+    try {
+      this.#disk.allocateFileSync(this.#path, bytes);
+    } catch (error) {
+      return shortageOrThrow(error);
+    }
+    this.bytes = bytes;
+    return undefined;
   }
 
   /** Grows towards `bytes` as far as the disk allows. @returns what was lacking for the rest */
   regain(bytes: number): Shortage | undefined {
-    for (
-      let blocks = Math.ceil((bytes - this.bytes) / BLOCK_BYTES);
-      this.bytes < bytes;
-      blocks = Math.ceil(blocks / 2)
-    ) {
+    let blocks = Math.ceil((bytes - this.bytes) / BLOCK_BYTES);
+    for (; this.bytes < bytes; blocks = Math.ceil(blocks / 2)) {
       const shortage = this.grow(Math.min(bytes, this.bytes + blocks * BLOCK_BYTES));
       if (shortage !== undefined && (shortage !== 'space' || blocks === 1)) return shortage;
     }
@@ -77,16 +76,6 @@ export class Placeholder {
     // The allocation may have taken back a slice that somebody is about to use.
     this.#shrinkTo(this.bytes, false);
     return shortage ?? 'space';
-  }
-
-  #allocate(bytes: number): Shortage | undefined {
-    try {
-      this.#disk.allocateFileSync(this.#path, bytes);
-    } catch (error) {
-      return shortageOrThrow(error);
-    }
-    this.bytes = bytes;
-    return undefined;
   }
 
   #shrinkTo(bytes: number, mayDrop: boolean): void {

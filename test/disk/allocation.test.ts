@@ -43,15 +43,15 @@ for (const { name, skip, mount } of RECOMMENDED) {
       expect(512 * statSync(held).blocks).toBeGreaterThanOrEqual(4 * MIB - 16 * KIB);
     });
 
-    test('writes and syncs into allocated space, renames, and creates a file within the last part of the reserve', async () => {
+    test('writes and syncs into allocated space, and creates and renames a file within the last part of the reserve', async () => {
       const { root, disk, held } = await start();
       const file = openSync(held, 'r+');
       for (let at = 0; at < 4 * MIB; at += MIB) writeSync(file, Buffer.alloc(64 * KIB, 1), 0, 64 * KIB, at);
       fsyncSync(file);
       closeSync(file);
-      await disk.rename('empty', 'renamed');
       disk.shrinkFile('held', 4 * MIB - 256 * KIB);
       writeFileSync(join(root, 'new'), 'x');
+      await disk.rename('new', 'long name'.repeat(28));
     });
 
     test('is simulated as it behaves', async () => {

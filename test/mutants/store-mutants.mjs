@@ -36,6 +36,13 @@ export const storeMutants = [
     killer: { files: ['test/store/space-plan.test.ts'], test: 'holds every append' },
   },
   {
+    name: 'loan-not-taken-back',
+    says: 'what a call leaves over of its slice stays free, for another program to take',
+    file: 'src/store/disk-space.ts',
+    changes: [['      this.#reserve.regain(this.#loans.reserveBytes);\n', '']],
+    killer: { files: ['test/store/simulated/exhaustion.test.ts'], test: 'keeps opening' },
+  },
+  {
     name: 'acknowledged-before-sync',
     says: 'the journal reports its groups durable without syncing them',
     file: 'native/src/journal/journal.cc',

@@ -199,11 +199,10 @@ export class TwinDisk implements Disk {
     const created = (await this.fileSize(path)) === undefined;
     await this.#change(target, created, syncLater, async (file) => {
       if (bytes.length === 0) return;
-      const write = (): Promise<void> =>
-        unreferenced
-          ? this.#writeUnreferenced(target, file, position, bytes)
-          : this.#write(target, file, position, bytes);
-      await (isOptional ? write() : this.#lent(write, bytes.length));
+      const writing = isOptional
+        ? twinWrite(this.#process, target, file, position, bytes)
+        : this.#write(target, file, position, bytes);
+      await (unreferenced ? this.#whileUnreferenced(writing, target) : writing);
     });
     if (created) await this.#syncDirectories([parentOf(target)]);
   }
@@ -422,31 +421,40 @@ export class TwinDisk implements Disk {
 
   #call<T>(operation: TwinOperation, path: string, bytes: number, effect: () => T): Promise<T> {
     const call = (): Promise<T> => this.#process.call(operation, path, bytes, effect);
-    return operation === 'create' || operation === 'rename' ? this.#lent(call, 0) : call();
+    const callNow = (): T => {
+      this.#process.callNow(operation, path, bytes);
+      return effect();
+    };
+    return operation === 'create' || operation === 'rename' ? this.#lent(call, 0, callNow) : call();
   }
 
-  #lent<T>(call: () => Promise<T>, bytes: number): Promise<T> {
-    return this.lender === undefined ? call() : this.lender(call, bytes);
+  #lent<T>(call: () => Promise<T>, bytes: number, callNow: () => T): Promise<T> {
+    return this.lender === undefined ? call() : this.lender(call, bytes, callNow);
   }
 
   #write(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
-    return twinWrite(this.#process, path, file, position, bytes);
+    const writeNow = (): void => {
+      this.#process.callNow('write', path, bytes.length);
+      this.#fileSystem.takeSpace(position + bytes.length - file.size, 'write');
+      file.write(position, bytes);
+    };
+    return this.#lent(() => twinWrite(this.#process, path, file, position, bytes), bytes.length, writeNow);
   }
 
   /** Writes a temporary file, and deletes it if the disk is full. */
   async #writeTemporary(path: string, file: TwinFile, bytes: Uint8Array): Promise<void> {
     try {
-      await this.#lent(() => this.#writeUnreferenced(path, file, 0, bytes), bytes.length);
+      await this.#whileUnreferenced(this.#write(path, file, 0, bytes), path);
     } catch (error) {
       if (isFull(error)) await this.#call('unlink', path, 0, () => this.#fileSystem.unlink(path)).catch(() => {});
       throw error;
     }
   }
 
-  /** Writes bytes that nothing references yet. A full disk is therefore reported without failing the store. */
-  async #writeUnreferenced(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
+  /** Nothing references these bytes yet. A full disk is therefore reported without failing the store. */
+  async #whileUnreferenced(writing: Promise<void>, path: string): Promise<void> {
     try {
-      await this.#write(path, file, position, bytes);
+      await writing;
     } catch (error) {
       if ((error as TwinSystemError).code !== 'ENOSPC') throw error;
       throw this.#process.health.systemFailure('write', path, error);

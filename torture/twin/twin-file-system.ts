@@ -10,8 +10,10 @@
 import type { FreeSpace, VolatileFile } from '../../src/disk/disk.js';
 import { type Choose, PAGE_BYTES, TwinFile } from './twin-file.js';
 
-/** XFS wants this much free space to create a file or directory, and then uses none of it. */
+/** XFS wants this much free space to create a file or directory, and sometimes to give one a new name. It seldom uses any. */
 const XFS_CREATION_BYTES = 192 * 1024;
+/** A directory with so few entries has room for another name in its inode. */
+const XFS_FEW_ENTRIES = 4;
 
 export class TwinDirectory {
   readonly entries = new Map<string, TwinNode>();
@@ -144,6 +146,8 @@ export class TwinFileSystem {
     const target = this.#place(to, 'rename');
     const replaced = target.directory.entries.get(target.name);
     if (replaced === node) return;
+    const isCrowded = target.directory.entries.size > XFS_FEW_ENTRIES;
+    if (this.type === 'xfs' && replaced === undefined && isCrowded) this.takeSpace(XFS_CREATION_BYTES, 'rename');
     if (node instanceof TwinDirectory) {
       if (`${to}/`.startsWith(`${from}/`)) throw new TwinSystemError('EINVAL', 'rename');
       if (replaced instanceof TwinFile) throw new TwinSystemError('ENOTDIR', 'rename');

@@ -60,11 +60,11 @@ class Host {
     fileSystem.foreignBytes += Math.max(0, fileSystem.freeSpace().freeBytes - bytes);
   }
 
-  /** Another program takes whatever is free every millisecond, with pauses. @returns what stops it */
+  /** Another program takes whatever is free, faster than any asynchronous call ends, and then pauses. @returns what stops it */
   compete() {
     let isOn = true;
     void (async () => {
-      for (let round = 1; isOn; await this.sleep(round++ % 50 === 0 ? 30 : 1)) this.leave(0);
+      for (let round = 1; isOn; await this.sleep(round++ % 2000 === 0 ? 30 : 0.01)) this.leave(0);
     })();
     return () => (isOn = false);
   }
@@ -136,6 +136,21 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
     },
   );
 
+  // A new store has no spare journal file, so the burst's group must take a new one and then lengthen it.
+  test.each(isAll ? Array.from({ length: 56 }, (_, i) => 2048 + 128 * i) : [4736, 7040])(
+    'a burst onto %i KiB ends in a new store, and so does the deletion behind it',
+    (freeKib) => {
+      const burst = async (host) => {
+        for (let i = 0; i < 2; i++) await host.append(100);
+        host.leave(freeKib * KIB);
+        await Promise.allSettled(Array.from({ length: 500 }, () => host.append(16_000)));
+        await host.log.deleteBefore(2);
+        expect([host.log.start, host.log.durable]).toEqual([2, host.acknowledged]);
+      };
+      return simulate(type, burst, { storedMib: 0 });
+    },
+  );
+
   test.each(BURSTS)(
     'a burst of %i-byte records ends although another program takes all that it has left (%o)',
     (bytes, options) =>
@@ -154,7 +169,7 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
   test.each(['close', 'process', 'power'])('a store keeps opening beside a competitor, after each %s', (how) =>
     simulate(type, async (host) => {
       const stop = host.compete();
-      for (let restart = 0; restart < 12; restart++) {
+      for (let restart = 0; restart < 30; restart++) {
         await codeOf(host.append(100));
         await host.stop(how);
         await host.sleep(5);
@@ -162,6 +177,7 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
         await host.expectReadable();
       }
       stop();
+      expect(host.sizeOf('reserve')).toBeGreaterThan(MIB / 2);
       await host.expectRemedy();
     }),
   );
@@ -185,19 +201,20 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
       expect(host.log.sizeBytes).toBeLessThan(1.1 * MIB);
     }));
 
-  test('a checkpoint that frees a segment may use the last of the reserve', () =>
-    simulate(type, async (host) => {
-      const logs = await Promise.all(Array.from({ length: 40 }, (_, i) => host.store.openLog('small', i)));
-      await host.store.checkpoint();
-      // This checkpoint must write an index and a seal for each of the logs, and then frees the journal's old files.
-      for (const log of logs) await log.append([{ value: Buffer.alloc(5000) }]);
-      for (const log of logs) log.segments.roll(log.generation);
-      for (let i = 0; i < 6; i++) await host.append(100 * KIB);
-      const { checkpoints } = host.store.stats();
+  test("a checkpoint that frees the journal's old files may use the last of the reserve", () => {
+    // Half of the reserve is too little for the epoch files of these logs.
+    const options = { reserveBytes: (type === 'xfs' ? 380 : 200) * KIB, directFlushBytes: 0 };
+    const scenario = async (host) => {
+      for (let i = 0; i < 30; i++) await (await host.store.openLog('small', i)).append([{ value: 'v' }]);
+      for (let i = 0; i < 4; i++) await host.append(100 * KIB);
+      await host.sleep(100);
+      expect(host.store.stats()).toMatchObject({ checkpoints: 0, journal: { fileRolls: expect.toBeOneOf([1, 2]) } });
       host.leave(0);
       await host.store.checkpoint();
-      expect(host.store.stats().checkpoints).toBeGreaterThan(checkpoints);
-    }));
+      expect(host.store.stats().checkpoints).toBeGreaterThan(0);
+    };
+    return simulate(type, scenario, { options });
+  });
 });
 
 test.each(['process', 'power'])(
