@@ -102,16 +102,22 @@ export class Publisher {
       this.#broker.engine.blocked !== undefined && !(isRemoval(message) && this.#broker.node.memory.alarm);
     if (lacksRoom || this.#awaitsWills) this.#unblocked ??= this.#whenUnblocked(message);
     if (this.#unblocked !== undefined) await this.#unblocked;
-    const [isKept] = await Promise.all([
-      !message.retain || this.#broker.retain(this.#client.vhost, message, this.#writer),
-      earlier,
-    ]);
+    const [isKept] = await Promise.all([!message.retain || this.#retain(message), earlier]);
     // With QoS 0, closing the connection is the only way to report the failure to the publisher.
     if (!isKept && message.qos === 0)
       throw new MqttError(Reason.quotaExceeded, 'there is no room for a retained message', 'OVERLOADED');
     if (!isKept) return undefined;
     await this.#whenRoutable(message);
     return this.#route(message);
+  }
+
+  /** A client that has left before it had a session may not overwrite a retained message. Its messages are delivered all the same. */
+  #retain(message: MqttMessage): Promise<boolean> {
+    const [, connection] = this.#writer;
+    return this.#broker.retain(this.#client.vhost, message, this.#writer).catch((error: unknown) => {
+      if (connection === 0 && error instanceof MqttError) return true;
+      throw error;
+    });
   }
 
   async #whenUnblocked(message: MqttMessage): Promise<void> {

@@ -1,6 +1,11 @@
 /** The replicated state refuses what a replaced connection submits late. The simulator's workload `devices` covers the listener. */
-import { expect, test } from 'vitest';
+import { connect as dial } from 'node:net';
+import { generate } from 'mqtt-packet';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { type MqttCommand, MqttMachine } from '../../../src/brokers/mqtt/machine.js';
+import { startMqtt } from '../../../src/exports/mqtt.js';
+import { RequestOrigin } from '../../../src/listener/request-origin.js';
+import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 
 const PACKET = new Uint8Array(1);
 
@@ -71,4 +76,29 @@ test('a device with new credentials replaces its session, if that is disconnecte
   expect(as('without rights', false)).toBe('owned');
   const { session, connection, isBare } = as('new');
   expect([session, isBare]).toEqual([connection, undefined]);
+});
+
+test('a device with a session that publishes and closes without waiting loses no message when its CONNECT is dropped', async () => {
+  const broker = await startMqtt({ authenticationTimeoutMs: 600_000 });
+  onTestFinished(() => broker.close());
+  const [address] = broker.brokers;
+  const device = { protocolVersion: 4, clientId: 'device', clean: false };
+  const [subscriber, earlier] = [await RawMqtt.open(address), await RawMqtt.open(address, device)];
+  await Promise.all([subscriber.subscribe('state'), earlier.subscribe('commands')]);
+  await earlier.disconnect();
+
+  const hasGivenUp = vi.spyOn(RequestOrigin.prototype, 'hasGivenUp').mockResolvedValue(true);
+  onTestFinished(() => hasGivenUp.mockRestore());
+  const packets = [
+    { cmd: 'connect', ...device },
+    { cmd: 'publish', topic: 'state', payload: 'retained', retain: true },
+    { cmd: 'publish', topic: 'state', payload: 'plain' },
+  ];
+  const [host, port] = address.split(':');
+  dial({ host, port })
+    .end(Buffer.concat(packets.map((packet) => generate(packet))))
+    .resume();
+  expect(await subscriber.receiveUntil('plain')).toMatchObject([{ payload: 'retained' }]);
+  expect(hasGivenUp).toHaveBeenCalled();
+  await subscriber.disconnect();
 });
