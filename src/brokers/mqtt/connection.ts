@@ -38,6 +38,8 @@ export interface Host {
   readonly settings: MqttSettings;
   /** The listener's connections, each of which stays here until it has been released. */
   readonly connections: Set<MqttConnection>;
+  /** The stamp of the last connection that was served without delay. Whatever arrives later was sent after that connection. */
+  promptStamp: number;
   broker(): Promise<Broker>;
 }
 
@@ -235,6 +237,7 @@ export class MqttConnection implements FrameHandler, Member {
     const { clean = false, keepalive = 0, properties } = packet;
     [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
     const origin = transport.originOfRequest();
+    const { promptStamp } = this.#host;
     const client = new Client(node, transport, packet, this.#fail);
     // The wait for a password's hash says nothing about the quorum.
     this.#heardAt = Infinity;
@@ -267,12 +270,13 @@ export class MqttConnection implements FrameHandler, Member {
     });
     if (connected === undefined) {
       this.#state = 'leaving';
-      this.#lastWords = new Publisher(broker, client, 0);
+      this.#lastWords = new Publisher(broker, client, [client.key, 0, promptStamp]);
       return;
     }
+    if (!origin.isHeldUp) this.#host.promptStamp = connected.connection;
     const wills = connected.hasPendingWill ? broker.whenWillsPublished(client) : undefined;
     const [publisher, subscriptions] = [
-      new Publisher(broker, client, connected.connection, wills),
+      new Publisher(broker, client, [client.key, connected.connection], wills),
       new Subscriptions(broker, client, connected),
     ];
     // A will takes effect only from the CONNACK on.

@@ -57,7 +57,13 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
   const { environment } = node;
   const settings = resolveMqttSettings(options);
   const connections = new Set<MqttConnection>();
-  const host: Host = { node, settings, connections, broker: () => brokerOf(node, settings.maxRetainedBytes) };
+  const host: Host = {
+    promptStamp: 0,
+    node,
+    settings,
+    connections,
+    broker: () => brokerOf(node, settings.maxRetainedBytes),
+  };
   const check = (hasAccessChanged: boolean): void => {
     const now = environment.monotonic();
     for (const connection of connections) connection.check(now, hasAccessChanged);

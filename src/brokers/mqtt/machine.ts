@@ -95,8 +95,11 @@ export interface Connected {
   readonly isContested?: true;
 }
 
-/** The connection on whose behalf a message is retained. The number 0 stands for a client that has left before it had a session. */
-export type Writer = readonly [client: string, connection: number];
+/**
+ * The connection on whose behalf a message is retained. The number 0 stands for a client that has left before it had a session. It may
+ * retain unless it has connected after `knownStamp`, which is from before its CONNECT.
+ */
+export type Writer = readonly [client: string, connection: number, knownStamp?: number];
 
 export type MqttCommand =
   | readonly [
@@ -332,10 +335,11 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   }
 
   /** A will is retained only while it is next in line, since a deposed leader may repeat one that its successor has published. */
-  #mayRetain([client, connection]: Writer, isWill: boolean): boolean {
+  #mayRetain([client, connection, knownStamp = 0]: Writer, isWill: boolean): boolean {
     if (isWill) return this.#wills.get(client)?.[0]?.connection === connection;
     const session = this.sessions.get(client);
-    if (session === undefined) return connection === 0;
+    if (connection === 0) return session === undefined || session.connection <= knownStamp;
+    if (session === undefined) return false;
     return session.predecessor === connection || (session.connection === connection && session.holder !== undefined);
   }
 

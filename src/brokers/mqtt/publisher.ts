@@ -29,8 +29,8 @@ export class Publisher {
   #awaitsWills: boolean;
 
   /** @param wills resolves with whether the wills of the client's earlier connections were published, if there are any */
-  constructor(broker: Broker, client: Client, connection: number, wills?: Promise<boolean>) {
-    this.#writer = [client.key, connection];
+  constructor(broker: Broker, client: Client, writer: Writer, wills?: Promise<boolean>) {
+    this.#writer = writer;
     this.#awaitsWills = wills !== undefined;
     void wills?.then((arePublished) => (this.#awaitsWills = !arePublished));
     this.#broker = broker;
@@ -111,7 +111,7 @@ export class Publisher {
     return this.#route(message);
   }
 
-  /** A client that has left before it had a session may not overwrite a retained message. Its messages are delivered all the same. */
+  /** A client that has left before it had a session may not retain a message if it has connected again. Its messages are delivered all the same. */
   #retain(message: MqttMessage): Promise<boolean> {
     const [, connection] = this.#writer;
     return this.#broker.retain(this.#client.vhost, message, this.#writer).catch((error: unknown) => {

@@ -41,6 +41,16 @@ test('a replaced connection may finish its retained messages until its successor
   expect([retain(old), retain({ connection: 0 }), retain(current)]).toEqual(['replaced', 'replaced', true]);
 });
 
+test('a client whose CONNECT was dropped may retain a message, unless it has connected since', () => {
+  const { apply, connect, leave } = setUp();
+  const earlier = connect();
+  leave(earlier);
+  const retain = () => apply('retain', 'state', PACKET, 9, 9999, undefined, ['device', 0, earlier.connection]);
+  expect(retain()).toBe(true);
+  connect();
+  expect(retain()).toBe('replaced');
+});
+
 test('a connection whose node was given up cannot overwrite its will, and a published will is not retained again', () => {
   const { machine, entry, apply, connect, leave, retain } = setUp();
   const will = { vhost: '/', clientId: 'device', packet: PACKET, delayMs: 0 };
@@ -82,11 +92,15 @@ test('a device with a session that publishes and closes without waiting loses no
   const broker = await startMqtt({ authenticationTimeoutMs: 600_000 });
   onTestFinished(() => broker.close());
   const [address] = broker.brokers;
+  // On a busy machine, the first connections would count as held up too.
+  const isHeldUp = vi.spyOn(RequestOrigin.prototype, 'isHeldUp', 'get').mockReturnValue(false);
+  onTestFinished(() => isHeldUp.mockRestore());
   const device = { protocolVersion: 4, clientId: 'device', clean: false };
   const [subscriber, earlier] = [await RawMqtt.open(address), await RawMqtt.open(address, device)];
   await Promise.all([subscriber.subscribe('state'), earlier.subscribe('commands')]);
   await earlier.disconnect();
 
+  isHeldUp.mockRestore();
   const hasGivenUp = vi.spyOn(RequestOrigin.prototype, 'hasGivenUp').mockResolvedValue(true);
   onTestFinished(() => hasGivenUp.mockRestore());
   const packets = [
@@ -99,6 +113,11 @@ test('a device with a session that publishes and closes without waiting loses no
     .end(Buffer.concat(packets.map((packet) => generate(packet))))
     .resume();
   expect(await subscriber.receiveUntil('plain')).toMatchObject([{ payload: 'retained' }]);
+  hasGivenUp.mockResolvedValue(false);
+  const later = await RawMqtt.open(address);
+  await later.subscribe('state');
+  expect(await later.receiveUntil('retained')).toEqual([]);
+  await later.disconnect();
   expect(hasGivenUp).toHaveBeenCalled();
   await subscriber.disconnect();
 });
