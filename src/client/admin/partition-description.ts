@@ -11,7 +11,7 @@ import { adviceFor, growthAdvice, rackRisk } from './partition-advice.js';
 
 export type NodesOfCluster = Pick<
   ClusterClient,
-  'environment' | 'nodes' | 'refresh' | 'requirePartition' | 'lookFor' | 'link'
+  'changeOnce' | 'environment' | 'nodes' | 'refresh' | 'requirePartition' | 'lookFor' | 'link'
 >;
 
 /**

@@ -12,7 +12,9 @@ const PAUSE_MS = 200;
 const PASSING: ReadonlySet<string> = new Set(['CONNECTION_LOST', 'NOT_ENOUGH_NODES', 'TIMEOUT', 'OUTCOME_UNKNOWN']);
 
 export async function askRemedy(cluster: NodesOfCluster, node: number, request: RemedyRequest): Promise<unknown> {
-  return responseOf(await cluster.link(node).request(FrameType.ChannelCall, [REMEDY_CHANNEL, 0, request], ANSWER_MS));
+  return responseOf(
+    await cluster.changeOnce(cluster.link(node), FrameType.ChannelCall, [REMEDY_CHANNEL, 0, request], ANSWER_MS),
+  );
 }
 
 /**

@@ -232,7 +232,7 @@ function awayOf(
 
 async function allow(cluster: NodesOfCluster, node: number, word: AllowUncleanRecoveryHeader): Promise<void> {
   try {
-    await cluster.link(node).request(FrameType.AllowUncleanRecovery, word, ANSWER_MS);
+    await cluster.changeOnce(cluster.link(node), FrameType.AllowUncleanRecovery, word, ANSWER_MS);
   } catch (error) {
     // The node is down or restarting, and will be asked again.
     if (!(error instanceof VarveError)) throw error;

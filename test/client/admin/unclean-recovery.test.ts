@@ -48,6 +48,7 @@ function clusterOf(first: readonly string[]): { readonly cluster: NodesOfCluster
     environment: systemEnvironment,
     nodes: new Map(voters.map(({ id }) => [id, { host: '127.0.0.1', port: id }])),
     link: link as NodesOfCluster['link'],
+    changeOnce: (to, ...request) => to.request(...request),
     refresh: async () => {},
     lookFor: async () => {},
     requirePartition: () => {},
