@@ -43,7 +43,6 @@ import type {
   Queue,
   QueueAdjuster,
   QueuedMessage,
-  QueueEngine,
   QueueOwner,
   QueueSettings,
   QueueStats,
@@ -53,7 +52,7 @@ import type {
   TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
-import type { JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
+import type { FullQueueEngine, JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
 import { Worker } from './worker.js';
 
 export { TOPOLOGY_TOPIC };
@@ -84,7 +83,7 @@ const REFUSALS: Readonly<Record<ShardErrorCode, string>> = {
   QUEUE_NOT_EMPTY: 'is not empty',
 };
 
-export class Engine implements QueueEngine {
+export class Engine implements FullQueueEngine {
   readonly topology: TopologyCopy;
   readonly shards: Shards;
   readonly alarm: DiskAlarm;

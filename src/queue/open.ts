@@ -21,8 +21,9 @@ import { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_KIND, SHARD_TOPIC } from './shard-reader.js';
 import { shardCounts } from './shards.js';
 import { TopologyMachine } from './topology/topology-machine.js';
-import type { QueueEngine, QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
+import type { QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
 import { Lifetime } from './contract/waiting.js';
+import type { FullQueueEngine } from './contract/worker-types.js';
 
 const MIB = 1024 * 1024;
 const TOPOLOGY_KIND = 'queue-topology';
@@ -37,7 +38,7 @@ const LEVEL_WAIT = { totalMs: 5000, stepMs: 10 };
 /** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
 const SEGMENT = { maxBytes: 64 * MIB, minBytes: MIB, perDisk: 64 };
 
-const engines = new WeakMap<Node, Promise<QueueEngine>>();
+const engines = new WeakMap<Node, Promise<FullQueueEngine>>();
 
 /** The state machines of the engine, for `NodeOptions.machines`. A node that has them must also call `openQueues`. */
 export function queueMachines(options: QueueMachineOptions = {}): Record<string, MachineKind> {
@@ -62,7 +63,7 @@ export function queueMachines(options: QueueMachineOptions = {}): Record<string,
  * majority of the nodes without a deadline, so start them all before awaiting it. The engine ends with the node.
  * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG if the node lacks `queueMachines`; UNSUPPORTED_VERSION; CLOSED
  */
-export function openQueues(node: Node, options: QueueEngineOptions = {}): Promise<QueueEngine> {
+export function openQueues(node: Node, options: QueueEngineOptions = {}): Promise<FullQueueEngine> {
   if (!isObject(node) || !isObject(node.options) || !('machines' in node.options)) {
     const remote =
       'A worker in another process connects to the AMQP listener (listenAmqp in varve/amqp) with any AMQP client';
@@ -77,7 +78,7 @@ export function openQueues(node: Node, options: QueueEngineOptions = {}): Promis
   return engine;
 }
 
-async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngine> {
+async function open(node: Node, options: QueueEngineOptions): Promise<FullQueueEngine> {
   checkFields('queue options', options, { shards: integer(1, MAX_SHARDS), onError: FUNCTION });
   if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
     throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');

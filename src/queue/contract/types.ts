@@ -3,7 +3,6 @@ import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
 import type { Fence, OwnerConnection, RequestGuard } from './connections.js';
 import type { Requester } from './rights.js';
-import type { JobHandler, QueueWorker, WorkOptions } from './worker-types.js';
 
 /** A typed value that selectors and other protocols can read. */
 export type PropertyValue = string | number | bigint | boolean;
@@ -514,12 +513,6 @@ export interface QueueEngine {
   whenUnblocked(options?: AbortOptions): Promise<void>;
   /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
   consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer>;
-  /**
-   * Starts a worker, which calls the handler for each message of the queue with this name. It outlasts outages, and continues with a new
-   * queue of that name if this one is deleted.
-   * @throws VarveError INVALID_ARGUMENT; UNKNOWN_QUEUE if no queue has the name; QUEUE_IN_USE if another consumer is exclusive
-   */
-  work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
   /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
   takeOver?(queue: Queue, client: RemoteClient): Promise<void>;
   /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */

@@ -1,5 +1,15 @@
 /** The public interface of workers: docs/reference/queues.md#workers. */
-import type { ExtendableDelivery } from './types.js';
+import type { ExtendableDelivery, QueueEngine } from './types.js';
+
+/** The engine as `openQueues` gives it. New members go here, since adding them to `QueueEngine` would break its implementers. */
+export interface FullQueueEngine extends QueueEngine {
+  /**
+   * Starts a worker, which calls the handler for each message of the queue with this name. It outlasts outages, and continues with a new
+   * queue of that name if this one is deleted.
+   * @throws VarveError INVALID_ARGUMENT; UNKNOWN_QUEUE if no queue has the name; QUEUE_IN_USE if another consumer is exclusive
+   */
+  work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
+}
 
 /** A delivery as a worker's handler gets it. The handler may settle it itself, for example with `reject` if a retry would be useless. */
 export interface Job extends ExtendableDelivery {
