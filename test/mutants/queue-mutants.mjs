@@ -97,7 +97,7 @@ export const queueMutants = [
     name: 'queue-session-not-renewed',
     says: 'a node that returns sends new messages into sessions that have ended',
     file: 'src/queue/renewals.ts',
-    changes: [['renewIf(() => true)', '{}']],
+    changes: [['lastSession?.renew();', '{}']],
     killer: { files: ['test/queue/stalls.test.ts'], test: 'loses no call' },
   },
   {
