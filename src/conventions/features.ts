@@ -116,6 +116,8 @@ export const FEATURES = {
   'shard-version-6': 11,
   /** The controller records which nodes were drained, so other empty nodes can take replicas. */
   'recorded-drains': 11,
+  /** A table's snapshots hold its pages of keys as they are. */
+  'packed-tables': 11,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

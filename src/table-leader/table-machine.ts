@@ -32,6 +32,7 @@ import {
   lengthOf,
   MAX_CALL_BYTES,
   needsLevel9,
+  PACKED_VERSION,
   type Piece,
   type Place,
   type PollRequest,
@@ -54,8 +55,8 @@ import { WatchGroups } from './watch-groups.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
 export interface TableHost extends PinHost, ReclaimerHost {
-  /** Whether every replica's code knows `BULK_VERSION`. */
-  mayUpgrade(): boolean;
+  /** Whether every replica's code knows the machine version that this feature needs. */
+  mayUpgrade(feature: 'large-table-batches' | 'packed-tables'): boolean;
   keepHeadroom(): Promise<DiskRoom>;
   /** Turns corruption into another error while an intact replica can take over. */
   readFailure?(error: VarveError): VarveError;
@@ -229,6 +230,10 @@ export class TableMachine extends TableState {
     }
   }
 
+  protected override get packsSnapshots(): boolean {
+    return this.#running.version >= PACKED_VERSION;
+  }
+
   protected override onPin(pin: number, session: SessionInfo | undefined): void {
     if (session === undefined || this.#submitted.has(session.id)) this.pins.add(pin);
   }
@@ -293,7 +298,7 @@ export class TableMachine extends TableState {
   async #upgradeFor(calls: readonly Call[]): Promise<void> {
     const running = this.#running;
     if (!calls.some((call) => call[0] === 'clear' || isStaging(call))) return;
-    if (this.#host.mayUpgrade()) return running.upgrade(BULK_VERSION);
+    if (this.#host.mayUpgrade('large-table-batches')) return running.upgrade(BULK_VERSION);
     // A new leader may not have applied an earlier upgrade yet.
     if (calls.some(isStaging) && (await running.query(() => running.version < BULK_VERSION)))
       throw needsLevel9(this.#host.name);

@@ -11,7 +11,7 @@ import { ValueWriter } from '../machine/values.js';
 import { shown } from '../errors/shown.js';
 import type { DiskLevel } from '../store/headroom.js';
 import { bytesOf } from '../table-state/key-map.js';
-import { lengthOf, offsetOf, type Place, placesOf } from '../table-state/table-calls.js';
+import { lengthOf, offsetOf, PACKED_VERSION, type Place, placesOf } from '../table-state/table-calls.js';
 import type { Copy, TableState } from '../table-state/table-state.js';
 import type { ValueReader } from './value-reader.js';
 
@@ -49,6 +49,8 @@ export interface ReclaimerHost {
   /** Whether segments follow the size of the data, up to `segmentBytes`. */
   readonly growsSegments: boolean;
   readonly log: Pick<Log, 'start' | 'sizeBytes' | 'limitSegments'>;
+  /** Whether every replica's code knows `PACKED_VERSION`. */
+  mayUpgrade(feature: 'packed-tables'): boolean;
   /** Called when reclaiming begins to fail, or fails for another reason. */
   onFailure?(error: VarveError): void;
 }
@@ -218,6 +220,9 @@ export class ValueReclaimer {
   }
 
   async #snapshot(): Promise<void> {
+    // If the upgrade fails, this snapshot has the earlier form, and the next one tries again.
+    if (this.#running.version < PACKED_VERSION && this.#host.mayUpgrade('packed-tables'))
+      await this.#running.upgrade(PACKED_VERSION).catch(() => {});
     const { written } = this.#state.space;
     const { next } = this.#running;
     if ((this.#trimming?.logStart ?? 0) <= this.#host.log.start)

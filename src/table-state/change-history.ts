@@ -1,6 +1,7 @@
 /** A table's latest changes, for watches. It is replicated state, so a watch continues on the next leader. */
 import { invariant } from '../errors/errors.js';
 import { bytesOf, keyOf } from './key-map.js';
+import { type Change, packChanges, unpackChanges } from './packed-changes.js';
 import { type Cursor, type Item, isLarge, type Location, lengthOf, offsetOf, positionOf } from './table-calls.js';
 import { TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { countWhile } from './value-space.js';
@@ -8,19 +9,11 @@ import { countWhile } from './value-space.js';
 const KEEP_MS = 5 * 60_000;
 /** Old changes are dropped at multiples of this, so that a quiet table seldom writes for it. */
 const SWEEP_MS = 60_000;
-/** The memory of a change besides its key's bytes, and of a step besides its changes. */
+/** What a change counts besides its key's bytes, and a step besides its changes. Replicas drop steps by this estimate, so it is fixed. */
 const CHANGE_BYTES = 128;
 const STEP_BYTES = 256;
 
-export interface Change {
-  readonly key: string;
-  readonly revision: number;
-  /** Where the value is in the command at the step's offset, unless it is `elsewhere`. */
-  readonly position: number;
-  /** −1 for a deletion. */
-  readonly length: number;
-  readonly elsewhere: Location | undefined;
-}
+export type { Change };
 
 /** The changes of one log entry, or of one slice of a bulk revision; at least one. */
 export interface Step {
@@ -32,15 +25,23 @@ export interface Step {
   readonly changes: readonly Change[];
 }
 
-type StoredChange = readonly [key: Buffer, revision: number, position: number, length: number, elsewhere?: Location];
-export type HistoryPart = readonly ['step', readonly [offset: number, time: number, input: number, StoredChange[]]];
+/** A step as it is kept. */
+interface PackedStep extends Omit<Step, 'changes'> {
+  readonly lastRevision: number;
+  readonly memoryBytes: number;
+  readonly changes: Buffer;
+}
+
+/** The value is in the command at the step's offset, unless it is `elsewhere`. A deletion has the length −1. */
+type FlatChange = readonly [key: Buffer, revision: number, position: number, length: number, elsewhere?: Location];
+type StepHead = readonly [offset: number, time: number, input: number];
+export type HistoryPart =
+  | readonly ['step', readonly [...StepHead, FlatChange[]]]
+  | readonly ['changes', readonly [...StepHead, lastRevision: number, memoryBytes: number, packed: Buffer]];
 
 /** @param value null for a deletion */
-export function changeOf(key: string, revision: number, value: Location | null, stepOffset = 0): Change {
-  if (value === null) return { key, revision, position: 0, length: -1, elsewhere: undefined };
-  if (isLarge(value) || offsetOf(value) !== stepOffset)
-    return { key, revision, position: 0, length: 0, elsewhere: value };
-  return { key, revision, position: positionOf(value), length: lengthOf(value), elsewhere: undefined };
+export function changeOf(key: string, revision: number, value: Location | null): Change {
+  return { key, revision, value };
 }
 
 export class ChangeHistory {
@@ -48,7 +49,7 @@ export class ChangeHistory {
   floor = 0;
   memoryBytes = 0;
   /** The dropped steps before `#first` are undefined. */
-  #steps: (Step | undefined)[] = [];
+  #steps: (PackedStep | undefined)[] = [];
   #first = 0;
 
   /** No change refers to a value before this offset. A staged batch may have older values than the steps before it. */
@@ -70,17 +71,17 @@ export class ChangeHistory {
     return Math.ceil(((this.#steps[this.#first]?.time ?? Infinity) + KEEP_MS) / SWEEP_MS) * SWEEP_MS;
   }
 
-  add(step: Step): void {
-    this.#steps.push(step);
-    this.memoryBytes += memoryOf(step);
+  add({ offset, time, input, changes }: Step): void {
+    const lastRevision = changes.at(-1)!.revision;
+    this.#keep({ offset, time, input, lastRevision, memoryBytes: memoryOf(changes), changes: packChanges(changes) });
   }
 
   /** Drops the oldest steps while they are too old, were made before `minInput`, or take too much memory. */
   trim(time: number, minInput: number, maxMemoryBytes: number): void {
     for (let step = this.#steps[this.#first]; step !== undefined; step = this.#steps[++this.#first]) {
       if (this.sweepAt > time && step.input >= minInput && this.memoryBytes <= maxMemoryBytes) break;
-      this.floor = lastRevisionOf(step);
-      this.memoryBytes -= memoryOf(step);
+      this.floor = step.lastRevision;
+      this.memoryBytes -= step.memoryBytes;
       this.#steps[this.#first] = undefined;
     }
     if (2 * this.#first <= this.#steps.length) return;
@@ -103,16 +104,15 @@ export class ChangeHistory {
     const items: Item<Location>[] = [];
     let work = 0;
     for (let i = this.#indexAfter(after) + seenSteps; i < this.#steps.length; i++) {
-      const { offset, changes } = this.#steps[i]!;
+      const changes = unpackChanges(this.#steps[i]!.changes);
       if (work >= WORK) {
         const complete = changes[0]!.revision - 1;
         const steps = i - this.#indexAfter(complete);
         if (steps === 0 || mayCut) return { items, next: [complete, steps], work };
       }
-      for (const { key, revision, position, length, elsewhere } of changes) {
+      for (const { key, revision, value } of changes) {
         work += TOUCH_WORK;
         if (revision <= after || !isWanted(key, items.length)) continue;
-        const value: Location | null = length < 0 ? null : (elsewhere ?? [offset, position, length]);
         items.push([bytesOf(key), value, revision, 0]);
         work += workOf(key.length, value);
       }
@@ -121,39 +121,48 @@ export class ChangeHistory {
   }
 
   /** The history as it is at this call. */
-  parts(): Iterable<HistoryPart> {
-    return partsOf(this.#steps.slice(this.#first) as Step[]);
+  parts(isPacked = false): Iterable<HistoryPart> {
+    return partsOf(this.#steps.slice(this.#first) as PackedStep[], isPacked);
   }
 
-  restore([, [offset, time, input, changes]]: HistoryPart): void {
-    this.add({ offset, time, input, changes: changes.map(decodeChange) });
+  restore(part: HistoryPart): void {
+    if (part[0] === 'changes') {
+      const [offset, time, input, lastRevision, memoryBytes, changes] = part[1];
+      this.#keep({ offset, time, input, lastRevision, memoryBytes, changes });
+    } else {
+      const [offset, time, input, changes] = part[1];
+      this.add({ offset, time, input, changes: changes.map((change) => decodeChange(change, offset)) });
+    }
+  }
+
+  #keep(step: PackedStep): void {
+    this.#steps.push(step);
+    this.memoryBytes += step.memoryBytes;
   }
 
   /** The index of the first step that has a change after this revision. */
   #indexAfter(revision: number): number {
-    return countWhile(this.#steps, (step) => step === undefined || lastRevisionOf(step) <= revision);
+    return countWhile(this.#steps, (step) => step === undefined || step.lastRevision <= revision);
   }
 }
 
-function* partsOf(steps: readonly Step[]): Generator<HistoryPart> {
-  for (const { offset, time, input, changes } of steps)
-    yield ['step', [offset, time, input, changes.map(encodeChange)]];
+function* partsOf(steps: readonly PackedStep[], isPacked: boolean): Generator<HistoryPart> {
+  for (const { offset, time, input, lastRevision, memoryBytes, changes } of steps) {
+    if (isPacked) yield ['changes', [offset, time, input, lastRevision, memoryBytes, changes]];
+    else yield ['step', [offset, time, input, unpackChanges(changes).map((change) => encodeChange(change, offset))]];
+  }
 }
 
-function encodeChange({ key, revision, position, length, elsewhere }: Change): StoredChange {
-  return elsewhere === undefined
-    ? [bytesOf(key), revision, position, length]
-    : [bytesOf(key), revision, 0, 0, elsewhere];
+function encodeChange({ key, revision, value }: Change, stepOffset: number): FlatChange {
+  if (value === null) return [bytesOf(key), revision, 0, -1];
+  if (isLarge(value) || offsetOf(value) !== stepOffset) return [bytesOf(key), revision, 0, 0, value];
+  return [bytesOf(key), revision, positionOf(value), lengthOf(value)];
 }
 
-function decodeChange([key, revision, position, length, elsewhere]: StoredChange): Change {
-  return { key: keyOf(key), revision, position, length, elsewhere };
+function decodeChange([key, revision, position, length, elsewhere]: FlatChange, stepOffset: number): Change {
+  return changeOf(keyOf(key), revision, length < 0 ? null : (elsewhere ?? [stepOffset, position, length]));
 }
 
-function lastRevisionOf({ changes }: Step): number {
-  return changes.at(-1)!.revision;
-}
-
-function memoryOf({ changes }: Step): number {
+function memoryOf(changes: readonly Change[]): number {
   return changes.reduce((bytes, { key }) => bytes + CHANGE_BYTES + key.length, STEP_BYTES);
 }

@@ -4,32 +4,41 @@
  * `freeze` gives a view of the present keys in constant time. It begins a new generation, and a page of an earlier one is copied
  * before it is changed. So a view costs only the pages that are written while it is held.
  */
+import { flatRunsOf, readFlatRun } from './flat-entries.js';
 import { BTree, bytesOf, compareKeys, type KeyMap, keyMap, keyOf } from './key-map.js';
-import { KeyPage, PAGE_BYTES, type Row as PageRow } from './key-page.js';
-import {
-  isLarge,
-  type LargeValue,
-  type Location,
-  lengthOf,
-  MAX_KEY_BYTES,
-  type Place,
-  type Range,
-} from './table-calls.js';
+import { KeyPage, PAGE_BYTES } from './key-page.js';
+import type { EntryCursor, Row as PageRow } from './page-entries.js';
+import { isLarge, type LargeValue, type Location, lengthOf, type Place, type Range } from './table-calls.js';
 
-/** The memory of a key besides its bytes. Commands are refused by this estimate, so only a new machine version may change it. */
+/**
+ * What a key counts towards the memory limit besides its bytes, which is more than it takes. Commands are refused by this estimate, so
+ * only a new machine version may change it.
+ */
 const KEY_BYTES = 68;
 /** The memory of a key's place in the order of expiry, besides a second copy of its bytes. */
 const EXPIRY_BYTES = 128;
 /** The memory of each piece of a large value. */
 export const PIECE_BYTES = 128;
-/** The memory of a page's copy besides its buffer: its order, and the nodes above it. */
+/** The memory of a page's copy besides its buffer: its objects, and the nodes above it. */
 const COPY_BYTES = 2048;
 const PART_BYTES = 64 * 1024;
 /** Stands in a page for a large value. No command is this long. */
 const LARGE: Place = [0, 0, 0xff_ffff];
 
 export type Row = PageRow<Location>;
-export type IndexPart = readonly ['keys', Buffer] | readonly ['large', key: Buffer, LargeValue];
+export type IndexPart =
+  | readonly ['keys', flatRun: Buffer]
+  | readonly ['pages', readonly Buffer[]]
+  | readonly ['large', key: Buffer, LargeValue];
+
+/** The entries that a range has in one page. */
+interface Span {
+  readonly lowest: string;
+  readonly page: KeyPage;
+  /** The index of the lowest of them. */
+  readonly first: number;
+  readonly count: number;
+}
 
 interface Expiry {
   readonly at: number;
@@ -39,6 +48,10 @@ interface Expiry {
 /** The memory that a key takes in the index. */
 export function memoryOf(keyLength: number, expires: boolean): number {
   return KEY_BYTES + keyLength + (expires ? EXPIRY_BYTES + keyLength : 0);
+}
+
+function standsForLarge({ value }: PageRow<Place>): boolean {
+  return lengthOf(value) === lengthOf(LARGE);
 }
 
 export class KeyView {
@@ -53,71 +66,86 @@ export class KeyView {
 
   get(key: string): Row | undefined {
     const [, page] = this.pages.getPairOrNextLower(key)!;
-    const index = page.search(key);
-    return index < 0 ? undefined : this.rowAt(page, index);
+    const spot = page.find(key);
+    return spot.isFound ? this.resolved(key, page.rowAt(spot)) : undefined;
   }
 
   /** The index must not change during the iteration. */
   *range(range: Range): Generator<readonly [Buffer, Row]> {
-    for (const { page, first, end, step } of this.spans(range)) {
-      for (let i = first; i !== end; i += step) yield [page.keyAt(i), this.rowAt(page, i)];
-    }
+    const [, , isReverse] = range;
+    for (const span of this.spans(range)) yield* this.read(span, isReverse, (cursor) => cursor.key());
   }
 
   /** Like `range`, without a generator's cost for each key. It stops when a visit returns false. */
   every(range: Range, visit: (key: Buffer, row: Row) => boolean): boolean {
-    for (const { page, first, end, step } of this.spans(range)) {
-      for (let i = first; i !== end; i += step) if (!visit(page.keyAt(i), this.rowAt(page, i))) return false;
+    const [, , isReverse] = range;
+    for (const span of this.spans(range)) {
+      if (isReverse) {
+        if (!this.read(span, true, (cursor) => cursor.key()).every(([key, row]) => visit(key, row))) return false;
+        continue;
+      }
+      const cursor = span.page.cursor(span.first);
+      for (let i = 0; i < span.count; i++) if (!visit(cursor.advance().key(), this.rowOf(cursor))) return false;
     }
     return true;
   }
 
-  /** The parts depend on the content alone, not on how it is paged. Each overwrites the one before. */
-  *parts(): Generator<IndexPart> {
-    const part = Buffer.allocUnsafe(PART_BYTES + 2 * MAX_KEY_BYTES);
-    let at = 0;
-    for (const page of this.pages.values()) {
-      for (let i = 0; i < page.count; i++) {
-        at = page.copyEntry(i, part, at);
-        if (at < PART_BYTES) continue;
-        yield ['keys', part.subarray(0, at)];
-        at = 0;
-      }
-    }
-    yield ['keys', part.subarray(0, at)];
+  /**
+   * Each part must be used before the next is asked for, and before the index changes.
+   * @param isPacked gives the pages as they are, which differ between replicas. Otherwise the parts depend on the content alone
+   */
+  *parts(isPacked = false): Generator<IndexPart> {
+    if (isPacked) yield* this.#packedParts();
+    else for (const run of flatRunsOf(this.pages.values())) yield ['keys', run];
     for (const [key, value] of this.largeValues.entries()) yield ['large', bytesOf(key), value];
   }
 
-  /** The indexes that a range has in each page. */
-  protected *spans([lower, upper, isReverse, limit]: Range): Generator<{
-    lowest: string;
-    page: KeyPage;
-    first: number;
-    end: number;
-    step: number;
-  }> {
+  protected *spans([lower, upper, isReverse, limit]: Range): Generator<Span> {
     const from = keyOf(lower);
     const to = upper === null ? undefined : keyOf(upper);
     const [firstPage] = this.pages.getPairOrNextLower(from)!;
+    const [lastPage] = to === undefined ? [] : this.pages.getPairOrNextLower(to)!;
     const pages = isReverse ? this.pages.entriesReversed(to, undefined, true) : this.pages.entries(firstPage);
-    const step = isReverse ? -1 : 1;
     let left = limit;
     for (const [lowest, page] of pages) {
       if (left === 0 || lowest < firstPage || (to !== undefined && lowest >= to)) return;
-      const low = lowest === firstPage ? page.countBelow(from) : 0;
-      const high = to === undefined ? page.count : page.countBelow(to);
-      const count = Math.min(Math.max(0, high - low), left);
-      const first = isReverse ? high - 1 : low;
-      yield { lowest, page, first, end: first + step * count, step };
+      const low = lowest === firstPage ? page.find(from).index : 0;
+      const high = lowest === lastPage ? page.find(to!).index : page.count;
+      const count = Math.min(high - low, left);
+      if (count <= 0) continue;
+      yield { lowest, page, first: isReverse ? high - count : low, count };
       left -= count;
     }
   }
 
-  protected rowAt(page: KeyPage, index: number): Row {
-    const row = page.rowAt(index);
-    return lengthOf(row.value) === lengthOf(LARGE)
-      ? { ...row, value: this.largeValues.get(keyOf(page.keyAt(index)))! }
-      : row;
+  /** A page can be read only forwards, so this collects the entries of a span. */
+  protected read<Key>(span: Span, isReverse: boolean, keyAt: (cursor: EntryCursor) => Key): [Key, Row][] {
+    const cursor = span.page.cursor(span.first);
+    const entries: [Key, Row][] = [];
+    for (let i = 0; i < span.count; i++) entries.push([keyAt(cursor.advance()), this.rowOf(cursor)]);
+    return isReverse ? entries.reverse() : entries;
+  }
+
+  protected rowOf(cursor: EntryCursor): Row {
+    const row = cursor.row();
+    return standsForLarge(row) ? this.resolved(cursor.text(), row) : row;
+  }
+
+  protected resolved(key: string, row: PageRow<Place>): Row {
+    return standsForLarge(row) ? { ...row, value: this.largeValues.get(key)! } : row;
+  }
+
+  *#packedParts(): Generator<IndexPart> {
+    const pages: Buffer[] = [];
+    let bytes = 0;
+    for (const page of this.pages.values()) {
+      if (page.count > 0) pages.push(page.entries);
+      bytes += page.size;
+      if (bytes < PART_BYTES) continue;
+      yield ['pages', pages.splice(0)];
+      bytes = 0;
+    }
+    yield ['pages', pages];
   }
 }
 
@@ -144,28 +172,28 @@ export class KeyIndex extends KeyView {
   }
 
   /** @returns the row that was replaced */
-  set(key: string, { value, revision, expiresAt }: Row): Row | undefined {
-    const page = this.#writable(...this.pages.getPairOrNextLower(key)!);
-    const found = page.search(key);
-    const index = found < 0 ? ~found : found;
-    const old = found < 0 ? undefined : this.#forget(key, this.rowAt(page, index));
-    if (found < 0) page.insert(index, key);
-    page.setRow(index, isLarge(value) ? LARGE : value, revision, expiresAt);
+  set(key: string, row: Row): Row | undefined {
+    const { value, revision, expiresAt } = row;
+    const pair = this.pages.getPairOrNextLower(key)!;
+    const page = this.#writable(pair[0], pair[1]);
+    const spot = page.find(key);
+    const old = spot.isFound ? this.#forget(key, this.resolved(key, page.rowAt(spot))) : undefined;
+    page.put(spot, key, isLarge(value) ? { value: LARGE, revision, expiresAt } : (row as PageRow<Place>));
     if (isLarge(value)) this.#addLarge(key, value);
     if (expiresAt > 0) this.#expiries.set({ at: expiresAt, key }, undefined);
     this.memoryBytes += memoryOf(key.length, expiresAt > 0);
-    if (page.liveBytes > PAGE_BYTES && page.count > 1) this.#addPage(page.split());
+    if (page.isOverfull) this.#addPage(page.split());
     return old;
   }
 
   delete(key: string): Row | undefined {
     const [lowest, shared] = this.pages.getPairOrNextLower(key)!;
-    const index = shared.search(key);
-    if (index < 0) return undefined;
+    const spot = shared.find(key);
+    if (!spot.isFound) return undefined;
+    const old = this.#forget(key, this.resolved(key, shared.rowAt(spot)));
     const page = this.#writable(lowest, shared);
-    const old = this.#forget(key, this.rowAt(page, index));
-    page.remove(index);
-    if (page.liveBytes < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
+    page.remove(spot.index);
+    if (page.size < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
     return old;
   }
 
@@ -174,57 +202,63 @@ export class KeyIndex extends KeyView {
    * @returns false if a key was refused
    */
   deleteWhile(range: Range, take: (key: string, row: Row) => boolean): boolean {
-    const cuts: { lowest: string; page: KeyPage; from: number; count: number }[] = [];
+    const [, , isReverse] = range;
+    const cuts: Span[] = [];
     let isComplete = true;
-    for (const { lowest, page, first, end, step } of this.spans(range)) {
-      let i = first;
-      for (; i !== end; i += step) {
-        const key = page.textAt(i);
-        const row = this.rowAt(page, i);
+    for (const span of this.spans(range)) {
+      let count = 0;
+      for (const [key, row] of this.read(span, isReverse, (cursor) => cursor.text())) {
         if (!take(key, row)) break;
         this.#forget(key, row);
+        count++;
       }
-      if (i !== first) cuts.push({ lowest, page, from: step > 0 ? first : i + 1, count: Math.abs(i - first) });
-      isComplete = i === end;
+      if (count > 0) cuts.push({ ...span, first: isReverse ? span.first + span.count - count : span.first, count });
+      isComplete = count === span.count;
       if (!isComplete) break;
     }
-    for (const { lowest, page, from, count } of cuts) this.#writable(lowest, page).remove(from, count);
+    for (const { lowest, page, first, count } of cuts) this.#writable(lowest, page).remove(first, count);
     // Merge only now, since it moves keys between the pages.
     for (const { lowest } of cuts) {
       const page = this.pages.get(lowest)!;
-      if (page.liveBytes < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
+      if (page.size < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
     }
     return isComplete;
   }
 
   /** The rows of a range whose value, or a piece of it, is before this offset. @returns the last key that was looked at */
   findBefore(offset: number, range: Range, visit: (key: string, row: Row) => void): string | undefined {
-    let last: string | undefined;
-    for (const { page, first, end } of this.spans(range)) {
+    let cursor: EntryCursor | undefined;
+    for (const { page, first, count } of this.spans(range)) {
+      cursor = page.cursor(first);
       // A large value has the offset 0 in its page.
-      for (let i = first; i < end; i++) if (page.offsetAt(i) < offset) visit(page.textAt(i), this.rowAt(page, i));
-      if (end > first) last = page.textAt(end - 1);
+      for (let i = 0; i < count; i++) if (cursor.advance().offset() < offset) visit(cursor.text(), this.rowOf(cursor));
     }
-    return last;
+    return cursor?.text();
   }
 
   /** Takes the parts of a snapshot in order. */
   restore(part: IndexPart): void {
     if (part[0] === 'large') this.#addLarge(keyOf(part[1]), part[2]);
-    else for (const page of KeyPage.decode(part[1], this.#generation)) this.#restorePage(page);
+    else if (part[0] === 'pages') for (const entries of part[1]) this.#restorePage(entries);
+    else readFlatRun(part[1], (key, row) => this.set(key, row));
   }
 
-  #restorePage(page: KeyPage): void {
+  #restorePage(entries: Buffer): void {
+    const { page, keyBytes, hasExpiry } = KeyPage.restore(entries, this.#generation);
     this.#addPage(page);
+    this.memoryBytes += page.count * memoryOf(0, false) + keyBytes;
+    if (!hasExpiry) return;
+    const cursor = page.cursor();
     for (let i = 0; i < page.count; i++) {
-      const { expiresAt } = page.rowAt(i);
-      if (expiresAt > 0) this.#expiries.set({ at: expiresAt, key: keyOf(page.keyAt(i)) }, undefined);
-      this.memoryBytes += memoryOf(page.keyLengthAt(i), expiresAt > 0);
+      const { expiresAt } = cursor.advance().row();
+      if (expiresAt === 0) continue;
+      this.#expiries.set({ at: expiresAt, key: cursor.text() }, undefined);
+      this.memoryBytes += memoryOf(cursor.keyLength, true) - memoryOf(cursor.keyLength, false);
     }
   }
 
   #addPage(page: KeyPage): void {
-    this.pages.set(keyOf(page.keyAt(0)), page);
+    this.pages.set(page.cursor(1).text(), page);
   }
 
   #writable(lowest: string, page: KeyPage): KeyPage {
@@ -238,7 +272,7 @@ export class KeyIndex extends KeyView {
   /** Moves a small page's keys into the page before it, if they fit. */
   #mergeDown(lowest: string, page: KeyPage): void {
     const before = this.pages.nextLowerPair(lowest);
-    if (before === undefined || (page.count > 0 && before[1].liveBytes + page.liveBytes > PAGE_BYTES)) return;
+    if (before === undefined || (page.count > 0 && before[1].size + page.size > PAGE_BYTES)) return;
     this.#writable(...before).append(page);
     this.pages.delete(lowest);
   }

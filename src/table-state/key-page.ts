@@ -1,230 +1,175 @@
 /**
- * A run of neighbouring keys, packed into one buffer, so that the garbage collector sees a few objects for a hundred keys. Snapshots
- * hold the same entries:
- *
- *   | u24 key length | key | u48 offset | u24 position | u24 length | u48 revision | u48 expires at |      big-endian
- *
- * Entries are appended to the buffer, and `starts` has their order. As an argument, a key is a Latin-1 string of its bytes, which sorts
- * as they do.
+ * A run of neighbouring keys with their rows, in one buffer (page-entries.ts). The garbage collector thus sees a few objects for a hundred
+ * keys, and a snapshot holds the page as it is. As an argument, a key is a Latin-1 string of its bytes, which sorts as they do.
  */
+import { invariant } from '../errors/errors.js';
+import {
+  EntryCursor,
+  entryAfter,
+  findSpot,
+  headerBytesOf,
+  type Row,
+  rowAt,
+  rowBytesOf,
+  rowTagAt,
+  rowTagOf,
+  type Spot,
+  sharedAt,
+  suffixAt,
+  suffixBytesAt,
+  summaryOf,
+  writeHeader,
+  writeRow,
+  writeText,
+} from './page-entries.js';
 import type { Place } from './table-calls.js';
 
-const LENGTH_BYTES = 3;
-/** The positions of a row's fields after the key, and its size. */
-const ROW = { offset: 0, position: 6, length: 9, revision: 12, expiresAt: 18, bytes: 24 };
-/** A page is split beyond this size. It is what a write copies while a pin shares the page. */
-export const PAGE_BYTES = 4096;
-/** A new buffer is this much larger than its entries. */
-const GROWTH = 1.5;
-
-export interface Row<Value> {
-  readonly value: Value;
-  readonly revision: number;
-  /** 0 if the key does not expire. */
-  readonly expiresAt: number;
-}
+/** A page is split beyond this size. A search reads half of it, and a write copies it while a pin shares it. */
+export const PAGE_BYTES = 2048;
+/** A page of long keys may be larger, since each page costs a second copy of its first key. */
+const MIN_KEYS_TO_SPLIT = 8;
+/** The room for further entries in a new buffer. */
+const SPARE_BYTES = PAGE_BYTES / 6;
+const NO_BYTES = Buffer.alloc(0);
 
 export class KeyPage {
   /** The index changes a page in place only while this is its own generation. */
   readonly generation: number;
-  /** The bytes of the entries that have not been removed. */
-  liveBytes = 0;
-  #bytes: Buffer;
-  #starts: number[] = [];
-  #end = 0;
+  count = 0;
+  /** The bytes of the entries. */
+  size = 0;
+  #bytes: Buffer = NO_BYTES;
 
-  constructor(generation: number, capacity = 0) {
+  constructor(generation: number) {
     this.generation = generation;
-    this.#bytes = Buffer.allocUnsafeSlow(Math.ceil(capacity));
   }
 
-  /** Cuts a snapshot's run of entries into pages. */
-  static *decode(entries: Buffer, generation: number): Generator<KeyPage> {
-    for (let from = 0, to = 0; from < entries.length; from = to) {
-      const starts = [];
-      for (; to < entries.length && to - from < PAGE_BYTES / GROWTH; to += sizeAt(entries, to)) starts.push(to - from);
-      const page = new KeyPage(generation, to - from);
-      page.#starts = starts;
-      page.#end = page.liveBytes = entries.copy(page.#bytes, 0, from, to);
-      yield page;
-    }
-  }
-
-  get count(): number {
-    return this.#starts.length;
+  /** Copies a page out of a snapshot. @returns the page, the sum of its keys' lengths, and whether any of them expires */
+  static restore(entries: Buffer, generation: number): { page: KeyPage; keyBytes: number; hasExpiry: boolean } {
+    const page = new KeyPage(generation);
+    const { count, keyBytes, hasExpiry } = summaryOf(entries);
+    page.count = count;
+    page.#bytes = Buffer.allocUnsafeSlow(entries.length);
+    page.#bytes.set(entries);
+    page.size = entries.length;
+    return { page, keyBytes, hasExpiry };
   }
 
   get capacity(): number {
     return this.#bytes.length;
   }
 
-  /** @returns the key's index; if it is absent, the complement (~) of the index that it would get */
-  search(key: string): number {
-    let low = 0;
-    for (let high = this.count; low < high; ) {
-      const middle = (low + high) >>> 1;
-      const order = this.#compare(middle, key);
-      if (order === 0) return middle;
-      if (order < 0) low = middle + 1;
-      else high = middle;
-    }
-    return ~low;
+  get isOverfull(): boolean {
+    return this.size > PAGE_BYTES && this.count >= MIN_KEYS_TO_SPLIT;
   }
 
-  countBelow(key: string): number {
-    const index = this.search(key);
-    return index < 0 ? ~index : index;
+  /** A view of the page's bytes. */
+  get entries(): Buffer {
+    return this.#bytes.subarray(0, this.size);
   }
 
-  keyLengthAt(index: number): number {
-    return readU24(this.#bytes, this.#starts[index]!);
+  /** A cursor before the entry with this index. */
+  cursor(index = 0): EntryCursor {
+    return new EntryCursor(this.#bytes).advance(index);
   }
 
-  keyAt(index: number): Buffer {
-    const length = this.keyLengthAt(index);
-    const key = Buffer.allocUnsafe(length);
-    copyBytes(this.#bytes, this.#starts[index]! + LENGTH_BYTES, length, key, 0);
-    return key;
+  find(key: string): Spot {
+    return findSpot(this.#bytes, this.count, key);
   }
 
-  /** The key as a string, which spares a buffer. */
-  textAt(index: number): string {
-    const start = this.#starts[index]! + LENGTH_BYTES;
-    return this.#bytes.toString('latin1', start, start + this.keyLengthAt(index));
+  rowAt({ at }: Spot): Row<Place> {
+    return rowAt(this.#bytes, at);
   }
 
-  offsetAt(index: number): number {
-    return readU48(this.#bytes, this.#rowStart(index) + ROW.offset);
-  }
-
-  rowAt(index: number): Row<Place> {
+  /** Adds a key at its spot, or replaces its row. */
+  put({ isFound, at, sharedBefore, sharedAfter }: Spot, key: string, row: Row<Place>): void {
+    const rowTag = rowTagOf(row);
+    const suffixBytes = key.length - sharedBefore;
+    const size = headerBytesOf(sharedBefore, suffixBytes) + suffixBytes + rowBytesOf(rowTag);
+    if (isFound) this.#resize(at, entryAfter(this.#bytes, at), size);
+    else if (at === this.size) this.#resize(at, at, size);
+    else this.#openBefore(at, size, sharedAfter);
+    if (!isFound) this.count++;
     const bytes = this.#bytes;
-    const at = this.#rowStart(index);
-    return {
-      value: [readU48(bytes, at + ROW.offset), readU24(bytes, at + ROW.position), readU24(bytes, at + ROW.length)],
-      revision: readU48(bytes, at + ROW.revision),
-      expiresAt: readU48(bytes, at + ROW.expiresAt),
-    };
-  }
-
-  setRow(index: number, [offset, position, length]: Place, revision: number, expiresAt: number): void {
-    const bytes = this.#bytes;
-    const at = this.#rowStart(index);
-    writeU48(bytes, at + ROW.offset, offset);
-    writeU24(bytes, at + ROW.position, position);
-    writeU24(bytes, at + ROW.length, length);
-    writeU48(bytes, at + ROW.revision, revision);
-    writeU48(bytes, at + ROW.expiresAt, expiresAt);
-  }
-
-  /** Adds a key, whose row must be set next. */
-  insert(index: number, key: string): void {
-    const start = this.#allocate(LENGTH_BYTES + key.length + ROW.bytes);
-    const bytes = this.#bytes;
-    writeU24(bytes, start, key.length);
-    for (let i = 0; i < key.length; i++) bytes[start + LENGTH_BYTES + i] = key.charCodeAt(i);
-    this.#starts.splice(index, 0, start);
+    const suffix = writeHeader(bytes, at, rowTag, sharedBefore, suffixBytes);
+    const end = writeRow(bytes, writeText(bytes, suffix, key, sharedBefore), row);
+    invariant(end === at + size, 'an entry fills the room that was made for it');
   }
 
   remove(index: number, count = 1): void {
-    for (const start of this.#starts.splice(index, count)) this.liveBytes -= sizeAt(this.#bytes, start);
-    if (this.capacity > 2 * GROWTH * this.liveBytes) this.#repack(this.liveBytes);
+    const bytes = this.#bytes;
+    const cursor = this.cursor(index + 1);
+    const { at } = cursor;
+    if (index + count === this.count) {
+      this.size = at;
+    } else {
+      // The entry after the gap can share only what all the removed ones did.
+      let shared = sharedAt(bytes, at);
+      for (let i = 0; i < count; i++) shared = Math.min(shared, sharedAt(bytes, cursor.advance().at));
+      const rowTag = rowTagAt(bytes, cursor.at);
+      const suffixBytes = cursor.keyLength - shared;
+      const row = entryAfter(bytes, cursor.at) - rowBytesOf(rowTag);
+      this.#resize(at, row, headerBytesOf(shared, suffixBytes) + suffixBytes);
+      writeText(this.#bytes, writeHeader(this.#bytes, at, rowTag, shared, suffixBytes), cursor.text(), shared);
+    }
+    this.count -= count;
+    if (this.capacity > 1.5 * this.size + SPARE_BYTES) this.#reallocate(this.size);
   }
 
   /** Adds the entries of another page from an index on. Their keys must follow all of this page's. */
   append(source: KeyPage, from = 0): void {
-    for (let i = from; i < source.count; i++) {
-      const start = this.#allocate(sizeAt(source.#bytes, source.#starts[i]!));
-      source.copyEntry(i, this.#bytes, start);
-      this.#starts.push(start);
-    }
+    if (from === source.count) return;
+    const first = source.cursor(from + 1);
+    const rest = source.entries.subarray(entryAfter(source.#bytes, first.at));
+    const key = first.text();
+    const spot = this.find(key);
+    invariant(spot.index === this.count, "appended keys follow the page's own");
+    this.put(spot, key, first.row());
+    const { size } = this;
+    this.#resize(size, size, rest.length);
+    this.#bytes.set(rest, size);
+    this.count += source.count - from - 1;
   }
 
   /** Moves the upper half of the keys into a new page. */
   split(): KeyPage {
     const half = this.count >>> 1;
-    const upper = new KeyPage(this.generation, (GROWTH * this.liveBytes) / 2);
+    const upper = new KeyPage(this.generation);
     upper.append(this, half);
     this.remove(half, upper.count);
-    this.#repack(this.liveBytes);
     return upper;
   }
 
   clone(generation: number): KeyPage {
-    const copy = new KeyPage(generation, this.capacity);
-    copy.#starts = this.#starts.slice();
-    copy.#end = this.#bytes.copy(copy.#bytes, 0, 0, this.#end);
-    copy.liveBytes = this.liveBytes;
+    const copy = new KeyPage(generation);
+    copy.count = this.count;
+    copy.size = this.size;
+    copy.#bytes = this.#bytes;
+    copy.#reallocate(this.size);
     return copy;
   }
 
-  /** @returns the end of the copy */
-  copyEntry(index: number, target: Buffer, at: number): number {
+  /** Makes room before an entry, which then shares this many bytes with the new one. */
+  #openBefore(at: number, size: number, shared: number): void {
     const bytes = this.#bytes;
-    const start = this.#starts[index]!;
-    const size = sizeAt(bytes, start);
-    copyBytes(bytes, start, size, target, at);
-    return at + size;
+    const rowTag = rowTagAt(bytes, at);
+    const dropped = shared - sharedAt(bytes, at);
+    const suffixBytes = suffixBytesAt(bytes, at) - dropped;
+    this.#resize(at, suffixAt(bytes, at) + dropped, size + headerBytesOf(shared, suffixBytes));
+    writeHeader(this.#bytes, at + size, rowTag, shared, suffixBytes);
   }
 
-  #rowStart(index: number): number {
-    return this.#starts[index]! + LENGTH_BYTES + this.keyLengthAt(index);
+  /** Replaces the bytes [from, to) by this many, which the caller must write. */
+  #resize(from: number, to: number, length: number): void {
+    const size = this.size + length - (to - from);
+    if (size > this.capacity) this.#reallocate(size);
+    if (size !== this.size && to < this.size) this.#bytes.copyWithin(from + length, to, this.size);
+    this.size = size;
   }
 
-  #compare(index: number, key: string): number {
-    const bytes = this.#bytes;
-    const start = this.#starts[index]! + LENGTH_BYTES;
-    const length = this.keyLengthAt(index);
-    for (let i = 0, shared = Math.min(length, key.length); i < shared; i++) {
-      const order = bytes[start + i]! - key.charCodeAt(i);
-      if (order !== 0) return order;
-    }
-    return length - key.length;
-  }
-
-  #allocate(size: number): number {
-    if (this.#end + size > this.capacity) this.#repack(this.liveBytes + size);
-    this.liveBytes += size;
-    this.#end += size;
-    return this.#end - size;
-  }
-
-  #repack(neededBytes: number): void {
-    const bytes = Buffer.allocUnsafeSlow(Math.ceil(neededBytes + (GROWTH - 1) * Math.min(neededBytes, PAGE_BYTES)));
-    this.#end = 0;
-    for (let i = 0; i < this.count; i++) {
-      const start = this.#end;
-      this.#end = this.copyEntry(i, bytes, start);
-      this.#starts[i] = start;
-    }
+  #reallocate(neededBytes: number): void {
+    const bytes = Buffer.allocUnsafeSlow(Math.ceil(neededBytes + SPARE_BYTES));
+    bytes.set(this.entries);
     this.#bytes = bytes;
   }
-}
-
-function sizeAt(bytes: Buffer, start: number): number {
-  return LENGTH_BYTES + readU24(bytes, start) + ROW.bytes;
-}
-
-// Buffer's own methods check their arguments, which costs more than the access to so few bytes.
-function copyBytes(source: Buffer, start: number, length: number, target: Buffer, at: number): void {
-  for (let i = 0; i < length; i++) target[at + i] = source[start + i]!;
-}
-
-function readU24(bytes: Buffer, at: number): number {
-  return (bytes[at]! << 16) | (bytes[at + 1]! << 8) | bytes[at + 2]!;
-}
-
-function readU48(bytes: Buffer, at: number): number {
-  return readU24(bytes, at) * 2 ** 24 + readU24(bytes, at + 3);
-}
-
-function writeU24(bytes: Buffer, at: number, value: number): void {
-  bytes[at] = value >>> 16;
-  bytes[at + 1] = value >>> 8;
-  bytes[at + 2] = value;
-}
-
-function writeU48(bytes: Buffer, at: number, value: number): void {
-  writeU24(bytes, at, Math.floor(value / 2 ** 24));
-  writeU24(bytes, at + 3, value);
 }

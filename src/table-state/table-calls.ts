@@ -10,6 +10,8 @@ import { isPlainMsgpack } from '../input/plain-msgpack.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
 export const BULK_VERSION = 2;
+/** The machine version from which snapshots hold the index and the history as they are in memory. It needs feature level 11. */
+export const PACKED_VERSION = 3;
 
 export const MAX_KEY_BYTES = 64 * 1024;
 /** The size limit of one encoded call. */

@@ -7,6 +7,8 @@
  *
  * Version 2 adds bulk revisions: the commit of a staged batch, and a `clear` of more than a page. Either is decided by its command, and
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
+ *
+ * From version 3 on, snapshots are packed.
  */
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
@@ -28,6 +30,7 @@ import {
   type Location,
   lengthOf,
   type Operation,
+  PACKED_VERSION,
   type Piece,
   type Place,
   placesOf,
@@ -84,7 +87,7 @@ const ANSWER_BYTES = 32;
 const CONDITION_FAILED: Outcome = [0, false, []];
 
 export class TableState extends SlicedMachine implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
-  readonly version = BULK_VERSION;
+  readonly version = PACKED_VERSION;
   readonly zeroCopy = true;
   /** Rises by one with each write whose conditions hold, each `clear` that deletes a key, and each round of expiry. */
   revision = 0;
@@ -206,10 +209,15 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     return this.stateBytes;
   }
 
-  *snapshotParts(): Iterable<Part> {
+  snapshotParts(): Iterable<Part> {
+    return this.parts(this.packsSnapshots);
+  }
+
+  /** @param isPacked false gives the form that every release reads, which is the same on all replicas */
+  *parts(isPacked: boolean): Generator<Part> {
     invariant(!this.isApplying, 'a snapshot holds whole revisions');
     const { revision, history, space } = this;
-    const frozen = [this.index.freeze().parts(), history.parts(), this.staged.parts()];
+    const frozen = [this.index.freeze().parts(isPacked), history.parts(isPacked), this.staged.parts()];
     const holds = Array.from(this.#holds, ([session, { offset, bytes }]): StoredHold => [session, [offset, bytes]]);
     const limits = encodeLimits(this.#limits);
     yield [
@@ -222,10 +230,15 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
     for await (const part of parts) {
       if (part[0] === 'head') this.#restoreHead(part[1]);
-      else if (part[0] === 'step') this.history.restore(part);
+      else if (part[0] === 'step' || part[0] === 'changes') this.history.restore(part);
       else if (part[0] === 'staged') this.staged.restore(part);
       else this.index.restore(part);
     }
+  }
+
+  /** Whether `PACKED_VERSION` is in effect. */
+  protected get packsSnapshots(): boolean {
+    return false;
   }
 
   /** Called when a read asks to pin the present index. It must not change the state. */
@@ -278,7 +291,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     if (!this.#hasMemoryFor(writes)) return 'memory';
     this.revision++;
     for (const { key, value } of writes) if (value !== null) this.space.add(key, value);
-    this.#applyWrites(writes, entry.offset, entry.time);
+    this.#applyWrites(writes, entry.time);
     return [this.revision, false, []];
   }
 
@@ -309,7 +322,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   *#commit(session: number, { slices, firstOffset }: StagedBatch, time: number): Generator<void> {
     for (const writes of slices) {
-      this.#applyWrites(writes, firstOffset, time);
+      this.#applyWrites(writes, time);
       this.#recordSlice(firstOffset, time);
       yield;
     }
@@ -365,7 +378,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   }
 
   /** @param writes their values are already counted in `space` */
-  #applyWrites(writes: readonly Write[], stepOffset: number, time: number): void {
+  #applyWrites(writes: readonly Write[], time: number): void {
     const { revision } = this;
     for (const { key, value, ttlMs } of writes) {
       if (value === null) {
@@ -373,7 +386,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
       } else {
         const old = this.index.set(key, { value, revision, expiresAt: ttlMs > 0 ? time + ttlMs : 0 });
         if (old !== undefined) this.space.remove(key, old.value);
-        this.#changes.push(changeOf(key, revision, value, stepOffset));
+        this.#changes.push(changeOf(key, revision, value));
       }
     }
   }

@@ -61,19 +61,24 @@ function* liveValuesOf({ index, staged }: TableState): Generator<[key: Buffer, L
 
 /** Checks that a snapshot holds the whole state. A replica's next command may hide what its restore has left out. @throws RunError */
 export async function checkRestore(state: TableState): Promise<void> {
-  const [crc, parts, copy] = [checksumOf(state), partsOf(state), new TableState()];
-  async function* decoded(): AsyncGenerator<never> {
-    for (const part of parts) yield unpack(part) as never;
+  const crc = checksumOf(state);
+  const forms = [false, true].map((isPacked) => partsOf(state, isPacked));
+  for (const parts of forms) {
+    const copy = new TableState();
+    await copy.restoreParts(decoded(parts));
+    check(checksumOf(copy) === crc, 'a table differs from the copy that was restored from its snapshot');
   }
-  await copy.restoreParts(decoded());
-  check(checksumOf(copy) === crc, 'a table differs from the copy that was restored from its snapshot');
 }
 
-function partsOf(state: TableState): Buffer[] {
-  return Array.from(state.snapshotParts(), (part) => pack(part));
+async function* decoded(parts: readonly Buffer[]): AsyncGenerator<never> {
+  for (const part of parts) yield unpack(part) as never;
+}
+
+function partsOf(state: TableState, isPacked: boolean): Buffer[] {
+  return Array.from(state.parts(isPacked), (part) => pack(part));
 }
 
 function checksumOf(state: TableState): number {
-  const bytes = pack([state.stateBytes, state.wakeAt(), partsOf(state)]);
+  const bytes = pack([state.stateBytes, state.wakeAt(), partsOf(state, false)]);
   return crc32c(bytes, 0, bytes.length);
 }

@@ -287,7 +287,7 @@ export class HostedMachines {
       growsSegments: options.segmentBytes === DEFAULT_SEGMENT_BYTES && !isFixed,
       log: replica.log,
       pinIdleMs: TABLE_PIN_IDLE_MS,
-      mayUpgrade: () => supports(plane.controller.commonLevel, 'large-table-batches'),
+      mayUpgrade: (feature) => supports(plane.controller.commonLevel, feature),
       keepHeadroom: () => node.keepHeadroom([topic]),
       readFailure: (error) => replica.readFailure(error),
     });

@@ -1,0 +1,49 @@
+// A table's snapshots are packed only once every node can read them, and both forms hold the whole state.
+import { expect, test } from 'vitest';
+import { pack, unpack } from '../../src/machine/values.js';
+import { type Change, ChangeHistory } from '../../src/table-state/change-history.js';
+import { eventually, sleep } from '../cluster/harness.js';
+import { del, keysOf, machineOf, MIB, put, simulateTable } from './tables.js';
+
+test.each([
+  [10, ['head', 'keys', 'step']],
+  [11, ['head', 'pages', 'changes']],
+])('at feature level %i, a replica starts from a snapshot of %j', async (featureLevel, kinds) => {
+  const { cluster, table } = await simulateTable(3, { featureLevel });
+  const leader = await cluster.leader('kv');
+  const away = (leader % 3) + 1;
+  await cluster.stopNode(away);
+  for (let i = 0; i < 16; i++) await table.put('filler', 'x'.repeat(MIB / 2));
+  const keys = keysOf(1000);
+  await table.batch(keys.map((key) => put(key)));
+  const after = await table.revision();
+  await table.batch([del('filler'), put('last')]);
+  await cluster.node(leader).machine('kv', 0).local.snapshot();
+  await eventually(() => expect(cluster.node(leader).replica('kv', 0).log.start).toBeGreaterThan(0));
+  const parts = Array.from(machineOf(cluster, leader).snapshotParts(), ([kind]) => kind);
+  expect([...new Set(parts)]).toEqual(kinds);
+
+  await cluster.startNode(away);
+  await sleep(2000);
+  await cluster.admin().transferLeadership('kv', 0, away);
+  expect(await table.values().all()).toEqual([...keys, 'last']);
+  expect((await table.watch({ after }).next()).value.changes).toEqual([del('filler'), put('last')]);
+});
+
+test.each([true, false])('the history keeps each kind of change through a snapshot; packed: %s', (isPacked) => {
+  const changes: Change[] = [
+    { key: '', revision: 2 ** 40, value: [9, 0, 0] },
+    { key: 'gone\xff', revision: 2 ** 40, value: null },
+    { key: 's'.repeat(65_536), revision: 2 ** 40 + 1, value: [2 ** 47, 1, 2] },
+    { key: 'large', revision: 2 ** 40 + 1, value: { pieces: [10, 11].map((at) => [at, 3, 4, 2 ** 32 - 1]) } },
+  ];
+  const [history, copy] = [new ChangeHistory(), new ChangeHistory()];
+  history.add({ offset: 9, time: 1, input: 2, changes });
+  for (const part of history.parts(isPacked)) copy.restore(unpack(pack(part)));
+  const { items } = copy.read([0, 0], true, () => true);
+  expect(items.map(([key, value, revision]) => ({ key: key.toString('latin1'), revision, value }))).toEqual(changes);
+  copy.trim(1, 2, history.memoryBytes);
+  expect([copy.floor, copy.memoryBytes]).toEqual([0, history.memoryBytes]);
+  copy.trim(1, 3, Infinity);
+  expect([copy.floor, copy.memoryBytes]).toEqual([2 ** 40 + 1, 0]);
+});
