@@ -533,6 +533,14 @@ const SIMULATIONS = tier(
       sample: 3,
     },
     {
+      name: 'tables:streams',
+      about: "a table's streams and their followers through kills",
+      run: firstSeed('STREAMS_SEEDS', 'test/table/streams/model'),
+      seed: 1,
+      size: 100,
+      sample: 2,
+    },
+    {
       name: 'tables:packages',
       about: 'five published packages give the results of classic-level',
       run: 'node test/table/packages/run.mjs',

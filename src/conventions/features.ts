@@ -118,6 +118,8 @@ export const FEATURES = {
   'recorded-drains': 11,
   /** A table's snapshots hold its pages of keys as they are. */
   'packed-tables': 11,
+  /** A table's machine numbers and trims the records of streams. */
+  'table-streams': 11,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

@@ -128,6 +128,8 @@ export const ERROR_CODES = [
   'OBJECT_NOT_FOUND',
   /** The object store is unreachable or slow, or refuses the request. The message names the cause. */
   'OBJECT_STORE_UNAVAILABLE',
+  /** The table's stream that was being followed has been deleted. Another may have its name by now. */
+  'STREAM_DELETED',
 ] as const;
 
 /** One of `ERROR_CODES`. */

@@ -25,6 +25,7 @@ import {
   type Item,
   isLarge,
   isStaging,
+  isStreamCall,
   isWrite,
   itemsOf,
   type Location,
@@ -46,6 +47,7 @@ import {
   type Sent,
   type SessionTag,
   SMALL_VALUE_BYTES,
+  STREAMS_VERSION,
 } from '../table-state/table-calls.js';
 import { readPage } from '../table-state/table-reads.js';
 import { encodeLimits, type Outcome, type TableCommand, TableState } from '../table-state/table-state.js';
@@ -56,7 +58,7 @@ import { WatchGroups } from './watch-groups.js';
 /** Where a table's replica runs: in a node, or on an embedded log. */
 export interface TableHost extends PinHost, ReclaimerHost {
   /** Whether every replica's code knows the machine version that this feature needs. */
-  mayUpgrade(feature: 'large-table-batches' | 'packed-tables'): boolean;
+  mayUpgrade(feature: 'large-table-batches' | 'packed-tables' | 'table-streams'): boolean;
   keepHeadroom(): Promise<DiskRoom>;
   /** Turns corruption into another error while an intact replica can take over. */
   readFailure?(error: VarveError): VarveError;
@@ -274,6 +276,7 @@ export class TableMachine extends TableState {
     const { memory, environment } = this.#host;
     if (!this.#hasSpaceFor(calls)) await this.#awaitSpace(session, calls);
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
+    if (this.#running.version < STREAMS_VERSION && calls.some(isStreamCall)) await this.#upgradeForStreams();
     if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
     await this.#reclaimer.backlog;
     const limits = {
@@ -302,6 +305,14 @@ export class TableMachine extends TableState {
     // A new leader may not have applied an earlier upgrade yet.
     if (calls.some(isStaging) && (await running.query(() => running.version < BULK_VERSION)))
       throw needsLevel9(this.#host.name);
+  }
+
+  /** Refuses with the code of a leader that does not know the calls, so that handles have one case to explain. */
+  async #upgradeForStreams(): Promise<void> {
+    const running = this.#running;
+    if (this.#host.mayUpgrade('table-streams')) return running.upgrade(STREAMS_VERSION);
+    if (await running.query(() => running.version < STREAMS_VERSION))
+      throw new VarveError('INVALID_ARGUMENT', `table "${this.#host.name}": the feature level has no streams`);
   }
 
   /** A pinned revision never changes, so even a deposed leader may serve it. */
@@ -389,6 +400,11 @@ export class TableMachine extends TableState {
     if (reason === 'abandoned') {
       const message = `table "${name}": a large batch was interrupted for too long. Nothing was written; write it again`;
       return { code: 'SESSION_EXPIRED', message };
+    }
+    if (reason === 'malformed stream') {
+      const problem = 'the last key of a stream is one that no append has written';
+      const advice = 'Nothing was written; end(stream) names the key. Delete it, or the stream';
+      return { code: 'INVALID_ARGUMENT', message: `table "${name}": ${problem}. ${advice}` };
     }
     if (reason === 'staging memory') {
       const problem = `large batches would take more than half of the memory limit of ${memory.limitBytes} bytes`;

@@ -7,13 +7,18 @@ import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { SessionKey } from '../machine/machine-record.js';
 import { unpack } from '../machine/values.js';
 import { isPlainMsgpack } from '../input/plain-msgpack.js';
+import { MAX_NUMBER_BYTES, MAX_STREAM_ID } from './stream-keys.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
 export const BULK_VERSION = 2;
 /** The machine version from which snapshots hold the index and the history as they are in memory. It needs feature level 11. */
 export const PACKED_VERSION = 3;
+/** The machine version that has the calls `append` and `trim`. It needs feature level 11. */
+export const STREAMS_VERSION = 3;
 
 export const MAX_KEY_BYTES = 64 * 1024;
+/** The limit on the name of a stream, and on that of a set of streams. */
+export const MAX_NAME_BYTES = 1024;
 /** The size limit of one encoded call. */
 export const MAX_CALL_BYTES = 4 * 1024 * 1024;
 /** The limits of a staged batch. Its bytes are those of its keys and values. */
@@ -47,8 +52,30 @@ export type StagingCall =
   | readonly ['stage', number: number, readonly Operation[]]
   | readonly ['piece', number: number, Buffer]
   | readonly ['commit', number: number, readonly Condition[]];
+export type Append = readonly [
+  stream: Buffer,
+  values: readonly Buffer[],
+  expectedLast?: number | undefined,
+  expectedId?: number,
+];
+/**
+ * A `write` that also appends to streams (stream-keys.ts). Those that it creates get `newId`. Its result has an item for each `Append`, with
+ * the stream's last number in place of the revision, and its id in place of the expiry.
+ */
+export type AppendCall = readonly [
+  'append',
+  readonly Operation[],
+  readonly Condition[],
+  setPrefix: Buffer,
+  newId: number,
+  readonly Append[],
+];
+/** A `clear` of a stream's records before a number, which leaves a mark in place of the last one. */
+export type TrimCall = readonly ['trim', setPrefix: Buffer, stream: Buffer, before: number, markValue: Buffer];
 export type Call =
   | Read
+  | AppendCall
+  | TrimCall
   | StagingCall
   | readonly ['write', readonly Operation[], readonly Condition[]]
   | readonly ['clear', Range];
@@ -161,16 +188,39 @@ export function isStaging([kind]: Call): boolean {
   return kind === 'stage' || kind === 'piece' || kind === 'commit';
 }
 
-/** The length of the largest value that a call writes; −1 if it writes none. */
-export function largestValue([kind, first, second]: Call): number {
+export function isStreamCall([kind]: Call): boolean {
+  return kind === 'append' || kind === 'trim';
+}
+
+/** The length of the largest value that a call writes; −1 if it writes none. A mark does not count, since it replaces a record. */
+export function largestValue([kind, first, second, , , appends]: Call): number {
   if (kind === 'piece') return Infinity;
-  const operations = kind === 'write' ? first : kind === 'stage' ? second : [];
-  return operations.reduce((most, [, value]) => Math.max(most, value?.length ?? -1), -1);
+  const operations = kind === 'write' || kind === 'append' ? first : kind === 'stage' ? second : [];
+  let largest = operations.reduce((most, [, value]) => Math.max(most, value?.length ?? -1), -1);
+  for (const [, values] of appends ?? []) for (const value of values) largest = Math.max(largest, value.length);
+  return largest;
+}
+
+/** Whether an append can be applied in one turn. The keys of its records count, although the call does not hold them. */
+export function fitsOneCall([, operations, conditions, prefix, , appends]: AppendCall): boolean {
+  let count = operations.length + conditions.length;
+  let keyBytes = 0;
+  for (const [stream, values] of appends) {
+    const keys = Math.max(1, values.length);
+    count += keys;
+    keyBytes += keys * (prefix.length + stream.length + MAX_NUMBER_BYTES);
+  }
+  return count <= MAX_OPERATIONS && keyBytes <= MAX_CALL_BYTES;
 }
 
 export function needsLevel9(table: string): VarveError {
   const problem = `a batch of more than ${MAX_CALL_BYTES} bytes or ${MAX_OPERATIONS} operations needs feature level 9`;
   return new VarveError('BATCH_TOO_LARGE', `table "${table}": ${problem}: upgrade all nodes, or split the batch`);
+}
+
+export function needsLevel11(table: string): VarveError {
+  const advice = 'upgrade all nodes, and start them without --feature-level';
+  return new VarveError('UNSUPPORTED_VERSION', `table "${table}": streams need feature level 11: ${advice}`);
 }
 
 type Test = (value: unknown) => boolean;
@@ -203,8 +253,13 @@ const isIds = listOf(isCount, MAX_CALLS);
 const isOperations = listOf(tuple(isKey, or(undefined, isBytes), or(undefined, isTtl)), MAX_OPERATIONS);
 const isConditions = listOf(tuple(isKey, isCount), MAX_OPERATIONS);
 const READS = { get: [listOf(isKey, MAX_OPERATIONS), isFlag], scan: [isRange, isFlag] };
+const isName: Test = (value) => Buffer.isBuffer(value) && value.length <= 2 * MAX_NAME_BYTES;
+const isAppend = tuple(isName, listOf(isBytes, MAX_OPERATIONS), or(undefined, isCount), or(undefined, isCount));
+const isStreamId: Test = (value) => isInteger(value, 1, MAX_STREAM_ID);
 const isCall = tagged({
   ...READS,
+  append: [isOperations, isConditions, isName, isStreamId, listOf(isAppend, MAX_OPERATIONS)],
+  trim: [isName, isName, isCount, (value) => Buffer.isBuffer(value) && value.length === 1],
   write: [isOperations, isConditions],
   clear: [isRange],
   stage: [isCount, isOperations],
@@ -223,8 +278,9 @@ const isRequest = tagged({
   fetch: [tuple(isCount, isLength, isLength, isCount)],
 });
 
-/** Writes need a session, and a call of a large batch goes alone. */
+/** Writes need a session, a call of a large batch goes alone, and an append is never staged. */
 function isConsistent([, session, calls]: CallsRequest): boolean {
+  if (calls.some((call) => call[0] === 'append' && !fitsOneCall(call))) return false;
   return calls.some(isWrite) === (session !== null) && (calls.length === 1 || !calls.some(isStaging));
 }
 

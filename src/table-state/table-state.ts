@@ -8,7 +8,7 @@
  * Version 2 adds bulk revisions: the commit of a staged batch, and a `clear` of more than a page. Either is decided by its command, and
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  *
- * From version 3 on, snapshots are packed.
+ * From version 3 on, snapshots are packed, and calls number and trim the records of streams (stream-writes.ts).
  */
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
@@ -20,7 +20,9 @@ import { type Change, ChangeHistory, changeOf, type HistoryPart } from './change
 import { type IndexPart, KeyIndex, memoryOf, type Row } from './key-index.js';
 import { keyOf } from './key-map.js';
 import { type StagedBatch, StagedBatches, type StagedPart, type Write } from './staged-batches.js';
+import { type Malformed, planAppend, planTrim } from './stream-writes.js';
 import {
+  type AppendCall,
   BULK_VERSION,
   type Call,
   type CallsRequest,
@@ -37,7 +39,9 @@ import {
   type Range,
   type Read,
   type Result,
+  STREAMS_VERSION,
   type StagingCall,
+  type TrimCall,
 } from './table-calls.js';
 import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
@@ -56,8 +60,8 @@ export type StoredLimits = readonly [memoryBytes: number, segmentBytes: number, 
 export type TableCommand = readonly ['calls', StoredLimits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
 /** A value, or one piece of a large value. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
-/** A string refuses a write: for want of memory, or because its staged batch is gone. */
-export type Outcome = Result<Location> | 'memory' | 'staging memory' | 'abandoned';
+/** A string refuses a write: for want of memory, because its staged batch is gone, or because its stream is malformed. */
+export type Outcome = Result<Location> | 'memory' | 'staging memory' | 'abandoned' | Malformed;
 
 /** What a session's last answer needs while it may be asked for again: the log from this offset, and its own memory. */
 interface AnswerHold {
@@ -279,6 +283,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
       this.staged.drop(session);
       return kind === 'write' ? this.#write(subject, conditions, entry) : this.#clear(subject, entry);
     }
+    if (call[0] === 'append' || call[0] === 'trim') {
+      invariant(entry.version >= STREAMS_VERSION, 'the leader raises the version before it changes a stream');
+      this.staged.drop(session);
+      return call[0] === 'append' ? this.#append(call, entry) : this.#trim(call, entry);
+    }
     const outcome = this.#stage(call, session, entry);
     if (typeof outcome === 'string' || outcome === CONDITION_FAILED) this.staged.drop(session);
     return outcome;
@@ -289,10 +298,39 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     if (!this.#allHold(conditions)) return CONDITION_FAILED;
     const writes = writesOf(operations, entry);
     if (!this.#hasMemoryFor(writes)) return 'memory';
+    this.#addRevision(writes, entry);
+    return [this.revision, false, []];
+  }
+
+  #append(call: AppendCall, entry: Entry): Outcome {
+    const [, operations, conditions, , , appends] = call;
+    this.#work += TOUCH_WORK * (operations.length + conditions.length);
+    for (const [, values] of appends) this.#work += TOUCH_WORK * (1 + values.length);
+    if (!this.#allHold(conditions)) return CONDITION_FAILED;
+    const plan = planAppend(this.index, call, (value) => placeOf(value, entry));
+    if (typeof plan === 'string') return plan === 'conflict' ? CONDITION_FAILED : plan;
+    this.#work += plan.keyBytes;
+    const writes = writesOf(operations, entry).concat(plan.writes);
+    if (!this.#hasMemoryFor(writes)) return 'memory';
+    // Live bytes include the keys. Unless they count as written too, they would hide as many dead bytes.
+    this.space.written += plan.keyBytes;
+    this.#addRevision(writes, entry);
+    return [this.revision, false, plan.ends];
+  }
+
+  #trim(call: TrimCall, entry: Entry): Outcome {
+    const [, , , , markValue] = call;
+    const plan = planTrim(this.index, call);
+    if (typeof plan === 'string') return plan;
+    if (plan.mark !== undefined)
+      this.#addRevision([{ key: plan.mark, value: placeOf(markValue, entry), ttlMs: 0 }], entry);
+    return this.#clear(plan.range, entry);
+  }
+
+  #addRevision(writes: readonly Write[], { time }: Entry): void {
     this.revision++;
     for (const { key, value } of writes) if (value !== null) this.space.add(key, value);
-    this.#applyWrites(writes, entry.time);
-    return [this.revision, false, []];
+    this.#applyWrites(writes, time);
   }
 
   #stage([kind, number, content]: StagingCall, session: number, entry: Entry): Outcome {

@@ -12,10 +12,12 @@ import {
   type Call,
   type CallsRequest,
   isStaging,
+  isStreamCall,
   isWrite,
   largestValue,
   MAX_CALLS,
   needsLevel9,
+  needsLevel11,
   type Read,
   type Refusal,
   type Replies,
@@ -44,7 +46,12 @@ const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   'UNKNOWN_TOPIC',
 ]);
 /** The errors that may concern only one kind of call in a request. */
-const ONE_SIDED: ReadonlySet<string> = new Set(['NOT_AUTHORIZED', 'DISK_FULL', 'BATCH_TOO_LARGE']);
+const ONE_SIDED: ReadonlySet<string> = new Set([
+  'NOT_AUTHORIZED',
+  'DISK_FULL',
+  'BATCH_TOO_LARGE',
+  'UNSUPPORTED_VERSION',
+]);
 
 /** The calls that change no key. */
 const INVISIBLE: ReadonlySet<Call[0]> = new Set(['get', 'scan', 'stage', 'piece']);
@@ -74,12 +81,13 @@ export interface Task {
 }
 
 /** The leader accepts or refuses all calls of one kind alike. */
-type Kind = 'read' | 'delete' | 'small put' | 'put';
+type Kind = 'read' | `${'' | 'stream '}${'delete' | 'small put' | 'put'}`;
 
 function kindOf(call: Call): Kind {
   if (!isWrite(call)) return 'read';
   const bytes = largestValue(call);
-  return bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
+  const kind = bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
+  return isStreamCall(call) ? `stream ${kind}` : kind;
 }
 
 /** @param read its buffers must not change */
@@ -215,6 +223,7 @@ export class CallQueue {
     let mayPin = calls.some(({ kind }) => kind === 'read');
     const results = await this.#request(calls, session, mayPin).catch((error: unknown) => {
       if (isOldLeader(error) && isStaging(calls[0]!.call)) throw needsLevel9(this.link.name);
+      if (isOldLeader(error) && calls.some(({ call }) => isStreamCall(call))) throw needsLevel11(this.link.name);
       if (!isOldLeader(error) || !mayPin) throw error;
       mayPin = false;
       return this.#request(calls, session, mayPin);

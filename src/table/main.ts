@@ -12,3 +12,13 @@ export {
   type WatchOptions,
 } from './table.js';
 export type { TableOptions } from './table-options.js';
+export {
+  type StreamAppend,
+  type StreamAppendOptions,
+  type StreamEnd,
+  type StreamFollowOptions,
+  type StreamReadOptions,
+  type StreamRecord,
+  TableStreams,
+  type TableStreamsOptions,
+} from './table-streams.js';

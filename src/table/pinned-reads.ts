@@ -8,7 +8,8 @@ import { turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { type Answer, type Found, fetchAnswer } from './answers.js';
 import { type CallQueue, prepareRead } from './call-queue.js';
-import { MAX_CALLS, PAGE_KEYS, type Read } from '../table-state/table-calls.js';
+import { MAX_CALLS, PAGE_KEYS, type Range, type Read } from '../table-state/table-calls.js';
+import { rangeAfter } from './table-iterator.js';
 import { GOODBYE_MS, isOldLeader, randomId } from './table-link.js';
 
 export interface SnapshotOption {
@@ -68,6 +69,27 @@ export class PinnedReads {
     });
   }
 
+  /** Reads a range at one revision. A pin makes later writes copy pages, so it is taken only once the range has exceeded a page. */
+  async scan(range: Range): Promise<Found[]> {
+    const read: Read = ['scan', range, true];
+    let id = 0;
+    const first = await this.queue.run({
+      first: () => prepareRead(read),
+      next: ({ isPartial }) => {
+        if (!isPartial || id > 0) return undefined;
+        id = ++this.#lastId;
+        return prepareRead(read, id);
+      },
+    });
+    if (id === 0) return first.found;
+    const rest = this.#scanRest(id, range, first);
+    this.#unfinished.add(rest);
+    return rest.finally(() => {
+      this.#unfinished.delete(rest);
+      this.release(id);
+    });
+  }
+
   /** @throws VarveError SESSION_EXPIRED if the pin is lost */
   async readAt(pin: number, revision: number, read: Read, mayBeText = false): Promise<Answer> {
     const { link } = this.queue;
@@ -122,6 +144,13 @@ export class PinnedReads {
     });
     if (found.length === keys.length) return { revision, isPartial: false, found };
     return getRest(keys, withValues, found, (page) => this.readAt(id, revision, page)).finally(() => this.release(id));
+  }
+
+  async #scanRest(pin: number, range: Range, first: Answer): Promise<Found[]> {
+    const found = [...first.found];
+    for (let page = first; page.isPartial; found.push(...page.found))
+      page = await this.readAt(pin, first.revision, ['scan', rangeAfter(range, found), true]);
+    return found;
   }
 
   async #sendReleases(): Promise<void> {

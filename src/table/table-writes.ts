@@ -23,6 +23,9 @@ const STAGING = { operations: PAGE_KEYS, bytes: 256 * 1024, pieceBytes: MAX_PIEC
 const FINE_STAGING: typeof STAGING = { operations: 1, bytes: 1, pieceBytes: 2500 };
 const EMPTY = Buffer.alloc(0);
 
+/** Sends a batch that has passed level's hooks and encodings. */
+export type BatchSender = (operations: readonly Operation[], conditions: readonly Condition[]) => Promise<Answer>;
+
 const sizeOf = ([key, value]: Operation): number => key.length + (value?.length ?? 0);
 
 /** Writes a batch in one call if it fits, and otherwise stages it. @throws VarveError BATCH_TOO_LARGE */

@@ -22,7 +22,8 @@ import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
 import { checkLocation, type LinkOptions, levelOptionsOf, openLink } from './table-link.js';
 import type { TableOptions } from './table-options.js';
-import { clearPinned, clearRange, writeBatch } from './table-writes.js';
+import { TableStreams, type TableStreamsOptions } from './table-streams.js';
+import { type BatchSender, clearPinned, clearRange, writeBatch } from './table-writes.js';
 import { WatchPolls } from './watch-polls.js';
 
 /** The option of a put that makes its key expire. */
@@ -68,11 +69,12 @@ export interface TableUpdate<Key = string, Value = string> {
   readonly changes: ({ type: 'put'; key: Key; value: Value } | { type: 'del'; key: Key })[];
 }
 
-/** The option that carries the conditions of `batchIf` through level's hooks and encodings, and its revision back. */
+/** The option that carries the conditions of `batchIf` or an append through level's hooks and encodings, and the answer back. */
 const ATTEMPT = Symbol('attempt');
 interface Attempt {
   readonly conditions: readonly Condition[];
-  revision?: number;
+  readonly send: BatchSender | undefined;
+  answer?: Answer;
 }
 
 const MANIFEST = {
@@ -160,17 +162,20 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     conditions: readonly TableCondition<Key>[],
     operations: TableOperation<Key, Value>[],
   ): Promise<number | false> {
-    return this.#whenOpen(async () => {
-      if (!Array.isArray(conditions)) throw invalid('conditions', conditions, 'an array of { key, revision }');
-      const attempt: Attempt = { conditions: conditions.map((condition) => this.#encodeCondition(condition)) };
-      const options = { [ATTEMPT]: attempt };
-      try {
-        // Level skips an empty batch, whose conditions still need an answer.
-        await (operations?.length === 0 ? this._batch([], options) : this.batch(operations, options as object));
-      } catch (error) {
-        if (error !== attempt) throw error;
-      }
-      return attempt.revision || false;
+    return this.#whenOpen(async () => (await this.#attempt(conditions, operations)).revision || false);
+  }
+
+  /**
+   * Gives the set of numbered streams that has this name. It needs no creating or closing.
+   * @throws VarveError INVALID_ARGUMENT
+   */
+  streams<V = Value>(name: string, options: TableStreamsOptions<V> = {}): TableStreams<V, Key, Value> {
+    checkOptionNames(options, ['valueEncoding']);
+    const { valueEncoding } = options as TableStreamsOptions<V>;
+    return new TableStreams<V, Key, Value>(name, {
+      encoding: this.valueEncoding<V, V>(valueEncoding as never),
+      whenOpen: (call) => this.#whenOpen(() => call(this.#reads, this.#polls)),
+      attempt: (conditions, operations, send) => this.#attempt(conditions, operations, send),
     });
   }
 
@@ -252,10 +257,12 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   /** @internal */
   async _batch(operations: readonly EncodedOperation[], options: { readonly [ATTEMPT]?: Attempt }): Promise<void> {
     const attempt = options[ATTEMPT];
-    const { revision } = await writeBatch(this.#calls, operations.map(operationOf), attempt?.conditions ?? []);
-    if (attempt !== undefined) attempt.revision = revision;
+    const encoded = operations.map(operationOf);
+    const conditions = attempt?.conditions ?? [];
+    const answer = await (attempt?.send?.(encoded, conditions) ?? writeBatch(this.#calls, encoded, conditions));
+    if (attempt !== undefined) attempt.answer = answer;
     // Throwing keeps level from emitting a `write` event.
-    if (revision === 0) throw attempt;
+    if (answer.revision === 0) throw attempt;
   }
 
   /** @internal */
@@ -285,6 +292,24 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     if (this.status === 'opening') return this.deferAsync(() => this.#whenOpen(call));
     if (this.status === 'open') return call();
     return Promise.reject(Object.assign(new Error('Database is not open'), { code: 'LEVEL_DATABASE_NOT_OPEN' }));
+  }
+
+  /** @param send takes the place of a plain write */
+  async #attempt(
+    conditions: readonly TableCondition<Key>[],
+    operations: TableOperation<Key, Value>[],
+    send?: BatchSender,
+  ): Promise<Answer> {
+    if (!Array.isArray(conditions)) throw invalid('conditions', conditions, 'an array of { key, revision }');
+    const attempt: Attempt = { conditions: conditions.map((condition) => this.#encodeCondition(condition)), send };
+    const options = { [ATTEMPT]: attempt };
+    try {
+      // Level skips an empty batch, whose conditions still need an answer.
+      await (operations?.length === 0 ? this._batch([], options) : this.batch(operations, options as object));
+    } catch (error) {
+      if (error !== attempt) throw error;
+    }
+    return attempt.answer!;
   }
 
   async #read(keys: readonly Buffer[], withValues: boolean, options: SnapshotOption | undefined): Promise<Found[]> {

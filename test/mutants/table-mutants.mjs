@@ -127,4 +127,18 @@ export const tableMutants = [
     changes: [['(this.#host.readFailure?.(cause) ?? cause).code', 'cause.code']],
     killer: { files: ['test/table/accidents.test.ts'], test: 'corrupted on the leader' },
   },
+  {
+    name: 'table-stream-forgets-its-number',
+    says: 'deleting all records of a stream leaves no mark, so its numbers start over',
+    file: STATE,
+    changes: [['if (plan.mark !== undefined)', 'if (plan.mark === "")']],
+    killer: { files: ['test/table/streams/streams.test.ts'], test: 'numbering goes on' },
+  },
+  {
+    name: 'table-salvage-mixes-streams',
+    says: 'salvage puts the records of a recreated stream among those of its predecessor',
+    file: 'src/table/transfer/lossy-replay.ts',
+    changes: [[' && this.#keepNewerStream(bytes, revision)', '']],
+    killer: { files: ['test/table/transfer/salvage.test.ts'], test: 'do not mix' },
+  },
 ];

@@ -7,12 +7,15 @@
  *   a key that nothing has written since the last lost write   keeps its value, or takes that of a later copy   outdated
  *   a write with conditions, or near the memory limit          is applied unless it is seen to fail             uncertain
  *   a `clear` with a limit; a staged batch that lacks a part   is left out, and counts as a lost write
+ *   an append to streams, or a trim of one                     the same, since its numbers depend on what was lost
  */
 import { decodeRecord, decodeRequest, MachineRecord, type SessionKey } from '../../machine/machine-record.js';
 import { unpack } from '../../machine/values.js';
 import type { KeyIndex, Row } from '../../table-state/key-index.js';
-import { keyOf } from '../../table-state/key-map.js';
+import { bytesOf, keyOf } from '../../table-state/key-map.js';
+import { baseOf, endOf, findStreamKey } from '../../table-state/stream-keys.js';
 import {
+  type AppendCall,
   type CallsRequest,
   type Condition,
   isLarge,
@@ -127,6 +130,8 @@ export class LossyReplay {
         this.#batch(writes, conditions, record);
       }
       if (call[0] === 'clear') this.#clear(call[1]);
+      if (call[0] === 'append') this.#loseAppend(call);
+      if (call[0] === 'trim') this.#loseWrite();
       if (call[0] !== 'commit') continue;
       const [, parts, conditions] = call;
       if (session.staged?.parts === parts) this.#batch(session.staged.writes, conditions, record);
@@ -175,6 +180,26 @@ export class LossyReplay {
     this.#written.clear();
   }
 
+  /** Even `expectedLast` proves no number, since a rival in the gap may have won. The records' keys are unknown, so their prefix is reported. */
+  #loseAppend([, operations, , set, , appends]: AppendCall): void {
+    this.#loseWrite();
+    for (const [key] of operations) this.doubts.set(keyOf(key), 'uncertain');
+    for (const [stream, values] of appends)
+      if (values.length > 0) this.doubts.set(baseOf(keyOf(set), stream), 'missing');
+  }
+
+  /** A lost write may have deleted a stream, whose records must not mix with its successor's. @returns false if the key is the predecessor's */
+  #keepNewerStream(key: Buffer, revision: number): boolean {
+    const copied = findStreamKey(key);
+    if (copied === undefined) return true;
+    const range: Range = [bytesOf(copied.base), bytesOf(endOf(copied.base)), false, Number.MAX_SAFE_INTEGER];
+    const [first] = this.#index.range(range);
+    if (first === undefined || (findStreamKey(first[0]) ?? copied).streamId === copied.streamId) return true;
+    if (first[1].revision > revision) return false;
+    this.#clear(range);
+    return true;
+  }
+
   /** A copy either moves a known value, or brings back that of a lost write, without its expiry. */
   #copy([bytes, revision, value, piece = 0]: Copy, record: StoredRecord): void {
     const key = keyOf(bytes);
@@ -186,7 +211,8 @@ export class LossyReplay {
       const moved = isLarge(row.value) ? { pieces: row.value.pieces.with(piece, place) } : place;
       this.#index.set(key, { ...row, value: moved });
     } else if (piece === 0 && value.length !== MAX_PIECE_BYTES) {
-      if (revision >= (row?.revision ?? 0)) this.#index.set(key, { value: place, revision, expiresAt: 0 });
+      if (revision >= (row?.revision ?? 0) && this.#keepNewerStream(bytes, revision))
+        this.#index.set(key, { value: place, revision, expiresAt: 0 });
     } else if (row === undefined) {
       // This may be a piece of a large value, and nothing tells how many that has.
       this.doubts.set(key, 'missing');

@@ -3,9 +3,11 @@
  *
  * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
  */
+import type { KeyView } from '../../table-state/key-index.js';
 import { bytesOf, keyOf } from '../../table-state/key-map.js';
+import { findStreamKey, MARK_VALUE, streamKeyOf, tailOf } from '../../table-state/stream-keys.js';
 import type { LinkOptions } from '../table-link.js';
-import { ALL_KEYS, EntryWriter, withTable } from './entries.js';
+import { ALL_KEYS, EntryWriter, type KeyEntry, withTable } from './entries.js';
 import { type Doubt, LossyReplay } from './lossy-replay.js';
 import type { Gap } from './segment-walk.js';
 import type { StoredLog } from './stored-log.js';
@@ -41,15 +43,27 @@ export async function salvageTable(
       unreported.delete(keyOf(key));
       if (doubt !== undefined) onDoubt(key, doubt);
     };
-    for await (const { entries } of pagesOf(log, state, ALL_KEYS, (key) => report(key, 'missing'))) {
+    const marks: KeyEntry[] = [];
+    const onLost = (key: Buffer): void => {
+      report(key, 'missing');
+      marks.push(...markFor(state.index, key));
+    };
+    for await (const { entries } of pagesOf(log, state, ALL_KEYS, onLost)) {
       for (const { key } of entries) report(key, rest.doubtOf(keyOf(key)));
-      await writer.add(entries);
+      await writer.add([...entries, ...marks.splice(0)]);
     }
     await writer.flush();
     for (const [key, doubt] of unreported) onDoubt(bytesOf(key), doubt);
     return writer.written;
   });
   return { keys, damage, hasLostKeys: rest.hasLostKeys };
+}
+
+/** A stream whose last key is unreadable gets a mark, so that it does not give that number again. */
+function markFor(index: KeyView, lost: Buffer): KeyEntry[] {
+  const record = findStreamKey(lost);
+  if (record === undefined || tailOf(index, record.base)?.key !== keyOf(lost)) return [];
+  return [{ key: bytesOf(streamKeyOf(record.base, { ...record, isMark: true })), value: MARK_VALUE, expiresAt: 0 }];
 }
 
 async function readThrough(log: StoredLog, from: number, rest: LossyReplay): Promise<Damage[]> {

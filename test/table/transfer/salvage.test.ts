@@ -6,13 +6,18 @@ import { Prng } from '../../../harness/prng.js';
 import { diskError } from '../../../src/disk/disk-errors.js';
 import { ReadOnlyFiles } from '../../../src/inspect/read-only-files.js';
 import { batchesOf } from '../../../src/journal/configuration-history.js';
-import { MachineRecord } from '../../../src/machine/machine-record.js';
+import { encodeRecord, MachineRecord } from '../../../src/machine/machine-record.js';
+import { pack } from '../../../src/machine/values.js';
 import { withNewCrc } from '../../../src/record/batch-header.js';
 import { forEachRecord } from '../../../src/record/decode.js';
 import { batchSizeAt } from '../../../src/record/record-batch.js';
+import { ALL_KEYS } from '../../../src/table/transfer/entries.js';
 import { findLog } from '../../../src/table/transfer/folder-log.js';
+import { LossyReplay } from '../../../src/table/transfer/lossy-replay.js';
+import { replay } from '../../../src/table/transfer/stored-table.js';
 import { smallCluster } from '../../backup/small-cluster.js';
 import { varve, varveWithInput } from '../../cli/varve.js';
+import { numbersOf, StreamsProgram, to } from '../streams/streams.js';
 import { clientTable, del, keysOf, MIB, put } from '../tables.js';
 import { contentOf, filesOf, fingerprint, folderWith, hashOf, inFolder, newPath } from './folders.js';
 import { seedsOf } from '../../size.js';
@@ -23,6 +28,11 @@ const segmentsOf = (folder) => filesOf(folder, /\.log$/).filter((path) => statSy
 const hashed = (values) => Object.fromEntries(Object.entries(values).map(([key, value]) => [key, hashOf(value)]));
 
 async function salvage(folder: string, ...flags) {
+  return salvageWith(contentOf, folder, ...flags);
+}
+
+/** @param read gets the new table, and gives `content` */
+async function salvageWith(read, folder: string, ...flags) {
   const [target, report] = [newPath(), newPath('report')];
   const { code, stdout, stderr } = await varve(
     'table',
@@ -37,7 +47,7 @@ async function salvage(folder: string, ...flags) {
   expect(stderr).toBe('');
   const lines = readFileSync(report, 'utf8').split('\n').slice(0, -1);
   const doubts = Object.fromEntries(lines.map((line) => Object.values(JSON.parse(line))));
-  const content = await inFolder(target, contentOf);
+  const content = await inFolder(target, read);
   rmSync(target, { recursive: true });
   return { code, ...JSON.parse(stdout), doubts, content };
 }
@@ -262,4 +272,88 @@ test.each(SEEDS)('random table %i: after each kind of damage, every difference i
     ).toEqual([]);
     rmSync(folder, { recursive: true });
   }
+});
+
+test('a stream whose last records cannot be read does not give their numbers again', async () => {
+  const folder = await folderWith(async (table) => {
+    for (const value of ['<1>', '<lost 2>', '<3>', '<lost 4>']) await table.streams('events').append([to('a', value)]);
+  });
+  flip(folder, '<lost');
+  const goOn = async (table) => {
+    await table.streams('events').append([to('a', '<5>')]);
+    return numbersOf(await table.streams('events').read('a'));
+  };
+  expect(await salvageWith(goOn, folder)).toMatchObject({ content: [1, 3, 5], hasLostKeys: false });
+});
+
+test('appends after a lost write get no number, even if they expect one, and their stream is reported', async () => {
+  const folder = await folderWith(async (table) => {
+    const streams = table.streams('events');
+    await streams.append([to('a', 'first')]);
+    for (const value of ['<lost>', 'loser']) await streams.append([{ ...to('a', value), expectedLast: 1 }]);
+    await streams.append([to('a', 'third')], { operations: [put('total')] });
+  }, ONE_SEGMENT);
+  flip(folder, '<lost>');
+  flipSnapshots(folder);
+  const { content, doubts } = await salvageWith((table) => table.streams('events').read('a'), folder);
+  expect(content).toMatchObject([{ number: 1, value: 'first' }]);
+  expect(doubts).toMatchObject({ '\0~events\0a\0': 'missing', total: 'uncertain' });
+});
+
+test('the copies of a stream do not mix with its predecessor, whose deletion was lost', async () => {
+  const directory = await folderWith(async (table) => {
+    await table.streams('events').append([to('a', 'old 1', 'old 2')]);
+    await Promise.all([table.put('marker', '<lost>'), table.streams('events').delete('a')]);
+    await table.streams('events').append([to('a', 'new 1')]);
+  }, ONE_SEGMENT);
+  const [[key, value], { revision }] = await inFolder(directory, async (table) => {
+    const [entry] = await table.iterator({ limit: 1 }).all();
+    return [entry, await table.getEntry(entry[0])];
+  });
+  flip(directory, '<lost>');
+  flipSnapshots(directory);
+  const { state, gap } = await replay((await findLog(directory)).log);
+  expect([...state.index.range(ALL_KEYS)]).toHaveLength(2);
+  const body = pack([[Buffer.from(key), revision, Buffer.from(value)]]);
+  const copy = { offset: gap.end + 100, time: 0, value: encodeRecord(MachineRecord.Command, ['copy']), body };
+  new LossyReplay(state, gap.offset).apply(copy);
+  expect(Array.from(state.index.range(ALL_KEYS), ([each]) => each.toString())).toEqual([key]);
+});
+
+test.each(SEEDS)('random streams %i: after each kind of damage, every record has its own number', async (seed) => {
+  const random = new Prng(seed);
+  const names = keysOf(40, 's');
+  let program: StreamsProgram;
+  const original = await folderWith(async (table) => {
+    program = new StreamsProgram(table, random, names);
+    for (let i = 0; i < 1000; i++) {
+      program.call();
+      if (random.chance(0.1)) expect(await program.differences()).toEqual([]);
+    }
+    expect(await program.differences()).toEqual([]);
+  });
+  const readAll = (table) => Promise.all(names.map((name) => table.streams('events').read(name)));
+  const truth = await inFolder(original, readAll);
+  expect(await salvageWith(readAll, original)).toMatchObject({ code: 0, content: truth });
+  let kept = 0;
+  for (const [kind, damage] of Object.entries(DAMAGES)) {
+    const folder = newPath();
+    cpSync(original, folder, { recursive: true });
+    if (random.chance(0.6)) flipSnapshots(folder);
+    const path = random.pick(segmentsOf(folder));
+    damage(path, random.below(statSync(path).size));
+    const { code, content } = await salvageWith(readAll, folder);
+    if (code === 0) expect(content, kind).toEqual(truth);
+    for (const [i, records] of content.entries()) {
+      const [, stream] =
+        program.everCreated.find(([name, { streamId }]) => name === names[i] && streamId === records[0]?.streamId) ??
+        [];
+      const isWrong = ({ number, value, streamId }) =>
+        value !== stream.values[number - 1] || streamId !== stream.streamId;
+      expect(numbersOf(records.filter(isWrong)), `${kind}: ${names[i]}`).toEqual([]);
+      kept += records.length;
+    }
+    rmSync(folder, { recursive: true });
+  }
+  expect(kept).toBeGreaterThan(0);
 });

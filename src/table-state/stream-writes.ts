@@ -1,0 +1,64 @@
+/** Turns the calls that change streams into writes of ordinary keys. It reads the index, and changes nothing. */
+import type { KeyView } from './key-index.js';
+import { bytesOf, keyOf } from './key-map.js';
+import type { Write } from './staged-batches.js';
+import { baseOf, boundOf, NO_TAIL, streamKeyOf, type Tail, tailOf } from './stream-keys.js';
+import type { AppendCall, Item, Place, Range, TrimCall } from './table-calls.js';
+
+/** The stream's last key is malformed, so its next number is unknown. */
+export type Malformed = 'malformed stream';
+
+export interface AppendPlan {
+  readonly writes: Write[];
+  /** The items of the call's result. */
+  readonly ends: Item<never>[];
+  /** The bytes of the records' keys, which the command does not hold. */
+  readonly keyBytes: number;
+}
+
+/** Numbers the records. @returns 'conflict' if a stream is not as expected */
+export function planAppend(
+  view: KeyView,
+  [, , , set, newId, appends]: AppendCall,
+  placeOf: (value: Buffer) => Place,
+): AppendPlan | 'conflict' | Malformed {
+  const prefix = keyOf(set);
+  const tails = new Map<string, Tail>();
+  const writes: Write[] = [];
+  const ends: Item<never>[] = [];
+  let keyBytes = 0;
+  for (const [stream, values, expectedLast, expectedId] of appends) {
+    const base = baseOf(prefix, stream);
+    const old = tails.get(base) ?? tailOf(view, base);
+    if (old === undefined) return 'malformed stream';
+    if ((expectedLast ?? old.number) !== old.number || (expectedId ?? old.streamId) !== old.streamId) return 'conflict';
+    let tail = old;
+    for (const value of values) {
+      const next = { key: '', number: tail.number + 1, streamId: old.streamId || newId, isMark: false };
+      next.key = streamKeyOf(base, next);
+      writes.push({ key: next.key, value: placeOf(value), ttlMs: 0 });
+      keyBytes += next.key.length;
+      tail = next;
+    }
+    // The mark goes after the records have come, since followers take the deletion of the last key for that of the stream.
+    if (old.isMark && tail !== old) writes.push({ key: old.key, value: null, ttlMs: 0 });
+    tails.set(base, tail);
+    ends.push([null, null, tail.number, tail.streamId]);
+  }
+  return { writes, ends, keyBytes };
+}
+
+/** @returns the keys to delete, and the key of the mark that must be written first if the last record is among them */
+export function planTrim(
+  view: KeyView,
+  [, set, stream, before]: TrimCall,
+): { range: Range; mark?: string } | Malformed {
+  const base = baseOf(keyOf(set), stream);
+  const tail = tailOf(view, base);
+  if (tail === undefined) return 'malformed stream';
+  const upTo = (end: string): Range => [bytesOf(base), bytesOf(end), false, Number.MAX_SAFE_INTEGER];
+  if (tail === NO_TAIL || before <= tail.number) return { range: upTo(boundOf(base, before)) };
+  if (tail.isMark) return { range: upTo(tail.key) };
+  const mark = streamKeyOf(base, { ...tail, isMark: true });
+  return { range: upTo(mark), mark };
+}

@@ -1,0 +1,264 @@
+/** Many small numbered streams in one table, in which each record is a key. docs/reference/table-streams.md is the manual. */
+import { isUint8Array } from 'node:util/types';
+import type { AbstractDatabaseOptions } from 'abstract-level';
+import { checkSignal } from '../concurrency/abort.js';
+import { BOOLEAN, check, checkInteger, checkOptionNames, invalid } from '../errors/arguments.js';
+import { VarveError } from '../errors/errors.js';
+import { bytesOf, keyOf } from '../table-state/key-map.js';
+import { baseOf, endOf, MARK_VALUE, MAX_STREAM_ID, setPrefixOf } from '../table-state/stream-keys.js';
+import {
+  type Append,
+  type AppendCall,
+  fitsOneCall,
+  MAX_CALL_BYTES,
+  MAX_NAME_BYTES,
+  MAX_OPERATIONS,
+} from '../table-state/table-calls.js';
+import type { Answer } from './answers.js';
+import type { CallQueue } from './call-queue.js';
+import type { PinnedReads } from './pinned-reads.js';
+import { StreamFollower } from './stream-follower.js';
+import { type StoredRecord, StreamReader } from './stream-reader.js';
+import type { TableCondition, TableOperation } from './table.js';
+import { randomId } from './table-link.js';
+import { type BatchSender, clearRange } from './table-writes.js';
+import type { WatchPolls } from './watch-polls.js';
+
+/** Settings of `Table.streams`. */
+export interface TableStreamsOptions<Value = string> {
+  /** The encoding of the records' values. Default: the table's. */
+  readonly valueEncoding?: AbstractDatabaseOptions<unknown, Value>['valueEncoding'];
+}
+
+/** The records for one stream, in `TableStreams.append`. */
+export interface StreamAppend<Value = string> {
+  readonly stream: string;
+  /** Without values, only the expectations are checked. */
+  readonly values: readonly Value[];
+  /** The number that the stream must have given last; 0 if it must not exist. Default: any. */
+  readonly expectedLast?: number | undefined;
+  /** The id that the stream must have; 0 if it must not exist. Default: any. */
+  readonly expectedStreamId?: number | undefined;
+}
+
+/** The plain keys that `TableStreams.append` checks and writes, as `Table.batchIf` does. */
+export interface StreamAppendOptions<Key = string, Value = string> {
+  /** Default: none. */
+  readonly conditions?: readonly TableCondition<Key>[] | undefined;
+  /** Puts and deletions, with the table's encodings. Default: none. */
+  readonly operations?: TableOperation<Key, Value>[] | undefined;
+}
+
+/** Where a stream ends. Both fields are 0 if it does not exist. */
+export interface StreamEnd {
+  /** The number that was given last, even if that record has been deleted. */
+  readonly last: number;
+  /** A random number that the stream got with its first record. One that is deleted and created again gets another. */
+  readonly streamId: number;
+}
+
+/** A record of a table's stream. */
+export interface StreamRecord<Value = string> {
+  /** Numbers are dense, from 1. */
+  readonly number: number;
+  readonly value: Value;
+  /** As in `StreamEnd`. */
+  readonly streamId: number;
+}
+
+/** Settings of `TableStreams.read`. */
+export interface StreamReadOptions {
+  /** Only records with higher numbers are read, in either direction. Default 0. */
+  readonly after?: number | undefined;
+  /** Only records with lower numbers are read, in either direction. Default: no bound. */
+  readonly before?: number | undefined;
+  /** The most records to return. Default: all. */
+  readonly limit?: number | undefined;
+  /** Whether the newest record comes first. Default false. */
+  readonly reverse?: boolean | undefined;
+}
+
+/** Settings of `TableStreams.follow`. */
+export interface StreamFollowOptions {
+  /** The number of the last record that the caller has. Default: it begins with the oldest record that is kept. */
+  readonly after?: number | undefined;
+  /** The id of the stream that `after` refers to. Default, and 0: whichever stream has the name. */
+  readonly streamId?: number | undefined;
+  /** Ends the iteration, which then throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** What a table's handle lends to its streams. */
+interface StreamHost<Value, TableKey, TableValue> {
+  readonly encoding: { encode(value: Value): unknown; decode(bytes: Buffer): Value };
+  /** Runs a call in its place in the handle's order, with the parts of the handle as it is open then. */
+  whenOpen<T>(call: (reads: PinnedReads, polls: WatchPolls) => Promise<T>): Promise<T>;
+  attempt(
+    conditions: readonly TableCondition<TableKey>[],
+    operations: TableOperation<TableKey, TableValue>[],
+    send: BatchSender,
+  ): Promise<Answer>;
+}
+
+/** Matches NUL, which ends a name in a key, and the lone surrogates that UTF-8 cannot hold. */
+const NOT_IN_NAMES = /[\0\p{Surrogate}]/u;
+
+/**
+ * A named set of streams in a table, from `Table.streams`. They are unrelated to Node's streams and to AMQP's. The calls take effect in
+ * order with those of the table's handle, and have its guarantees.
+ */
+export class TableStreams<Value = string, TableKey = string, TableValue = Value> {
+  readonly #host: StreamHost<Value, TableKey, TableValue>;
+  readonly #prefix: Buffer;
+  /** Ids count up from a random one, so those of one object do not repeat. */
+  #lastId: number | undefined;
+
+  /** @internal */
+  constructor(name: string, host: StreamHost<Value, TableKey, TableValue>) {
+    encodeName('name of streams', name);
+    this.#host = host;
+    this.#prefix = setPrefixOf(name);
+  }
+
+  /**
+   * Appends records to streams and applies the operations, all or nothing. A stream is created by its first record.
+   * @returns where each stream ends after its records; false if an expectation or a condition failed, and nothing was written
+   * @throws VarveError BATCH_TOO_LARGE; UNSUPPORTED_VERSION below feature level 11; as a batch
+   */
+  append(
+    appends: readonly StreamAppend<Value>[],
+    options: StreamAppendOptions<TableKey, TableValue> = {},
+  ): Promise<StreamEnd[] | false> {
+    return this.#host.whenOpen(async ({ queue }) => {
+      if (!Array.isArray(appends)) throw invalid('appends', appends, 'an array of { stream, values }');
+      checkOptionNames(options, ['conditions', 'operations']);
+      const { conditions = [], operations = [] } = options as StreamAppendOptions<TableKey, TableValue>;
+      const encoded = Array.from(appends, (append) => this.#encodeAppend(append));
+      const newId = 1 + ((this.#lastId ?? randomId(queue.link)) % MAX_STREAM_ID);
+      this.#lastId = newId;
+      const { revision, found } = await this.#host.attempt(conditions, operations, (plain, expected) =>
+        send(queue, ['append', plain, expected, this.#prefix, newId, encoded]),
+      );
+      return revision > 0 && found.map(({ revision: last, expiresAt: streamId }) => ({ last, streamId }));
+    });
+  }
+
+  /**
+   * Reads records at one revision of the table. A stream that does not exist has none.
+   * @throws VarveError SESSION_EXPIRED as an iterator, if the records exceed one page of 4,096 or 1 MiB
+   */
+  read(stream: string, options: StreamReadOptions = {}): Promise<StreamRecord<Value>[]> {
+    const all = Number.MAX_SAFE_INTEGER;
+    return this.#withReader(stream, async (reader) => {
+      checkOptionNames(options, ['after', 'before', 'limit', 'reverse']);
+      const { after = 0, before = all, limit = all, reverse = false } = options as StreamReadOptions;
+      const records = await reader.read(
+        checkInteger('after', after, 0),
+        checkInteger('before', before, 0),
+        checkInteger('limit', limit, 0),
+        check('reverse', reverse, BOOLEAN),
+      );
+      return records.map((record) => this.#decode(record));
+    });
+  }
+
+  /** Tells where a stream ends, without reading a value. */
+  end(stream: string): Promise<StreamEnd> {
+    return this.#withReader(stream, async (reader) => {
+      const { number, streamId } = await reader.tail();
+      return { last: number, streamId };
+    });
+  }
+
+  /**
+   * Yields a stream's records, old and new, without a gap or a repeat, until the table is closed. It waits for a stream that does not exist
+   * yet, and waits out elections and outages.
+   * @throws VarveError STREAM_DELETED; OFFSET_OUT_OF_RANGE if the next record was deleted, or the stream does not have the previous one
+   */
+  follow(stream: string, options: StreamFollowOptions = {}): AsyncGenerator<StreamRecord<Value>, void> {
+    encodeName('stream', stream);
+    checkOptionNames(options, ['after', 'streamId', 'signal']);
+    const { after, streamId = 0, signal } = options as StreamFollowOptions;
+    if (after !== undefined) checkInteger('after', after, 0);
+    checkInteger('streamId', streamId, 0, MAX_STREAM_ID);
+    checkSignal(signal);
+    return this.#follow(stream, after, streamId, signal);
+  }
+
+  /** Deletes the records with lower numbers, atomically. The stream keeps its id and its numbering, even if no record is left. */
+  deleteBefore(stream: string, number: number): Promise<void> {
+    return this.#host.whenOpen(async ({ queue }) => {
+      const name = encodeName('stream', stream);
+      await queue.add(queue.prepare(['trim', this.#prefix, name, checkInteger('number', number, 0), MARK_VALUE]));
+    });
+  }
+
+  /** Deletes a stream, atomically. A later append creates one with a new id, and numbers from 1. */
+  delete(stream: string): Promise<void> {
+    return this.#host.whenOpen(async ({ queue }) => {
+      const base = this.#baseOf(stream);
+      await clearRange(queue, [bytesOf(base), bytesOf(endOf(base)), false, Number.MAX_SAFE_INTEGER]);
+    });
+  }
+
+  async *#follow(
+    stream: string,
+    after: number | undefined,
+    streamId: number,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<StreamRecord<Value>, void> {
+    const follower = await this.#host.whenOpen(async (reads, polls) => {
+      const reader = new StreamReader(reads, stream, this.#baseOf(stream));
+      return new StreamFollower(reader, polls, { after, streamId, signal });
+    });
+    for await (const record of follower.records()) {
+      signal?.throwIfAborted();
+      yield this.#decode(record);
+    }
+  }
+
+  #withReader<T>(stream: string, read: (reader: StreamReader) => Promise<T>): Promise<T> {
+    return this.#host.whenOpen(async (reads) => read(new StreamReader(reads, stream, this.#baseOf(stream))));
+  }
+
+  #baseOf(stream: string): string {
+    return baseOf(keyOf(this.#prefix), encodeName('stream', stream));
+  }
+
+  #encodeAppend(append: StreamAppend<Value>): Append {
+    checkOptionNames(append, ['stream', 'values', 'expectedLast', 'expectedStreamId']);
+    const { stream, values, expectedLast, expectedStreamId } = append;
+    if (!Array.isArray(values)) throw invalid('values', values, 'an array');
+    const records = [encodeName('stream', stream), Array.from(values, (value) => this.#encodeValue(value))] as const;
+    const last = expectedLast === undefined ? undefined : checkInteger('expectedLast', expectedLast, 0);
+    if (expectedStreamId !== undefined)
+      return [...records, last, checkInteger('expectedStreamId', expectedStreamId, 0, MAX_STREAM_ID)];
+    return last === undefined ? records : [...records, last];
+  }
+
+  #encodeValue(value: Value): Buffer {
+    if (value === null || value === undefined) throw invalid('value', value, 'anything but null and undefined');
+    const bytes = this.#host.encoding.encode(value);
+    if (!isUint8Array(bytes)) throw invalid('encoded value', bytes, 'bytes: check the value encoding');
+    return bytes as Buffer;
+  }
+
+  /** The bytes are copied, since followers share them, and one kept value should not keep its whole reply. */
+  #decode({ number, value, streamId }: StoredRecord): StreamRecord<Value> {
+    return { number, value: this.#host.encoding.decode(Buffer.from(value)), streamId };
+  }
+}
+
+function encodeName(what: string, name: string): Buffer {
+  const bytes = typeof name === 'string' && !NOT_IN_NAMES.test(name) ? Buffer.from(name) : undefined;
+  if (bytes !== undefined && bytes.length > 0 && bytes.length <= MAX_NAME_BYTES) return bytes;
+  throw invalid(what, name, `text of 1 to ${MAX_NAME_BYTES} bytes without NUL`);
+}
+
+/** @throws VarveError BATCH_TOO_LARGE */
+function send(queue: CallQueue, call: AppendCall): Promise<Answer> {
+  const prepared = fitsOneCall(call) ? queue.prepare(call) : undefined;
+  if (prepared !== undefined && prepared.size <= MAX_CALL_BYTES) return queue.add(prepared);
+  const limits = `${MAX_CALL_BYTES} bytes, or ${MAX_OPERATIONS} records, operations and conditions`;
+  throw new VarveError('BATCH_TOO_LARGE', `table "${queue.link.name}": an append exceeds ${limits}: split it`);
+}
