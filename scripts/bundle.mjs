@@ -149,10 +149,21 @@ function finalCode({ fileName, code, modules }) {
   return minified.code;
 }
 
+/** Leads file tracers to traced-files.cjs. It is added after bundling, which would drop a function that nothing calls. */
+function tracerHint({ fileName, moduleIds }) {
+  if (!fileName.endsWith('.js') || !moduleIds.some((id) => pathOf(id) === 'dist/src/system/package-files.js')) return '';
+  return `
+export function tracedFiles() {
+  const require = createRequire(import.meta.url);
+  return require('#traced-files');
+}
+`;
+}
+
 function write(chunks) {
   for (const chunk of chunks) {
     mkdirSync(posix.dirname(chunk.fileName), { recursive: true });
-    writeFileSync(chunk.fileName, finalCode(chunk));
+    writeFileSync(chunk.fileName, finalCode(chunk) + tracerHint(chunk));
   }
 }
 

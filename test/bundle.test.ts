@@ -104,10 +104,13 @@ test('on platforms other than Linux, a store opens without the addon, even in a 
 
 test('a bundled store loads the addon from the installed package, or reports what is missing', async () => {
   requireAddon();
-  const unbuilt = projectWith((path) => {
-    mkdirSync(path);
-    writeFileSync(join(path, 'package.json'), '{"name":"varve"}');
-  });
+  const packageWith = (...files: string[]) =>
+    projectWith((path) => {
+      mkdirSync(join(path, 'scripts'), { recursive: true });
+      for (const file of ['package.json', ...files]) writeFileSync(join(path, file), '{"name":"varve"}');
+    });
+  const unbuilt = packageWith('scripts/install.mjs');
+  expect(await runBundled(OPENS_STORE, { folder: packageWith() })).toEqual([expect.stringContaining('file tracer')]);
   expect(await runBundled(OPENS_STORE, { folder: projectWith((path) => symlinkSync(root, path)) })).toEqual(['opened']);
   expect(await runBundled(OPENS_STORE, {})).toEqual([expect.stringContaining('cannot be bundled')]);
   expect(await runBundled(OPENS_STORE, { folder: unbuilt })).toEqual([

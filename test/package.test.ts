@@ -3,7 +3,7 @@
  * registry, so it runs only with PACKAGE=1. With ccache on the PATH the addon is compiled once instead of four times.
  * TARBALL names a release's tarball, to be tested in place of the one that `npm pack` makes.
  */
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { problemsOfAddons } from '../scripts/addon-targets.mjs';
@@ -153,6 +153,20 @@ describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => 
       const flags = ['--bundle', '--platform=node', '--outfile=bundled.cjs'];
       await run(alone, join(root, 'node_modules/.bin/esbuild'), ['program.cjs', ...flags]);
       await run(alone, process.execPath, ['bundled.cjs']);
+    });
+
+    test.concurrent('a program runs from the files that a tracer finds', async () => {
+      const program = `import { openStore } from 'varve';
+        const store = await openStore('data', { create: true });
+        const log = await store.openLog('events', 0);
+        for (const compression of ['lz4', 'snappy', 'zstd']) await log.append([{ value: 'x'.repeat(999) }], { compression });
+        await store.close();`;
+      writeFileSync(join(withTools, 'traced.mjs'), program);
+      const trace = "require('@vercel/nft').nodeFileTrace(['traced.mjs']).then((t) => [...t.fileList].map((f) => console.log(f)))";
+      const { stdout } = await run(withTools, process.execPath, ['--input-type=commonjs', '-e', trace]);
+      const deployed = join(folder, 'traced');
+      for (const file of stdout.trim().split('\n')) cpSync(join(withTools, file), join(deployed, file));
+      await run(deployed, process.execPath, ['traced.mjs'], bare);
     });
 
     test.concurrent('the torture run works with nothing else installed', async () => {

@@ -3,6 +3,7 @@
  * with a missing or broken build, throws `UNSUPPORTED_PLATFORM` and says what to do. `crc32c`, `scanBatches`
  * and `walkRecords` work without it.
  */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { addonFiles, requireNative, VARVE_PACKAGE } from '../system/package-files.js';
@@ -250,11 +251,17 @@ function load(): Addon {
     }
   }
   const [cause] = failures;
+  const installer = join(VARVE_PACKAGE.root, 'scripts', 'install.mjs');
+  if (cause === undefined && !existsSync(installer)) {
+    throw unavailable(
+      `is missing from ${VARVE_PACKAGE.root}, which has only a part of the package, as a file tracer leaves it; deploy the whole package`,
+    );
+  }
   const why = cause
     ? `does not load (${cause.message})`
     : 'is not built (no compiler, or install scripts were blocked)';
   throw unavailable(
-    `${why}; build it with "node ${join(VARVE_PACKAGE.root, 'scripts', 'install.mjs')} --force"`,
+    `${why}; build it with "node ${installer} --force"`,
     cause,
   );
 }
