@@ -8,7 +8,9 @@ import { listenMqtt, mqttMachines } from '../src/exports/mqtt.js';
 import { listenRocketmq, rocketmqMachines } from '../src/exports/rocketmq.js';
 import { Admin, Consumer, Producer } from '../src/main.js';
 import { queueMachines } from '../src/queue/main.js';
+import { Store } from '../src/store/store.js';
 import { Table } from '../src/table/main.js';
+import { TwinDisk } from '../torture/twin/twin-disk.js';
 import { SimulatedCluster } from './cluster/simulated-cluster.js';
 import { seedsOf, sized } from './size.js';
 
@@ -36,6 +38,17 @@ async function tableOf(table: Table) {
   return { use, close: () => table.close() };
 }
 
+/** A store of its own on a spare machine, whose disk has the same faults as those of the nodes. */
+async function embedded(sim) {
+  const { scheduler, environment } = sim.machine.startProcess();
+  const disk = new TwinDisk(sim.machine.fileSystem, { scheduler, faults: (call) => sim.faults?.(call) });
+  const options = { create: true, journalFileBytes: 1 << 20, journalMaxBytes: 8 << 20, reserveBytes: 64 << 10 };
+  const store = await Store.open({ disk, path: '/embedded', bootId: 'boot', environment }, options);
+  const log = await store.openLog('events', 0);
+  const use = () => Promise.all(Array.from({ length: 20 }, () => log.append([{ value: Buffer.alloc(100_000) }])));
+  return { store, log, use };
+}
+
 const listenerOf = (listen, port: number) => ({
   limitMs: 3000,
   async open({ node }) {
@@ -46,6 +59,14 @@ const listenerOf = (listen, port: number) => ({
 
 /** Each handle is opened on a healthy cluster. `use` starts work that may still be pending at `close`. */
 const HANDLES = {
+  store: {
+    limitMs: 1000,
+    open: ({ spares }) => embedded(spares[0]).then(({ store, use }) => ({ use, close: () => store.close() })),
+  },
+  log: {
+    limitMs: 1000,
+    open: ({ spares }) => embedded(spares[1]).then(({ log, use }) => ({ use, close: () => log.close() })),
+  },
   producer: {
     limitMs: TIMEOUT_MS,
     async open({ cluster }) {
@@ -133,12 +154,13 @@ const HANDLES = {
 const FAULTS = {
   'no majority': (cluster) => cluster.sim(2).kill() ?? cluster.sim(3).kill(),
   'a silent network': (cluster) => [1, 2].map((id) => cluster.isolate(id)),
-  'full disks'(cluster) {
+  'full disks'(cluster, spares) {
     const fill = ({ machine: { fileSystem } }) => (fileSystem.foreignBytes += fileSystem.freeSpace().freeBytes);
-    cluster.nodes.map(fill);
+    [...cluster.nodes, ...spares].map(fill);
   },
-  'failed disks'(cluster) {
-    for (const sim of cluster.nodes) sim.faults = ({ operation }) => (operation === 'sync' ? 'EIO' : undefined);
+  'failed disks'(cluster, spares) {
+    for (const sim of [...cluster.nodes, ...spares])
+      sim.faults = ({ operation }) => (operation === 'sync' ? 'EIO' : undefined);
   },
 };
 
@@ -156,9 +178,14 @@ test.each(Object.keys(FAULTS).flatMap((fault) => seedsOf(sized(1, 20)).map((seed
         const random = new Prng(seed);
         const { node } = cluster.sim(1);
         const engine = cluster.engine(1);
+        const spares = [1, 2].map((id) => cluster.twinOf(id));
         const late: string[] = [];
         async function close(name: string, limitMs: number, call: () => Promise<unknown>) {
-          const closed = call().catch((error) => expect(error, name).toMatchObject({ code: 'DISK_FAILED' }));
+          const closed = call().catch((error) =>
+            expect(error, name).toMatchObject({
+              code: name === 'log' && fault === 'full disks' ? 'DISK_FULL' : 'DISK_FAILED',
+            }),
+          );
           if ((await Promise.race([closed, cluster.sleep(limitMs + SLACK_MS).then(() => 'late')])) === 'late')
             late.push(name);
         }
@@ -166,11 +193,11 @@ test.each(Object.keys(FAULTS).flatMap((fault) => seedsOf(sized(1, 20)).map((seed
           Object.entries(HANDLES).map(async ([name, { limitMs, open }]) => ({
             name,
             limitMs,
-            handle: await open({ cluster, node, engine }),
+            handle: await open({ cluster, node, engine, spares }),
           })),
         );
         await cluster.sleep(1000);
-        FAULTS[fault](cluster);
+        FAULTS[fault](cluster, spares);
         await Promise.all(
           opened.map(async ({ name, limitMs, handle }, i) => {
             // From one fault or seed to the next, each handle alternates between busy and idle.
