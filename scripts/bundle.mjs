@@ -7,7 +7,8 @@
 // own copy of whatever it imports that is not among its `dependencies`. Exports and programs keep their paths.
 // The console is bundled as well, so that the SBOM can list the packages of both.
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { posix } from 'node:path';
+import { createRequire } from 'node:module';
+import { posix, resolve } from 'node:path';
 import { rolldown } from 'rolldown';
 import { minifySync } from 'rolldown/utils';
 import { writeLicenses } from './licenses.mjs';
@@ -97,13 +98,38 @@ const joseThroughNode = {
   },
 };
 
+/** Replaces msgpackr's `require` of its addon: see `requireStringExtractor`. */
+const stringExtractor = {
+  name: 'string-extractor',
+  transform: {
+    filter: { id: /msgpackr[\\/]node-index\.js$/ },
+    handler(code) {
+      const call = /(?:require|createRequire\(import\.meta\.url\))\('msgpackr-extract'\)/g;
+      const replaced = code.replaceAll(call, 'requireStringExtractor()');
+      if (replaced === code || replaced.includes('msgpackr-extract'))
+        throw new Error('msgpackr loads its addon in a new way');
+      return `import { requireStringExtractor } from ${JSON.stringify(resolve('dist/src/system/package-files.js'))};\n${replaced}`;
+    },
+  },
+};
+
+/** Gives Node.js the installed abstract-level, and bundlers the copy of `bundleAbstractLevel`, through `imports` in package.json. */
+const abstractLevelByCondition = {
+  name: 'abstract-level-by-condition',
+  renderChunk: (code) => code.replaceAll(/^(import .*)"abstract-level";$/gm, '$1"#abstract-level";'),
+};
+
 /** `entries` maps each output file to its entry module. */
 async function bundle(format, entries, chunkFileNames, codeSplitting = true) {
   const build = await rolldown({
     input: entries,
     platform: 'node',
     external: (id) => isDependency(id) && !(format === 'cjs' && id === 'jose'),
-    plugins: format === 'esm' ? [moduleUrls, requireAsImport] : [moduleUrls, withoutCommandLine, joseThroughNode],
+    plugins: [
+      moduleUrls,
+      stringExtractor,
+      ...(format === 'esm' ? [requireAsImport, abstractLevelByCondition] : [withoutCommandLine, joseThroughNode]),
+    ],
     // "sideEffects": false in package.json holds for the exports but not for the executables, so override it.
     treeshake: { moduleSideEffects: (id) => (isOwn(pathOf(id)) ? true : undefined) },
     // hdr-histogram-js tries `eval('require("zlib")')`, and uses pako if that fails.
@@ -151,7 +177,8 @@ function finalCode({ fileName, code, modules }) {
 
 /** Leads file tracers to traced-files.cjs. It is added after bundling, which would drop a function that nothing calls. */
 function tracerHint({ fileName, moduleIds }) {
-  if (!fileName.endsWith('.js') || !moduleIds.some((id) => pathOf(id) === 'dist/src/system/package-files.js')) return '';
+  if (!fileName.endsWith('.js') || !moduleIds.some((id) => pathOf(id) === 'dist/src/system/package-files.js'))
+    return '';
   return `
 export function tracedFiles() {
   const require = createRequire(import.meta.url);
@@ -241,6 +268,20 @@ async function bundleModules() {
   return chunks;
 }
 
+/** abstract-level as an ES module. The original calls `require('events')`, which fails in a user's ES module bundle. */
+async function bundleAbstractLevel() {
+  const names = Object.keys(createRequire(import.meta.url)('abstract-level'));
+  const entry = {
+    name: 'entry',
+    resolveId: (id) => (id === '\0entry' ? id : null),
+    load: (id) => (id === '\0entry' ? `export { ${names} } from 'abstract-level';` : null),
+  };
+  const build = await rolldown({ input: '\0entry', platform: 'node', plugins: [entry, requireAsImport] });
+  const file = manifest.imports['#abstract-level'].module;
+  const { output } = await build.write({ file, format: 'esm', polyfillRequire: false, keepNames: true, minify: true });
+  return output;
+}
+
 /** Copies the Node-API headers, which install.mjs needs to build the addon if no prebuild loads. */
 function copyHeaders() {
   const headers = ['node_modules/node-addon-api', 'node_modules/node-api-headers/include'].flatMap((folder) =>
@@ -262,7 +303,7 @@ function forwardReleasedPaths() {
 
 const chunks = await bundleCommonJs();
 if (IS_PACK) {
-  chunks.push(...(await bundleModules()));
+  chunks.push(...(await bundleModules()), ...(await bundleAbstractLevel()));
   const inputs = [...chunks.flatMap(({ moduleIds }) => moduleIds), ...copyHeaders()];
   writeLicenses('dist/THIRD-PARTY-LICENSES.txt', inputs);
   writeSbom('dist/sbom.cdx.json', '.', [...inputs, ...(await import('./console.mjs')).inputs]);

@@ -1,8 +1,8 @@
 // Gives this checkout or package its native addon: a shipped prebuild if there is one that loads, else a build with cmake, else with
-// the node-gyp that npm brings. Downloads nothing. Run by `npm install`; with --force it builds even if an addon is already there.
+// the node-gyp that npm brings. Downloads nothing. prepare.mjs runs it in a clone. With --force it builds even if an addon is already there.
 // Varve also works without the addon, so a failed build fails only a clone's own install, and only if there is a compiler.
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, realpathSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildForHost, isOnPath, prebuildOfHost, run } from './addon-build.mjs';
@@ -41,13 +41,12 @@ function buildWithNodeGyp() {
     );
     return false;
   }
-  return run(process.execPath, [script, 'rebuild', `--nodedir=${headers}`]);
-}
-
-/** Detects `npx varve` in a clone without node_modules. npx hides this script's output, so varve.mjs builds instead. */
-function isBareCloneUnderNpx() {
-  const isClone = existsSync(join(root, 'tsconfig.json'));
-  return process.env['npm_command'] === 'exec' && isClone && !existsSync(join(root, 'node_modules'));
+  if (!run(process.execPath, [script, 'rebuild', '--directory=native', `--nodedir=${headers}`])) return false;
+  // A running program may have the old file mapped, so it is replaced and not overwritten.
+  rmSync(built, { force: true });
+  cpSync(join(root, 'native/build/Release/varve.node'), built);
+  rmSync(join(root, 'native/build'), { recursive: true });
+  return true;
 }
 
 /** Whether Varve is being installed as another project's dependency. prepare.mjs explains `_PACOTE_NO_PREPARE_`. */
@@ -70,10 +69,8 @@ function isCurrent(file) {
 function main() {
   // Other platforms use the portable store.
   if (!supported.includes(platform)) return 0;
-  if (!force) {
-    if (isBareCloneUnderNpx()) return 0;
-    if ([built, join(root, 'prebuilds', prebuildOfHost())].some((file) => isCurrent(file) && loads(file))) return 0;
-  }
+  const candidates = [built, join(root, 'prebuilds', prebuildOfHost())];
+  if (!force && candidates.some((file) => isCurrent(file) && loads(file))) return 0;
   if (!['node_modules/node-addon-api', 'dist/include'].some((folder) => existsSync(join(root, folder, 'napi.h')))) {
     console.error('varve: the native addon was not built, because dev dependencies are not installed');
     return force ? 1 : 0;

@@ -1,8 +1,8 @@
 // Run by `npm pack`: builds the addons that the package ships, so that installing it needs no compiler.
 //
 // With zig (on the PATH, or named by $ZIG) these are all of TARGETS, or those given as arguments. Without it, there is one addon,
-// for this machine's processor and C library. A system with an older C library cannot load that one; install.mjs finds that out,
-// and builds from source. With --all, a missing zig is an error.
+// for this machine's processor and C library. A system with an older C library cannot load that one, and is told to build
+// from source with install.mjs. With --all, a missing zig is an error.
 import { spawnSync } from 'node:child_process';
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

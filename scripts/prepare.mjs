@@ -1,8 +1,8 @@
 // Makes a clone runnable: installs its dependencies if needed, and compiles. Needs only Node and npm.
 //
-// As npm's `prepare` script it serves installs from a git URL or a folder, and npm builds the addon in a step of its own. Before
-// `npm start` and the first `npx varve` it is run with --addon and builds that too. --pack leaves dist/ bundled,
-// as the package has it (bundle.mjs), and --unpack undoes that.
+// As npm's `prepare` script it serves `npm ci`, and installs from a git URL or a folder. Before `npm start` and the first `npx varve` it
+// is run with --addon. All of these build the addon: an `install` script would make package managers warn about the tarball, or refuse it.
+// --pack leaves dist/ bundled, as the package has it (bundle.mjs), and --unpack undoes that.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, realpathSync, rmSync, statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -63,14 +63,14 @@ function main() {
   const isOwnInstall = mode === undefined && realpathSync(env['npm_config_local_prefix'] ?? '/') === root;
   if (!isOwnInstall && !hasDependencies()) installDependencies();
   if (!existsSync(TSC)) return console.error('varve: not compiled, because dev dependencies are not installed');
-  if (mode === '--addon') run('building the addon', process.execPath, ['scripts/install.mjs']);
+  if (mode === undefined || mode === '--addon') run('building the addon', process.execPath, ['scripts/install.mjs']);
   // tsc never deletes the output of a source file that is gone.
   if (mode === '--pack' || existsSync(BUNDLED)) rmSync('dist', { recursive: true, force: true });
   run('tsc', process.execPath, [TSC, '-p', 'tsconfig.json', '--noCheck']);
   const isForPackage = mode === '--pack' || (mode === undefined && isAboutToBePacked());
   if (!isForPackage) run('bundling the console', process.execPath, ['scripts/console.mjs']);
   run('bundling', process.execPath, ['scripts/bundle.mjs', ...(isForPackage ? ['--pack'] : [])]);
-  // Ship the addon as a prebuild, so that it is not compiled twice and works even if install scripts are disabled.
+  // Ship the addon as a prebuild, since the package leaves out build/ and compiles nothing when it is installed.
   if (isForPackage && mode === undefined && existsSync(ADDON)) {
     cpSync(ADDON, `prebuilds/${prebuildOfHost()}`);
   }

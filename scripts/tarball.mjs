@@ -32,6 +32,7 @@ try {
   // Reading the output waits for the compiler itself, which outlives its launcher after Ctrl-C.
   output(staging, process.execPath, 'node_modules/typescript/bin/tsc', '--noCheck', '--preserveSymlinks');
   node('scripts/bundle.mjs', '--pack');
+  node('scripts/manifest.mjs', '--pack');
   const packed = output(staging, 'npm', 'pack', '--json', '--ignore-scripts', '--pack-destination', process.cwd());
   console.log(resolve(JSON.parse(packed)[0].filename));
 } catch (error) {

@@ -7,9 +7,23 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, write
 import { join, resolve } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { problemsOfAddons } from '../scripts/addon-targets.mjs';
+import { installManager, MANAGERS } from './package/managers.mjs';
 import { commitWorkingTree, copyProject, pathWithoutCompiler, RUNNERS, root, run } from './package/workspace.mjs';
 import { sharedDirectory } from './temporary-directory.js';
 import { onRequest } from './requirements.js';
+
+/** Needs the addon, each codec and the table. Prints "b". */
+const NATIVE_PROGRAM = `import { mkdtempSync } from 'node:fs';
+  import { openStore } from 'varve';
+  import { Table } from 'varve/table';
+  const store = await openStore(mkdtempSync('store-'), { create: true });
+  const log = await store.openLog('events', 0);
+  for (const compression of ['lz4', 'snappy', 'zstd']) await log.append([{ value: 'x'.repeat(999) }], { compression });
+  await store.close();
+  const table = new Table({ directory: mkdtempSync('table-') });
+  await table.put('a', 'b');
+  console.log(await table.get('a'));
+  await table.close();`;
 
 async function expectReadmeExample(project: string): Promise<void> {
   const example = /```ts\n([\s\S]*?)```/.exec(readFileSync(join(root, 'README.md'), 'utf8'))![1]!;
@@ -54,8 +68,8 @@ describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => 
   test('from a git URL', async () => {
     const project = emptyProject('git-project');
     await run(project, 'npm', ['install', `git+file://${origin}`]);
-    // The addon came compiled from npm's temporary clone, so the install script had nothing to do.
-    expect(existsSync(join(project, 'node_modules/varve/build'))).toBe(false);
+    // The addon came compiled from npm's temporary clone.
+    expect(readdirSync(join(project, 'node_modules/varve/prebuilds'))).toEqual([`linux-${process.arch}`]);
     await expectReadmeExample(project);
     await expectBenchReport(project);
   });
@@ -70,6 +84,7 @@ describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => 
     async function pack(): Promise<string> {
       const clone = await freshClone('packed');
       const { stdout } = await run(clone, 'npm', ['pack', '--json']);
+      expect((await run(clone, 'git', ['status', '--porcelain'])).stdout).toBe('');
       return join(clone, JSON.parse(stdout)[0].filename);
     }
 
@@ -155,18 +170,43 @@ describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => 
       await run(alone, process.execPath, ['bundled.cjs']);
     });
 
+    test.concurrent('a program with a table can be bundled with the package, as an ES module', async () => {
+      writeFileSync(join(alone, 'to-bundle.mjs'), NATIVE_PROGRAM);
+      const flags = ['--bundle', '--platform=node', '--format=esm', '--outfile=bundled.mjs'];
+      await run(alone, join(root, 'node_modules/.bin/esbuild'), ['to-bundle.mjs', ...flags]);
+      expect((await run(alone, process.execPath, ['bundled.mjs'])).stdout).toBe('b\n');
+    });
+
+    test.concurrent('without a bundler, a table extends the installed abstract-level', async () => {
+      const program = `const [{ Table }, { AbstractLevel }] = [require('varve/table'), require('abstract-level')];
+        Table.prototype instanceof AbstractLevel`;
+      expect((await run(alone, process.execPath, ['-p', program])).stdout).toBe('true\n');
+    });
+
+    test.concurrent("a node loads msgpackr's addon", async () => {
+      const program = `const listen = { host: '127.0.0.1', port: 0 };
+        require('varve').Node.start({ nodeId: 1, clusterId: 'c', dataDirectory: 'node', listen, formatIfMissing: true })
+          .then((node) => node.close()).then(() => console.log(require('fs').readFileSync('/proc/self/maps', 'utf8')));`;
+      expect((await run(alone, process.execPath, ['-e', program])).stdout).toContain('msgpackr-extract-linux');
+    });
+
     test.concurrent('a program runs from the files that a tracer finds', async () => {
-      const program = `import { openStore } from 'varve';
-        const store = await openStore('data', { create: true });
-        const log = await store.openLog('events', 0);
-        for (const compression of ['lz4', 'snappy', 'zstd']) await log.append([{ value: 'x'.repeat(999) }], { compression });
-        await store.close();`;
-      writeFileSync(join(withTools, 'traced.mjs'), program);
-      const trace = "require('@vercel/nft').nodeFileTrace(['traced.mjs']).then((t) => [...t.fileList].map((f) => console.log(f)))";
-      const { stdout } = await run(withTools, process.execPath, ['--input-type=commonjs', '-e', trace]);
+      writeFileSync(join(withTools, 'traced.mjs'), NATIVE_PROGRAM);
+      const trace = `require('@vercel/nft').nodeFileTrace(['traced.mjs'])
+        .then(({ fileList }) => console.log(JSON.stringify([...fileList])))`;
+      const { stdout } = await run(withTools, process.execPath, ['-e', trace]);
       const deployed = join(folder, 'traced');
-      for (const file of stdout.trim().split('\n')) cpSync(join(withTools, file), join(deployed, file));
-      await run(deployed, process.execPath, ['traced.mjs'], bare);
+      for (const file of JSON.parse(stdout)) cpSync(join(withTools, file), join(deployed, file));
+      expect((await run(deployed, process.execPath, ['traced.mjs'], bare)).stdout).toBe('b\n');
+    });
+
+    test.concurrent.each(Object.keys(MANAGERS))('%s installs it without a word about scripts', async (name) => {
+      const manager = await installManager(name, join(folder, `${name}-tool`));
+      const project = emptyProject(`${name}-project`);
+      const { stdout, stderr } = await manager.add(project, tarball, bare);
+      expect(stdout + stderr).not.toMatch(/\bscripts?\b|must be built|gyp/i);
+      writeFileSync(join(project, 'program.mjs'), NATIVE_PROGRAM);
+      expect((await manager.node(project, 'program.mjs', bare)).stdout).toBe('b\n');
     });
 
     test.concurrent('the torture run works with nothing else installed', async () => {
@@ -182,9 +222,8 @@ describe('installing', { ...onRequest('PACKAGE'), timeout: 10 * 60_000 }, () => 
       await expectBenchReport(alone);
     });
 
-    test('without an addon that loads, the install still succeeds and the fixture works', async () => {
+    test('without an addon that loads, the fixture still works', async () => {
       rmSync(join(withTools, 'node_modules/varve/prebuilds'), { recursive: true });
-      await run(withTools, 'npm', ['rebuild', 'varve'], bare);
       await run(withTools, process.execPath, ['--test', '--test-name-pattern=fixture', 'node.test.mjs'], bare);
     });
   });

@@ -259,11 +259,8 @@ function load(): Addon {
   }
   const why = cause
     ? `does not load (${cause.message})`
-    : 'is not built (no compiler, or install scripts were blocked)';
-  throw unavailable(
-    `${why}; build it with "node ${installer} --force"`,
-    cause,
-  );
+    : 'is not built (the package has none for this platform, and no compiler has made one)';
+  throw unavailable(`${why}; build it with "node ${installer} --force"`, cause);
 }
 
 function unavailable(why: string, cause?: Error): VarveError {

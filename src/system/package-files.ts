@@ -64,6 +64,20 @@ export function addonFiles(root: string, platform: string): string[] {
   return [join(root, 'build', 'Release', 'varve.node'), prebuilt].filter((file) => existsSync(file));
 }
 
+/**
+ * msgpackr's optional addon, which speeds up the decoding of strings. scripts/bundle.mjs makes the package's msgpackr call this instead of
+ * loading msgpackr-extract, whose install script package managers refuse. Throws where there is none.
+ */
+export function requireStringExtractor(): unknown {
+  const folder = `@msgpackr-extract/msgpackr-extract-${process.platform}-${process.arch}`;
+  const libc = usesMusl() ? 'musl' : 'glibc';
+  try {
+    return requireNative(`${folder}/node.abi${process.versions.modules}.${libc}.node`);
+  } catch {
+    return requireNative(`${folder}/node.napi.${libc}.node`);
+  }
+}
+
 function usesMusl(): boolean {
   try {
     return !/\/libc(\.so\.6|-2\.\d+\.so)\b/.test(readFileSync('/proc/self/maps', 'latin1'));
