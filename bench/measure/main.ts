@@ -21,6 +21,7 @@ const PROGRAMS = {
   table: 'puts of a table against etcd and classic-level; memory and disk of a million keys',
   'small-store': 'start and disk of a small store, and of a table under overwrites, against classic-level',
   adapters: 'Socket.IO and Aedes on Varve and on Redis; recovery of 10,000 sockets',
+  jobs: "a worker's jobs a second and their p99, on Varve and on BullMQ",
   'amqp-cores': 'the busiest event loop of three hosts with one node each and with four, for AMQP on 100 queues',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
 };

@@ -22,13 +22,15 @@ export function install(packages: readonly string[], folder: string): string {
   return join(folder, 'package.json');
 }
 
-/** Installs the hosts' Redis adapters into `out/`, once. @returns the path from which they resolve */
+/** Installs packages into `out/`, once. @returns the path from which they resolve */
+export function installOnce(name: string, packages: readonly string[]): string {
+  const folder = resolve('out', `${name}-${createHash('sha1').update(`${packages}`).digest('hex').slice(0, 8)}`);
+  return existsSync(join(folder, 'package-lock.json')) ? join(folder, 'package.json') : install(packages, folder);
+}
+
+/** The hosts' Redis adapters. @returns the path from which they resolve */
 export function redisPackages(): string {
-  const folder = resolve(
-    'out',
-    `redis-adapters-${createHash('sha1').update(`${REDIS_PACKAGES}`).digest('hex').slice(0, 8)}`,
-  );
-  return existsSync(join(folder, 'package-lock.json')) ? join(folder, 'package.json') : install(REDIS_PACKAGES, folder);
+  return installOnce('redis-adapters', REDIS_PACKAGES);
 }
 
 export async function startNode(cleanup: Cleanup): Promise<{ brokers: string[]; pid: number }> {

@@ -1,0 +1,108 @@
+/**
+ * `npm run measure -- jobs`: a worker of Varve on one node and on three, against one of BullMQ on a Redis with `appendfsync always`.
+ * It exits with 1 if the target is missed.
+ */
+import { Cleanup } from '../../harness/cleanup.js';
+import { script } from '../../harness/script.js';
+import { median, quantile, spread } from '../../harness/statistics.js';
+import { integerArgument } from '../../src/input/argument.js';
+import { type JobSystem, startBullMq, startVarve } from './jobs/systems.js';
+
+const CONCURRENCIES = [1, 50];
+const TARGET = { concurrency: 50, ratio: 2 };
+
+const { rounds, roundMs } = script('measure jobs', 'jobs a second and their p99, on Varve and on BullMQ')
+  .option('--rounds <n>', 'measured rounds of each system, after one to warm up', integerArgument(1, 100), 5)
+  .option('--round-ms <n>', 'length of each of the two loads in a round', integerArgument(100, 60_000), 1000)
+  .parse()
+  .opts<Record<'rounds' | 'roundMs', number>>();
+
+let lastId = 0;
+
+/** Works off a backlog. The time runs from the start of the worker until it has stopped, and so has stored every result. */
+async function jobsPerSecond(system: JobSystem, concurrency: number, count: number): Promise<number> {
+  const ids = Array.from({ length: count }, () => ++lastId);
+  await system.add(ids);
+  const left = new Set(ids);
+  let onLast!: () => void;
+  const isDone = new Promise<void>((resolve) => (onLast = resolve));
+  const start = performance.now();
+  const stop = await system.work(concurrency, (id) => {
+    if (!left.delete(id)) fail(`${system.name} has run job ${id} twice`);
+    if (left.size === 0) onLast();
+  });
+  await isDone;
+  await stop();
+  const elapsedMs = performance.now() - start;
+  if ((await system.unfinished()) > 0) fail(`${system.name} has not finished its jobs`);
+  return (1000 * count) / elapsedMs;
+}
+
+/** As many producers as the concurrency each add a job, and wait until its handler starts. @returns those waits */
+async function latenciesMs(system: JobSystem, concurrency: number): Promise<number[]> {
+  const waiting = new Map<number, () => void>();
+  const stop = await system.work(concurrency, (id) => {
+    waiting.get(id)?.();
+    if (!waiting.delete(id)) fail(`${system.name} has run job ${id} twice`);
+  });
+  const latencies: number[] = [];
+  const end = performance.now() + roundMs;
+  async function produce(): Promise<void> {
+    while (performance.now() < end) {
+      const id = ++lastId;
+      const addedAt = performance.now();
+      const started = new Promise<number>((resolve) => waiting.set(id, () => resolve(performance.now())));
+      await system.add([id]);
+      latencies.push((await started) - addedAt);
+    }
+  }
+  await Promise.all(Array.from({ length: concurrency }, produce));
+  await stop();
+  return latencies;
+}
+
+function fail(why: string): never {
+  console.error(why);
+  process.exit(2);
+}
+
+function shown(values: readonly number[], digits: number): string {
+  const { median, min, max } = spread(values)!;
+  return `${median.toFixed(digits)} (${min.toFixed(digits)} to ${max.toFixed(digits)})`;
+}
+
+/** Measures the systems in turns. BullMQ is the first, and one node of Varve the second. */
+async function compare(systems: readonly JobSystem[], concurrency: number): Promise<void> {
+  const runs = systems.map((system) => ({ system, count: 100, rates: [] as number[], p99s: [] as number[] }));
+  for (const run of runs) {
+    // The warm-up also finds the backlog that lasts for about a round.
+    for (const until = performance.now() + 2 * roundMs; performance.now() < until; ) {
+      const rate = await jobsPerSecond(run.system, concurrency, run.count);
+      run.count = Math.ceil((rate * roundMs) / 1000);
+    }
+    await latenciesMs(run.system, concurrency);
+  }
+  for (let round = 0; round < rounds; round++) {
+    for (const { system, count, rates, p99s } of round % 2 === 0 ? runs : runs.toReversed()) {
+      rates.push(await jobsPerSecond(system, concurrency, count));
+      p99s.push(quantile(await latenciesMs(system, concurrency), 0.99));
+    }
+  }
+  console.log(`concurrency ${concurrency}: median (range) of ${rounds} rounds`);
+  const base = runs[0]!.rates;
+  for (const [i, { system, rates, p99s }] of runs.entries()) {
+    const ratio = median(rates) / median(base);
+    const { min, max } = spread(rates.map((rate, round) => rate / base[round]!))!;
+    const compared = i === 0 ? '' : `, ratio ${ratio.toFixed(2)} (${min.toFixed(2)} to ${max.toFixed(2)})`;
+    console.log(`  ${system.name.padEnd(18)} ${shown(rates, 0)} jobs/s${compared}, p99 ${shown(p99s, 1)} ms`);
+    if (i !== 1 || concurrency !== TARGET.concurrency) continue;
+    console.log(`  target ${TARGET.ratio}: ${ratio >= TARGET.ratio ? 'met' : 'MISSED'}`);
+    if (ratio < TARGET.ratio) process.exitCode = 1;
+  }
+}
+
+const cleanup = new Cleanup();
+const systems = [await startBullMq(cleanup), await startVarve(1, cleanup), await startVarve(3, cleanup)];
+for (const concurrency of CONCURRENCIES) await compare(systems, concurrency);
+// The workers' nodes run in this process, and end with it. So do the servers.
+process.exit();
