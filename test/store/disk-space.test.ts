@@ -2,11 +2,13 @@
 import { mkdirSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { bootId } from '../../src/disk/boot-id.js';
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace } from '../../src/disk/trace.js';
+import { DiskSpace } from '../../src/store/disk-space.js';
 import { Store } from '../../src/store/partition-store.js';
+import { systemEnvironment as environment } from '../../src/system/environment.js';
 import { TwinDisk } from '../../torture/twin/twin-disk.js';
 import { TwinFileSystem } from '../../torture/twin/twin-file-system.js';
 import { PromptScheduler } from '../../torture/twin/twin-schedulers.js';
@@ -64,26 +66,6 @@ describe('close on a full disk', () => {
     expect(found.end).toBeGreaterThanOrEqual(50 + acknowledged);
     await again.close();
   });
-
-  // A node stops the journal's wait some time before it closes the store.
-  test.skipIf(noSmallDisk)(
-    'a journal that needs no space yet leaves the reserve alone when it stops waiting',
-    async () => {
-      const path = await smallDisk(DISK_BYTES);
-      const store = await openStore(path, { ...OPTIONS, reserveBytes: 32 * KIB });
-      const log = await store.openLog('t', 0);
-      while (log.end < 50) await log.append([{ value: VALUE }]);
-      const { fileRolls } = store.stats().journal;
-      await untilNextFile(path, { fileRolls });
-      await leave(path, 16 * KIB);
-      while (store.stats().journal.fileRolls === fileRolls) await log.append([{ value: VALUE }]);
-      await expect.poll(() => store.stats().full).toBe(true);
-      store.stopWaiting();
-      expect(statSync(join(path, 'reserve')).size).toBe(32 * KIB);
-      await rm(join(path, 'ballast'));
-      await store.close();
-    },
-  );
 
   test.skipIf(noSmallDisk)('a node stops while its journal waits for space', async () => {
     const dataDirectory = join(await smallDisk(DISK_BYTES), 'node');
@@ -172,6 +154,34 @@ describe('closing a log on a full disk', () => {
     expect([store.stats().openLogs, store.failed]).toEqual([2, undefined]);
     await store.close();
   });
+});
+
+// A node stops the journal's wait some time before it closes the store.
+test('a journal gets the reserve only once it waits for space, even if the store no longer waits', async () => {
+  const MIB = 1024 * 1024;
+  const fileSystem = new TwinFileSystem();
+  const disk = new TwinDisk(fileSystem, { scheduler: new PromptScheduler() });
+  const journalFileBytes = { min: MIB, max: MIB };
+  const bounds = { journalFileBytes, reserveBytes: { min: 4 * MIB, max: 4 * MIB }, journalGroupMaxBytes: MIB };
+  const space = new DiskSpace({ disk, path: '/store', environment }, { ...bounds, isReserveGiven: true });
+  const user = { journalBytes: () => MIB, releaseUnused: () => false, onLack: vi.fn(), giveUp: vi.fn() };
+  const retry = vi.fn();
+  await space.adopt();
+  space.attach({ ...user, journal: { retry } });
+  await space.start();
+  fileSystem.foreignBytes += fileSystem.freeSpace().freeBytes;
+
+  space.journalSpace = 'lacking';
+  space.stopWaiting();
+  await space.review();
+  expect([await disk.fileSize('reserve'), retry.mock.calls.length]).toEqual([4 * MIB, 0]);
+
+  space.journalSpace = 'waiting';
+  await space.review();
+  expect(await disk.fileSize('reserve')).toBeLessThanOrEqual(3 * MIB);
+  expect(retry).toHaveBeenCalled();
+  expect(user.giveUp).not.toHaveBeenCalled();
+  await space.stop();
 });
 
 // Opening waits for the journal's first file. Without space for it, opening must fail instead of waiting, and must succeed once
