@@ -879,6 +879,13 @@ const REAL_PROCESSES = tier(
       needs: ['root'],
     },
     {
+      name: 'nearly-full',
+      about: 'real power cuts on a nearly full ext4 and XFS, under a log, a table and a cluster; size: cuts of each',
+      run: ({ size }) => `node test/torture/stores/nearly-full.mjs ${size}`,
+      size: 12,
+      needs: ['root'],
+    },
+    {
       name: 'stores',
       about: 'the torture tool gives real stores the verdicts that its guide states',
       run: 'node test/torture/stores/run.mjs',

@@ -3,16 +3,14 @@
 //
 //   node test/torture/stores/resizing.mjs [CUTS] [ext4|xfs|btrfs] [native|portable]
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { cutPower, PoweredDisk } from '../../../dist/harness/power/powered-disk.js';
 import { systemEnvironment } from '../../../dist/src/system/environment.js';
 import { openNodeStore } from '../../../dist/src/store/store.js';
+import { say, startProgram } from './powered-program.mjs';
 
 const KIB = 1024;
 /** The store's clock runs this much faster, so that it shrinks after a tenth of a second. */
@@ -21,7 +19,6 @@ const HASTE = 200;
 const CYCLE = { burst: 40, records: 60 };
 
 const valueAt = (offset) => Buffer.alloc(offset % CYCLE.records < CYCLE.burst ? 100 * KIB : 100, `${offset},`);
-const say = (...words) => fs.writeSync(1, `${words.join(' ')}\n`);
 
 async function verify(log, acknowledged) {
   assert.deepEqual(log.recovery.damaged, []);
@@ -69,20 +66,9 @@ async function runCuts(cuts = '40', fileSystem = 'ext4', backend = 'native') {
   let acknowledged = 0;
   const start = () => {
     const args = [import.meta.filename, 'store', join(disk.path, 'data'), backend, `${acknowledged}`];
-    const child = spawn(...disk.command(process.execPath, args), { stdio: ['ignore', 'pipe', 'inherit'] });
-    const lines = createInterface(child.stdout);
-    lines.on('line', (line) => {
-      const [word, count] = line.split(' ');
+    return startProgram(disk, args, (word, count) => {
       if (word === 'acknowledged') acknowledged = Number(count);
-      else lines.emit(word);
     });
-    const closed = once(child, 'close');
-    const next = (word) => Promise.race([once(lines, word), closed.then(() => assert.fail('the store has ended'))]);
-    const kill = () => {
-      child.kill('SIGKILL');
-      return closed;
-    };
-    return { next, kill, pids: [child.pid] };
   };
   let machine;
   try {
