@@ -70,18 +70,12 @@ test.each([256, 1024, 3072, 8192, 2 ** 20])(
     const totalBytes = mib * MIB;
     const sizeBytes = roomOn({ freeBytes: totalBytes, totalBytes });
     const headroom = new Headroom({
-      disk: {
-        async fileSize() {},
-        async allocateFile() {},
-        freeSpace: async () => ({ freeBytes: totalBytes - sizeBytes, totalBytes }),
-      },
-      options: { reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB, journalMaxBytes: 16 * MIB },
-      reserve: {},
-      plan: () => ({ reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB }),
-      logs: () => [{ topic: 'queues', sizeBytes }],
-      storesOnDisk: () => 1,
+      async allocateFile() {},
+      freeSpace: async () => ({ freeBytes: totalBytes - sizeBytes, totalBytes }),
     });
-    expect((await headroom.check(['queues'])).level).toBe('ample');
+    const sizes = { reserveBytes: 8 * MIB, journalFileBytes: 4 * MIB, logBytes: sizeBytes };
+    const facts = { ...sizes, storesOnDisk: 1, lacksSpace: false, lacksReserve: false };
+    expect((await headroom.check(() => facts)).level).toBe('ample');
   },
 );
 

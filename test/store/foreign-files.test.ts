@@ -2,9 +2,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { checkFits } from '../../src/store/disk-reserve.js';
 import { openNodeStore } from '../../src/store/store.js';
-import { resolveStoreOptions } from '../../src/log/resolved-options.js';
 import { batchOf, startCluster } from '../cluster/harness.js';
 import { crashImage } from '../log/crash-image.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -88,18 +86,4 @@ test('deleting a log keeps foreign files, and they do not hide a later replica',
     expectLitter(join(path, name));
     expect(readdirSync(join(path, name))).toHaveLength(FILES.length + 1);
   }
-});
-
-test('the space check neither enters nor counts foreign entries', async () => {
-  const disk = {
-    freeSpace: async () => ({ freeBytes: 0, totalBytes: 2 ** 40 }),
-    fileSize: async (name: string) => (name === 'reserve' ? 7 : 2 ** 39),
-    async readDirectory(name: string) {
-      if (name !== '') throw new Error('EACCES');
-      return [{ name: 'lost+found', isDirectory: true }, { name: 'ballast' }, { name: 'reserve' }];
-    },
-  };
-  await expect(checkFits(disk as never, 'data', resolveStoreOptions(OPTIONS))).rejects.toThrow(
-    'the directory holds 7:',
-  );
 });

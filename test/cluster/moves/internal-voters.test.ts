@@ -109,7 +109,8 @@ test('the internal logs wait until every node of a rack has told its machine, an
     cluster.sim(3).machine.site = siteOf(3);
     cluster.sim(3).start();
     await cluster.until(() => isTrimmed(cluster));
-    expect(kept()).toEqual(['aabbc', 'aabbc']);
+    // Which machine gets only one voter depends on the links that node 3 has regained by then.
+    for (const machines of kept()) expect(machines).toBeOneOf(['aabbc', 'aabcc', 'abbcc']);
   };
   const options = { ...NO_QUEUES, rack: 'zone', topics: [] };
   return SimulatedCluster.run(1, scenario, options, { size: 9, siteOf: (id) => (id === 3 ? undefined : siteOf(id)) });
