@@ -58,10 +58,10 @@ export function unpackCopy(bytes: Buffer, start: number, end = bytes.length): un
   return copyingUnpackr.unpack(scratch, length);
 }
 
-/** @param name what the value is, for messages; @throws VarveError INVALID_ARGUMENT */
-export function pack(value: unknown, name = 'value'): Buffer {
+/** Encodes one value, as `ValueWriter.value` does. @throws VarveError INVALID_ARGUMENT */
+export function pack(value: unknown, name = 'value', isOwn = false): Buffer {
   const writer = new ValueWriter(256);
-  writer.value(value, name);
+  writer.value(value, name, isOwn);
   return writer.take();
 }
 
@@ -123,11 +123,16 @@ export class ValueWriter {
     this.bytes(extensions.pack(new Error(message)));
   }
 
-  /** @param name what the value is, for messages; @throws VarveError INVALID_ARGUMENT: nothing was written */
-  value(value: unknown, name: string): void {
+  /**
+   * @param name what the value is, for messages
+   * @param isOwn whether Varve has made the value's arrays, which are then not searched for holes and named properties
+   * @throws VarveError INVALID_ARGUMENT: nothing was written
+   */
+  value(value: unknown, name: string, isOwn = false): void {
     const { length } = this;
     try {
-      this.#write(value, 0);
+      if (isOwn) this.#writeOwn(value);
+      else this.#write(value, 0);
     } catch (cause) {
       this.truncate(length);
       if (!(cause instanceof UnsupportedValue)) {
@@ -150,6 +155,17 @@ export class ValueWriter {
       throw error;
     }
     this.#buffer.writeUInt32BE(this.length - length - ITEM_PREFIX_BYTES, this.#start + length);
+  }
+
+  #writeOwn(value: unknown): void {
+    if (Array.isArray(value)) {
+      this.beginArray(value.length);
+      for (let i = 0; i < value.length; i++) this.#writeOwn(value[i]);
+    } else if (value instanceof Uint8Array) {
+      this.#binary(value);
+    } else {
+      this.#write(value, 0);
+    }
   }
 
   #write(value: unknown, depth: number): void {

@@ -184,7 +184,7 @@ export class TableMachine extends TableState {
     } else {
       authorize(request[0] === 'open' || request[0] === 'end' ? 'produce' : 'consume');
     }
-    return pack(await this.respond(request, () => bytes));
+    return pack(await this.respond(request, () => bytes), 'reply', true);
   }
 
   /**

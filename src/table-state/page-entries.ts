@@ -55,16 +55,25 @@ export class EntryCursor {
   /** Moves on by this many entries, which must exist. */
   advance(entries = 1): this {
     const bytes = this.#bytes;
+    let at = this.at;
+    let next = this.#next;
+    let key = this.#key;
+    let length = this.keyLength;
     for (let i = 0; i < entries; i++) {
-      const at = this.#next;
-      const shared = sharedAt(bytes, at);
-      const suffixBytes = suffixBytesAt(bytes, at);
-      this.keyLength = shared + suffixBytes;
-      if (this.keyLength > this.#key.length) this.#key = Buffer.concat([this.#key], 2 * this.keyLength);
-      copyBytes(bytes, suffixAt(bytes, at), suffixBytes, this.#key, shared);
-      this.at = at;
-      this.#next = entryAfter(bytes, at);
+      at = next;
+      const tag = bytes[at]!;
+      const isNarrow = tag < WIDE;
+      length = isNarrow ? bytes[at + 1]! : sharedAt(bytes, at);
+      next = at + (isNarrow ? HEADER_BYTES : WIDE_HEADER_BYTES);
+      const end = length + (isNarrow ? bytes[at + 2]! : suffixBytesAt(bytes, at));
+      if (end > key.length) key = Buffer.concat([key], 2 * end);
+      while (length < end) key[length++] = bytes[next++]!;
+      next += tag & ROW_BYTES_MASK;
     }
+    this.at = at;
+    this.#next = next;
+    this.#key = key;
+    this.keyLength = length;
     return this;
   }
 

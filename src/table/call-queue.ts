@@ -137,7 +137,7 @@ export class CallQueue {
 
   /** Encodes a write at once, so the caller may reuse its buffers. */
   prepare(call: Call): Prepared {
-    this.#writer.value(call, 'call');
+    this.#writer.value(call, 'call', true);
     const bytes = this.#writer.take();
     return { call, kind: kindOf(call), size: bytes.length, bytes };
   }

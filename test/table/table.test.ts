@@ -65,6 +65,19 @@ test('a chained batch copies its buffers, and keeps expiries', async () => {
   expect([`${await table.iterator().all()}`, (await table.getEntry('a')).expiresAt > 0]).toEqual(['a,a,b,b', true]);
 });
 
+test('a chained batch of a text table copies the buffers that a caller, an encoding or a hook reuses', async () => {
+  const table = localTable();
+  await table.open();
+  const reused = Buffer.alloc(1);
+  const valueEncoding = { name: 'reusing', format: 'buffer', encode: (text) => reused.fill(text), decode: String };
+  const batch = table.batch().put('a', '1').put('b', reused.fill('2')).put('c', '3', { valueEncoding });
+  table.hooks.prewrite.add((operation) => (operation.valueEncoding = valueEncoding));
+  const hooked = table.batch().put('d', '4');
+  reused.fill('x');
+  await Promise.all([batch.write(), hooked.write()]);
+  expect(await table.values().all()).toEqual(['1', '2', '3', '4']);
+});
+
 test('a batch is applied only if all its conditions hold', async () => {
   const table = localTable();
   let writes = 0;
