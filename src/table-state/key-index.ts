@@ -70,6 +70,16 @@ export class KeyView {
     return spot.isFound ? this.resolved(key, page.rowAt(spot)) : undefined;
   }
 
+  /** The highest key below this one. It costs a fraction of a reverse range. */
+  keyBefore(key: string): Buffer | undefined {
+    for (let pair = this.pages.nextLowerPair(key); pair !== undefined; pair = this.pages.nextLowerPair(pair[0])) {
+      const page = pair[1];
+      const { index } = page.find(key);
+      if (index > 0) return page.cursor(index).key();
+    }
+    return undefined;
+  }
+
   /** The index must not change during the iteration. */
   *range(range: Range): Generator<readonly [Buffer, Row]> {
     const [, , isReverse] = range;

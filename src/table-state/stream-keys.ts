@@ -12,7 +12,7 @@
  */
 import { invariant } from '../errors/errors.js';
 import type { KeyView } from './key-index.js';
-import { bytesOf, keyOf } from './key-map.js';
+import { keyOf } from './key-map.js';
 
 const RADIX = 128;
 const ID_DIGITS = 5;
@@ -83,13 +83,11 @@ export function findStreamKey(key: Buffer): (StreamKey & { readonly base: string
 
 /** @returns undefined if a plain put has written a malformed key after the stream's records */
 export function tailOf(view: KeyView, base: string): Tail | undefined {
-  let tail: Tail | undefined = NO_TAIL;
-  view.every([bytesOf(base), bytesOf(endOf(base)), true, 1], (key) => {
-    const parsed = parseStreamKey(key, base.length);
-    tail = parsed && { key: keyOf(key), number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark };
-    return true;
-  });
-  return tail;
+  const bytes = view.keyBefore(endOf(base));
+  const key = bytes === undefined ? '' : keyOf(bytes);
+  if (key < base) return NO_TAIL;
+  const parsed = parseStreamKey(bytes!, base.length);
+  return parsed && { key, number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark };
 }
 
 function digitsOf(value: number, count: number): string {

@@ -41,6 +41,7 @@ test.each(sized([1], [1, 2, 3, 4, 5]))(
           JSON.stringify((isReverse ? within.reverse() : within).slice(0, limit)),
         );
         expect(view.get(from)).toEqual(model.get(from));
+        expect(view.keyBefore(from)?.toString('latin1')).toBe(sorted.findLast(([key]) => key < from)?.[0]);
       }
     };
     let index = new KeyIndex();
