@@ -4,6 +4,7 @@
  *   encode   the state, a slice per turn of the event loop; commands are still committed, but only a `SlicedMachine` applies them
  *   compare  the replicas, up to an offset after the encoded state
  *   write    the parts, each after the one before is committed: commands are applied between them
+ *            A `SlicedMachine` is encoded only just ahead of this step, so that its snapshot is never in memory as a whole
  *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
  */
 import { buggify } from '../diagnostics/buggify.js';
@@ -150,36 +151,47 @@ export class Snapshotter {
     const term = log.leadingTerm;
     const asOf = state.next;
     const logStart = state.releaseTo();
-    const encoded = this.#encode();
-    if (!(state.machine instanceof SlicedMachine))
-      this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
-    const parts = await encoded;
+    const source = this.#encode();
+    const parts: Buffer[] = [];
+    const encodeUpTo = async (count: number): Promise<void> => {
+      while (parts.length < count) {
+        const { done, value } = await source.next();
+        if (done) return;
+        parts.push(value);
+      }
+    };
+    const isSliced = state.machine instanceof SlicedMachine;
+    const encoded = encodeUpTo(isSliced ? 1 : Infinity);
+    if (!isSliced) this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
+    await encoded;
     await approve(isForced);
-    // A leader in between may have trimmed the log beyond this state.
-    this.#checkLeading(term);
     // Reuse one buffer for all parts: V8 collects the whole heap whenever buffers have grown by 64 MiB, and the parts count towards that.
     const value = Buffer.allocUnsafe(PART_HEADER_BYTES + parts[0]!.length);
-    for (const [index, bytes] of parts.entries()) {
-      await append(encodePart({ asOf, logStart, index, isLast: index === parts.length - 1, bytes }, value));
+    for (let index = 0; parts.length > 0; index++) {
+      // Only the next part tells whether this one is the last.
+      await encodeUpTo(2);
+      // A leader in between may have trimmed the log beyond this state.
+      this.#checkLeading(term);
+      const bytes = parts.shift()!;
+      await append(encodePart({ asOf, logStart, index, isLast: parts.length === 0, bytes }, value));
     }
   }
 
-  async #encode(): Promise<Buffer[]> {
+  /** Yields at least one part. None is longer than the first. */
+  async *#encode(): AsyncGenerator<Buffer, void> {
     const { log, state, environment } = this.#options;
     const partBytes = Math.min(PART_BYTES, log.maxBatchBytes - PART_HEADER_BYTES - 2 * RECORD_OVERHEAD_BYTES);
     const writer = new ValueWriter(4 * PART_BYTES);
-    const parts: Buffer[] = [];
     let sliceEnd = SLICE_BYTES;
     for (const _ of state.snapshot(writer)) {
       if (writer.length < sliceEnd && !buggify('snapshot-slice')) continue;
-      while (writer.length >= partBytes) parts.push(writer.take(partBytes));
+      while (writer.length >= partBytes) yield writer.take(partBytes);
       sliceEnd = writer.length + SLICE_BYTES;
       await turn(environment);
       this.#checkLeading();
     }
     this.refusal = undefined;
-    while (writer.length > 0) parts.push(writer.take(partBytes));
-    return parts;
+    while (writer.length > 0) yield writer.take(partBytes);
   }
 
   /** Reports a mistake in a callback that leaves the state intact. @returns whether the error is one */

@@ -31,6 +31,8 @@ const COPY = { bytes: 128 * 1024, commands: 16 };
 const SNAPSHOT_SHARE = 1 / 4;
 /** Closing takes a snapshot unless the bytes to replay are below this share of the state's memory, and so quicker to apply than it. */
 const CLOSING_SHARE = 1 / 64;
+/** A table whose writes have paused for this many rounds of `tidy` takes a snapshot, if a restart would replay this share of its memory. */
+const PAUSED = { rounds: 5, share: 1 / 4 };
 /** About the size of a snapshot, for each byte of the state's memory. */
 const ENCODED_SHARE = 1 / 2;
 const RETRY_MS = 1000;
@@ -85,6 +87,8 @@ export class ValueReclaimer {
   #isClosing = false;
   /** `ValueSpace.written` when that was last found. */
   #tidiedAt = 0;
+  /** `ValueSpace.written` at the last round of `tidy`, and the rounds for which it has been that. */
+  #pause = { written: 0, rounds: 0 };
   #retryAt = 0;
   #step: Promise<unknown> | undefined;
   /** The oldest snapshot whose trimming has not been done: the log start that it allows, and `ValueSpace.written` when it began. */
@@ -113,6 +117,8 @@ export class ValueReclaimer {
   /** Like `start`, and also gives back the log of a table that has shrunk without writing much. Too costly for every command. */
   tidy(): void {
     const { space, stateBytes } = this.#state;
+    const { written } = space;
+    this.#pause = { written, rounds: written === this.#pause.written ? this.#pause.rounds + 1 : 0 };
     const neededBytes = space.liveBytes + space.deadBytes + stateBytes + this.#segmentBytes;
     const isLarge = this.#host.log.sizeBytes > 2 * neededBytes && space.written > this.#tidiedAt;
     // A snapshot frees nothing while something older than the last one is needed.
@@ -167,8 +173,7 @@ export class ValueReclaimer {
     const { space, stateBytes } = this.#state;
     if (space.written - this.snapshotAt <= CLOSING_SHARE * stateBytes || this.#isDiskLow) return;
     try {
-      await this.#running.submit(['tick', Math.ceil(ENCODED_SHARE * stateBytes)]);
-      await this.#snapshot();
+      await this.#earlySnapshot();
     } catch (error) {
       this.#noteFailure(error);
     }
@@ -178,6 +183,7 @@ export class ValueReclaimer {
     try {
       while (this.#running.isLeading) {
         if (this.#needsSnapshot) await this.#snapshot();
+        else if (this.#wantsEarlySnapshot) await this.#earlySnapshot();
         else if (!this.#needsCopy || !(await this.#copyOldest())) break;
       }
       this.failure = undefined;
@@ -217,6 +223,20 @@ export class ValueReclaimer {
     const isDue = written - this.snapshotAt > Math.max(least, this.#segmentBytes);
     const holdsCopied = this.#isDiskLow && this.#snapshotOffset < this.#copiedTo;
     return isDue || holdsCopied || this.#isLogStale || buggify('table-snapshot');
+  }
+
+  get #wantsEarlySnapshot(): boolean {
+    const { space, stateBytes } = this.#state;
+    const isPaused = this.#pause.rounds >= PAUSED.rounds && this.#pause.written === space.written;
+    // Replicas of earlier releases may not count the dead bytes of a tick.
+    if (!isPaused || this.#isDiskLow || !this.#host.mayUpgrade('packed-tables')) return false;
+    return space.written - this.snapshotAt > Math.max(PAUSED.share * stateBytes, this.#segmentBytes);
+  }
+
+  /** Takes a snapshot that is not due. It counts as dead bytes, so that many of them cannot fill the log. */
+  async #earlySnapshot(): Promise<void> {
+    await this.#running.submit(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
+    await this.#snapshot();
   }
 
   async #snapshot(): Promise<void> {

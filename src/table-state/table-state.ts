@@ -54,7 +54,7 @@ export interface Limits {
 }
 export type StoredLimits = readonly [memoryBytes: number, segmentBytes: number, mayAddKeys: boolean];
 /**
- * The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` lets time pass, and in a local table may count
+ * The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` lets time pass, and may count
  * the snapshot that follows it as dead bytes.
  */
 export type TableCommand = readonly ['calls', StoredLimits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];

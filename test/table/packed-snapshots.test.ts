@@ -1,5 +1,5 @@
 // A table's snapshots are packed only once every node can read them, and both forms hold the whole state.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { pack, unpack } from '../../src/machine/values.js';
 import { type Change, ChangeHistory } from '../../src/table-state/change-history.js';
 import { eventually, sleep } from '../cluster/harness.js';
@@ -28,6 +28,37 @@ test.each([
   await cluster.admin().transferLeadership('kv', 0, away);
   expect(await table.values().all()).toEqual([...keys, 'last']);
   expect((await table.watch({ after }).next()).value.changes).toEqual([del('filler'), put('last')]);
+});
+
+test('a table whose writes pause takes one snapshot, unless a restart would replay little', async () => {
+  const { cluster, table } = await simulateTable(1);
+  const { local } = cluster.node(1).machine('kv', 0);
+  const snapshot = vi.spyOn(local, 'snapshot');
+  await table.batch(keysOf(16_000).map((key) => put(key, 'x'.repeat(100))));
+  const counts = [];
+  for (const bytes of [0, MIB / 2, 2 * MIB]) {
+    await table.put(`${bytes}`, 'x'.repeat(bytes));
+    for (const ms of [2000, 12_000]) counts.push(await sleep(ms).then(() => snapshot.mock.calls.length));
+  }
+  expect(counts).toEqual([0, 1, 1, 1, 1, 2]);
+});
+
+test("a table's snapshot is encoded only just ahead of its writing", async () => {
+  const { cluster, table } = await simulateTable(1);
+  await table.batch(keysOf(1000).map((key) => put(key.padEnd(1000, 'x'), '')));
+  await sleep(1000);
+  const { local } = cluster.node(1).machine('kv', 0);
+  const { log } = cluster.node(1).replica('kv', 0);
+  const parts = [...local.machine.snapshotParts()].map((part) => unpack(pack(part)));
+  const written: number[] = [];
+  vi.spyOn(local.machine, 'snapshotParts').mockImplementationOnce(function* () {
+    for (const part of parts) {
+      written.push(log.end);
+      yield part;
+    }
+  });
+  await local.snapshot();
+  expect(new Set(written).size).toBeGreaterThan(4);
 });
 
 test.each([true, false])('the history keeps each kind of change through a snapshot; packed: %s', (isPacked) => {
