@@ -19,6 +19,7 @@ const PROGRAMS = {
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',
   reconnect: '12,000 MQTT devices that log in at once over TLS, against a bare TLS server',
   table: 'puts of a table against etcd and classic-level; memory and disk of a million keys',
+  streams: 'CPU, memory and disk of a million records in small streams, against NATS and Redis',
   'small-store': 'start and disk of a small store, and of a table under overwrites, against classic-level',
   adapters: 'Socket.IO and Aedes on Varve and on Redis; recovery of 10,000 sockets',
   jobs: "a worker's jobs a second and their p99, on Varve and on BullMQ",
