@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { askReaders } from '../../src/cli/known-readers.js';
 import { SMALL_STORE } from '../store/small-store.js';
-import { keysOf, MIB, put } from '../table/tables.js';
+import { codeOf, keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
 import { onRequest } from '../requirements.js';
@@ -50,7 +50,8 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
     for (const { value } of updates) expect(value).toEqual({ revision, changes: [put('last')] });
   };
 
-  const exercise = async (leader: number) => {
+  const append = () => current.streams('events').append([{ stream: 'a', values: ['record'] }]);
+  const exercise = async (leader: number, isUpgraded = false) => {
     await vi.waitFor(() => admin.transferLeadership('kv', 0, leader), 60_000);
     for (const [table, other] of [
       [old, current],
@@ -76,6 +77,12 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
         expect(await table.get(keys[0], { snapshot })).toBeUndefined();
       });
     }
+    // Neither an old leader nor a new one takes an append yet, and the call beside it is not refused with it.
+    if (!isUpgraded)
+      expect(await Promise.all([append(), current.put('beside', '')].map(codeOf))).toEqual([
+        'UNSUPPORTED_VERSION',
+        'ok',
+      ]);
     // This compares the replicas' answers first.
     await nodes[leader].machine('kv', 0).local.snapshot();
     expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: true, hasOlderNode: false });
@@ -88,6 +95,8 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   await restart(3, release);
   await exercise(3);
   for (const id of [1, 3]) await restart(id, ROOT);
-  await exercise(1);
+  await exercise(1, true);
+  await vi.waitFor(append, 60_000);
+  expect(await old.values({ lt: '\x01' }).all()).toEqual(['record']);
   expect(problems).toEqual([]);
 });
