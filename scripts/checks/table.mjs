@@ -727,6 +727,11 @@ const REAL_PROCESSES = tier(
       run: 'node test/operations/run.mjs grow',
     },
     {
+      name: 'durable-streams',
+      about: "the example server passes the protocol's own suite on three processes, and loses nothing through kills",
+      run: 'node test/table/durable-streams/run.mjs',
+    },
+    {
       name: 'stalls',
       about: 'a frozen process undoes nothing that clients of any interface have done since they gave up on it',
       run: 'node test/stalls/run.mjs',
