@@ -16,7 +16,7 @@ export const CHANGE_WINDOW = 1024;
 /** Identifies a change, and is the same in all its copies. Logs store it, so its fields cannot change. */
 export type ChangeId = readonly [
   caller: string,
-  /** The cluster's time before the first copy was sent. It only decides what a full table forgets. */
+  /** The cluster's time before the first copy was sent. It only decides when the caller is forgotten. */
   since: number,
   sequence: number,
   /** The lowest sequence number that the caller still awaited when it began this change. */

@@ -6,6 +6,7 @@
  *   was applied before                                           it gets the first answer again
  *   was given up before its caller began a change seen here      it is refused
  *   began no later than a change of a caller that is forgotten   it is refused, since it may be either of the above
+ *   began more than a day before its entry                       the same, since callers are forgotten after a day
  *   any other                                                    it is applied
  *
  * A session would not do (session-table.ts). It is opened on one machine and allows no gap, but a client does not know which machine
@@ -17,6 +18,8 @@ import { pack, unpack } from './values.js';
 
 /** The table forgets its oldest callers above this size, which is some 12,000 runs of the CLI. It is part of the log's format. */
 const MAX_BYTES = 2 * 1024 * 1024;
+/** How long a caller is remembered after its last change began. It is part of the log's format too. */
+const MAX_AGE_MS = 86_400_000;
 const CALLER_BYTES = 128;
 const OUTCOME_BYTES = 32;
 /** A refusal counts as this much, since replicas of two releases may word it differently and must still forget the same callers. */
@@ -57,7 +60,7 @@ export type CallerSnapshot = readonly [
 
 export class CallerTable {
   readonly #callers = new Map<string, Caller>();
-  /** The latest `since` of any forgotten caller. */
+  /** The latest `since` of any caller that was forgotten for lack of room. */
   #forgottenUpTo: number;
   #bytes = 0;
 
@@ -76,13 +79,21 @@ export class CallerTable {
     return [this.#forgottenUpTo, callers];
   }
 
-  /** @param apply applies the command, and returns the machine's answer */
-  once([name, since, sequence, firstAwaited, failed]: ChangeId, apply: () => unknown): ChangeOutcome {
+  /**
+   * @param timestamp the entry's own. The machine's time never goes back, so it would refuse everything after a clock was corrected.
+   * @param apply applies the command, and returns the machine's answer
+   */
+  once(
+    [name, since, sequence, firstAwaited, failed]: ChangeId,
+    timestamp: number,
+    apply: () => unknown,
+  ): ChangeOutcome {
     const known = this.#callers.get(name);
     const earlier = known?.outcomes.get(sequence);
     if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
     if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
-    if (since <= this.#forgottenUpTo) return FORGOTTEN;
+    const oldestSince = timestamp - MAX_AGE_MS;
+    if (since <= this.#forgottenUpTo || since < oldestSince) return FORGOTTEN;
 
     const answer = apply();
     const outcome: ChangeOutcome =
@@ -98,6 +109,7 @@ export class CallerTable {
     for (const each of outcomes.keys()) if (each < caller.firstAwaited) outcomes.delete(each);
     this.#remove(name);
     this.#add(name, caller);
+    for (const [other, each] of this.#callers) if (each.since < oldestSince) this.#remove(other);
     while (this.#bytes > MAX_BYTES) this.#forgetOldest();
     return outcome;
   }

@@ -77,6 +77,8 @@ export class MachineState<Machine extends AnyStateMachine> {
   isPartial = false;
   #callers = new CallerTable();
   #time = 0;
+  /** The timestamp of the entry that is being applied. Unlike the time, it goes back with the leader's clock. */
+  #timestamp = 0;
   #version = 1;
   #request: OpenRequest | undefined;
 
@@ -132,6 +134,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     if (kind === MachineRecord.Loss) this.#guard(() => this.machine.onAcceptedLoss?.());
     const isKnown = kind !== undefined && kind >= MachineRecord.Command && kind <= MachineRecord.End;
     if (!isKnown && kind !== MachineRecord.Change) return undefined;
+    this.#timestamp = timestamp;
     this.#time = Math.max(this.#time, timestamp);
     try {
       this.#wake(offset);
@@ -306,7 +309,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     const content = decodeRecord(bytes, start, end);
     if (bytes[start] === MachineRecord.Command) return watched(this.machine.apply(content, entry), this.#rejected);
     const [id, command] = content as ChangeRecord;
-    return this.#callers.once(id, () => this.machine.apply(command, entry));
+    return this.#callers.once(id, this.#timestamp, () => this.machine.apply(command, entry));
   }
 
   #beginRequest(value: Buffer): void {
