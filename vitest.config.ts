@@ -1,10 +1,11 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
-import { configDefaults, defineConfig } from 'vitest/config';
+import { defineConfig } from 'vitest/config';
 import DurationReporter from './scripts/checks/duration-reporter.mjs';
 import { SOURCE_FOLDERS } from './test/global-setup.js';
 import { SkipReporter } from './test/skip-reporter.js';
+import { SUITES } from './test/suites.js';
 import { memoryFlags } from './torture/memory-flags.js';
 
 const root = import.meta.dirname;
@@ -27,21 +28,7 @@ const compiledSource = {
 };
 
 /** Files that mock modules get a process of their own and the module runner. All others share the workers. */
-const files = readdirSync(join(root, 'test'), { recursive: true })
-  .map((file) => `test/${slashed(file)}`)
-  .filter((file) => file.endsWith('.test.ts'));
-const mocking = files.filter((file) => readFileSync(join(root, file), 'utf8').includes('vi.mock('));
-const sharing = files.filter((file) => !mocking.includes(file));
-
-/**
- * Tests of the benchmark, the harness and the torture tool, and those that drive other programs. `npm test` leaves them to
- * `npm run test:tools`, but keeps the basic crash images, and the comparison of the native journal with the portable one.
- */
-const TOOLS = files.filter(
-  (file) =>
-    /^test\/(bench|harness|interop|torture)\/|^test\/imports\./.test(file) &&
-    !['test/torture/images/images.test.ts', 'test/torture/twin/twin-differential.test.ts'].includes(file),
-);
+const isMocking = (file) => readFileSync(join(root, file), 'utf8').includes('vi.mock(');
 
 /** Most code runs too briefly in a test to repay its optimization, so V8 waits longer. Later versions lack the flag. */
 const COMPILER_FLAGS = process.versions.node.startsWith('20.') ? ['--interrupt-budget=1000000'] : [];
@@ -56,22 +43,21 @@ const common = {
 };
 
 /** Two projects for a set of files: one that shares workers, and one for the files that mock modules. */
-function projects(name, include, exclude) {
-  const skipped = [...configDefaults.exclude, ...exclude];
+function projects([name, files]) {
+  const mocking = files.filter(isMocking);
   return [
     {
       plugins: [compiledSource],
       test: {
         ...common,
         name,
-        include,
-        exclude: [...skipped, ...mocking],
+        include: files.filter((file) => !mocking.includes(file)),
         isolate: false,
         execArgv: [...memoryFlags(), ...COMPILER_FLAGS],
         server: { deps: { external: [new RegExp(`^${DIST.replace(/[^\w/]/g, '\\$&')}/`)] } },
       },
     },
-    { test: { ...common, name: `${name}-isolated`, include, exclude: [...skipped, ...sharing] } },
+    { test: { ...common, name: `${name}-isolated`, include: mocking } },
   ];
 }
 
@@ -81,6 +67,6 @@ export default defineConfig({
     maxWorkers: availableParallelism() + 2,
     reporters: ['minimal', new SkipReporter(), new DurationReporter()],
     globalSetup: 'test/global-setup.ts',
-    projects: [...projects('product', ['test/**/*.test.ts'], TOOLS), ...projects('tools', TOOLS, [])],
+    projects: Object.entries(SUITES).flatMap(projects),
   },
 });

@@ -109,7 +109,7 @@ const SET_UP = [
     run: 'npm run --silent typecheck',
     inputs: CODE,
   },
-  { name: 'tests', tiers: ['ci'], about: 'the tests of the product', run: 'npm test' },
+  { name: 'tests', tiers: ['ci'], about: 'the ordinary tests', run: 'npm test' },
   {
     name: 'cmake-js',
     tiers: ['ci'],
@@ -307,6 +307,13 @@ const CI = tier(
       inputs: EVERYTHING,
     },
     {
+      name: 'slow',
+      about: 'the tests of the product that take too long for npm test',
+      run: 'npm run --silent test:slow',
+      inputs: EVERYTHING,
+      isAlone: true,
+    },
+    {
       name: 'benchmark',
       about: 'whole runs of the benchmark',
       run: `PROCESSES=1 ${tests} test/bench/{bench-command,broken-engine} -t 'whole benchmark runs'`,
@@ -401,7 +408,7 @@ const SIMULATIONS = tier(
     {
       name: 'full-size',
       about: 'the tests of the product, with their large sizes and counts',
-      run: `${fullSize} --project 'product*'`,
+      run: `${fullSize} --project 'product*' --project 'slow*'`,
       inputs: EVERYTHING,
     },
     {
