@@ -66,9 +66,10 @@ export function addonFiles(root: string, platform: string): string[] {
 
 /**
  * msgpackr's optional addon, which speeds up the decoding of strings. scripts/bundle.mjs makes the package's msgpackr call this instead of
- * loading msgpackr-extract, whose install script package managers refuse. Throws where there is none.
+ * loading msgpackr-extract, whose install script package managers refuse. msgpackr catches the error where it is not installed.
  */
 export function requireStringExtractor(): unknown {
+  if (process.platform !== 'linux') return undefined;
   const folder = `@msgpackr-extract/msgpackr-extract-${process.platform}-${process.arch}`;
   const libc = usesMusl() ? 'musl' : 'glibc';
   try {
