@@ -25,6 +25,7 @@ import {
   type KafkaSecurity,
   TIMEOUT_MS,
 } from '../../src/kafka-client/kafka-connection.js';
+import { CompressionEstimate } from './compression-estimate.js';
 import { KafkaProducer } from './kafka-producer.js';
 import { RETENTION_MS, type RemoteClient, type RemoteShape, type RemoteTopic } from './remote-cluster.js';
 
@@ -34,6 +35,8 @@ const FOLLOW_RETRIES = { count: 20, ms: 500 };
 
 export class KafkaClient extends KafkaCluster implements RemoteClient {
   readonly #leaders = new Map<string, Promise<HostAndPort[]>>();
+  /** By topic, codec and batch size. They outlive a measurement's producers, as an application's producer would. */
+  readonly #estimates = new Map<string, CompressionEstimate>();
   readonly distortions = new Map<string, string>();
   nodes = 0;
 
@@ -76,10 +79,13 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
         'codec',
         `The brokers store every batch as ${codec} (compression.type), so codecs cannot be compared.`,
       );
+    const key = `${topic} ${cell.compression} ${cell.batch}`;
+    if (!this.#estimates.has(key)) this.#estimates.set(key, new CompressionEstimate());
     return new KafkaProducer(
       cell,
       topic,
       leaders.map((leader) => connections.get(leader)!),
+      this.#estimates.get(key)!,
     );
   }
 

@@ -1,6 +1,7 @@
 /**
  * A producer that batches as Kafka's Java client does: a request has one batch of each partition, five requests are in flight to each
- * broker, and batches keep filling meanwhile. It is not idempotent and never retries, so every error shows in the result.
+ * broker, and batches keep filling meanwhile, up to a size after compression. It is not idempotent and never retries, so every error shows
+ * in the result.
  */
 import { Produce } from '../../src/brokers/kafka/protocol/apis/data.js';
 import type { SendCallback } from '../../src/client/options.js';
@@ -8,18 +9,23 @@ import { BatchBuffers } from '../../src/record/batch-buffers.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import type { Routing, TargetProducer } from '../load/target.js';
 import type { CellSettings } from '../plan/plan.js';
+import type { CompressionEstimate } from './compression-estimate.js';
 import { errorOf, type KafkaConnection, TIMEOUT_MS } from '../../src/kafka-client/kafka-connection.js';
 
 /** The first Produce version that allows zstd. */
 const VERSION = 7;
 const MAX_IN_FLIGHT = 5;
 const RECORD_OVERHEAD_BYTES = 16;
+/** Java splits a batch that turns out larger than a broker's 1 MiB. This producer never retries, so it leaves room for a wrong estimate. */
+const ESTIMATED_BYTES_MAX = 640 * 1024;
 
 interface Batch {
   readonly index: number;
   readonly builder: BatchBuilder;
   readonly callbacks: SendCallback[];
   readonly dueAtMs: number;
+  /** The size before compression at which the batch is full. */
+  readonly fullBytes: number;
 }
 
 interface Broker {
@@ -34,6 +40,7 @@ interface Broker {
 export class KafkaProducer implements TargetProducer {
   readonly #cell: CellSettings;
   readonly #topic: string;
+  readonly #estimate: CompressionEstimate;
   readonly #queues: Batch[][];
   readonly #brokers: Broker[];
   readonly #buffers = new BatchBuffers(16 * 2 ** 20);
@@ -43,7 +50,8 @@ export class KafkaProducer implements TargetProducer {
   #soon: NodeJS.Immediate | undefined;
 
   /** @param leaders the connection to each partition's leader; the producer closes them */
-  constructor(cell: CellSettings, topic: string, leaders: readonly KafkaConnection[]) {
+  constructor(cell: CellSettings, topic: string, leaders: readonly KafkaConnection[], estimate: CompressionEstimate) {
+    this.#estimate = estimate;
     this.#cell = cell;
     this.#topic = topic;
     this.#queues = leaders.map(() => []);
@@ -57,13 +65,10 @@ export class KafkaProducer implements TargetProducer {
     const { batch: size, lingerMs = 0 } = this.#cell;
     const index = routing ? (routing.partition ?? this.#stickyPartition(value)) : this.#sent++ % this.#queues.length;
     let batch = this.#queues[index]!.at(-1);
-    if (
-      batch === undefined ||
-      size === 'record' ||
-      batch.builder.sizeBytes + value.length + RECORD_OVERHEAD_BYTES > size
-    ) {
+    if (batch === undefined || batch.builder.sizeBytes + value.length + RECORD_OVERHEAD_BYTES > batch.fullBytes) {
       const builder = new BatchBuilder({ buffers: this.#buffers });
-      batch = { index, builder, callbacks: [], dueAtMs: size === 'record' ? 0 : performance.now() + lingerMs };
+      const dueAtMs = size === 'record' ? 0 : performance.now() + lingerMs;
+      batch = { index, builder, callbacks: [], dueAtMs, fullBytes: this.#fullBytes };
       this.#queues[index]!.push(batch);
       this.#soon ??= setImmediate(this.#drain);
     }
@@ -71,11 +76,17 @@ export class KafkaProducer implements TargetProducer {
     batch.callbacks.push(done);
   }
 
+  get #fullBytes(): number {
+    const { batch, compression } = this.#cell;
+    if (batch === 'record') return 0;
+    if (compression === 'none') return batch;
+    return Math.max(batch, this.#estimate.plainBytesIn(Math.min(batch, ESTIMATED_BYTES_MAX)));
+  }
+
   /** Records without a key stay with one partition until they have filled a batch (KIP-794). */
   #stickyPartition({ length }: Buffer): number {
-    const { batch } = this.#cell;
     this.#stickyBytes += length + RECORD_OVERHEAD_BYTES;
-    if (batch === 'record' || this.#stickyBytes > batch) {
+    if (this.#stickyBytes > this.#fullBytes) {
       this.#stickyBytes = length + RECORD_OVERHEAD_BYTES;
       this.#sent += 1;
     }
@@ -126,10 +137,12 @@ export class KafkaProducer implements TargetProducer {
     batches: readonly Batch[],
   ): Promise<(partition: number) => [Error | null, baseOffset: number]> {
     const { acks, compression } = this.#cell;
-    const parts = batches.map(async ({ index, builder }) => ({
-      index,
-      records: await builder.finishCompressed(compression),
-    }));
+    const parts = batches.map(async ({ index, builder }) => {
+      const plainBytes = builder.sizeBytes;
+      const records = await builder.finishCompressed(compression);
+      this.#estimate.observe(plainBytes, records.length);
+      return { index, records };
+    });
     const encoded = Promise.all([Promise.all(parts), broker.encoded]).then(([data]) => data);
     broker.encoded = encoded;
     const partitionData = await encoded;

@@ -1,0 +1,23 @@
+/**
+ * How many uncompressed bytes fit in a batch of Kafka's Java client, whose `batch.size` counts compressed ones. The client does not know
+ * those until it closes a batch, so it goes by the earlier batches of the topic: slowly towards a better ratio, and quickly towards a worse.
+ */
+const IMPROVING_STEP = 0.005;
+const WORSENING_STEP = 0.05;
+/** The client expects a batch to compress this much worse than its estimate. */
+const MARGIN = 1.05;
+
+export class CompressionEstimate {
+  /** Compressed ÷ uncompressed bytes. */
+  #share = 1;
+
+  plainBytesIn(batchBytes: number): number {
+    return batchBytes / (MARGIN * this.#share);
+  }
+
+  observe(plainBytes: number, compressedBytes: number): void {
+    const share = compressedBytes / plainBytes;
+    if (share !== this.#share)
+      this.#share = Math.max(share, this.#share + (share > this.#share ? WORSENING_STEP : -IMPROVING_STEP));
+  }
+}

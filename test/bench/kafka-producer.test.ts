@@ -1,0 +1,46 @@
+import { expect, test } from 'vitest';
+import { loadEvents, wholeEventTemplates } from '../../bench/payload/record-source.js';
+import { CompressionEstimate } from '../../bench/remote/compression-estimate.js';
+import { KafkaProducer } from '../../bench/remote/kafka-producer.js';
+
+const BATCH_BYTES = 16 * 1024;
+const templates = wholeEventTemplates(loadEvents());
+
+test.each(['none', 'lz4', 'zstd'] as const)(
+  'with %s, the batch size counts the bytes that are sent',
+  async (compression) => {
+    const sizes: number[] = [];
+    const connection = {
+      async request(_api, _version, { topicData }) {
+        sizes.push(topicData[0].partitionData[0].records.length);
+        return { responses: [{ partitionResponses: [{ index: 0, errorCode: 0, baseOffset: 0 }] }] };
+      },
+      close() {},
+    };
+    const cell = { acks: 1, flush: 'none', batch: BATCH_BYTES, compression, recordBytes: 0 } as const;
+    const producer = new KafkaProducer(cell, 'events', [connection], new CompressionEstimate());
+    let n = 0;
+    const send = () =>
+      new Promise((done) => {
+        const start = templates.start(n);
+        producer.send(templates.bytes.subarray(start, start + templates.bodyBytes(n++)), done);
+      });
+    // The estimate needs under 200 batches to learn the ratio.
+    while (sizes.length < 220) await Promise.all(Array.from({ length: 1000 }, send));
+    await producer.close();
+    const median = sizes.slice(-15).sort((a, b) => a - b)[7]!;
+    // The events compress to under a third, which is what a batch that counted uncompressed bytes would reach.
+    expect(median / BATCH_BYTES).toBeGreaterThan(0.5);
+    expect(median / BATCH_BYTES).toBeLessThanOrEqual(1);
+  },
+);
+
+test('the estimate follows a worse ratio at once, and a better one slowly', () => {
+  const estimate = new CompressionEstimate();
+  const untaught = estimate.plainBytesIn(1000);
+  estimate.observe(1000, 100);
+  expect(estimate.plainBytesIn(1000) / untaught).toBeCloseTo(1.005, 3);
+  for (let i = 0; i < 200; i += 1) estimate.observe(1000, 100);
+  estimate.observe(1000, 500);
+  expect(estimate.plainBytesIn(1000) / untaught).toBeCloseTo(2);
+});
