@@ -6,12 +6,12 @@ import { argument } from '../src/input/argument.js';
 import type { ClientName } from './clients/client-settings.js';
 import { ARRIVALS } from './load/arrivals.js';
 import { ORDINARY_WORKLOAD as ORDINARY } from './load/workload.js';
-import { commandLine, inWorkspace, jsonText, writeResult } from './machine/workspace.js';
+import { commandLine, dataFolder, inWorkspace, jsonText, say, writeResult } from './machine/workspace.js';
 import { abCommand } from './compare/ab-command.js';
 import { compareCommand } from './compare/command.js';
 import { readResult } from './result/read-result.js';
-import { existingFolder } from '../harness/data-folder.js';
 import { readUnfinishedRun, type UnfinishedRun } from './result/findings.js';
+import { withHelp } from './help.js';
 import { kneeCommand } from './knee/command.js';
 import { LatencyLogs } from './report/latency-logs.js';
 import { type BenchFlags, planFrom } from './plan/options.js';
@@ -20,7 +20,7 @@ import { type BenchPlan, PRESETS, remoteOf } from './plan/plan.js';
 import { resultCsv } from './report/csv.js';
 import { resultJunit } from './report/junit.js';
 import { resultMarkdown } from './report/markdown.js';
-import { resultText } from './report/table.js';
+import { Screen } from './report/table.js';
 import type { BenchResult } from './result/result.js';
 import { checkDistinct, outputPath } from '../harness/output-paths.js';
 import { printable } from '../src/input/terminal-text.js';
@@ -46,10 +46,16 @@ type OutputPaths = Partial<Record<(typeof FILE_FLAGS)[number] | 'hgrm', string>>
 const CLIENT_NAMES: readonly ClientName[] = ['java', 'librdkafka', 'kafkajs', 'varve'];
 const EXIT_FAILED = 1;
 const EXIT_HELP = `
-Exit code: 0 done; 1 a guarantee was violated, or the run could not finish; 2 invalid flag.`;
+Exit code: 0 done; 1 a guarantee was violated, or the run could not finish;
+2 invalid flag.`;
+const SETTINGS_HELP = `
+Without --preset, --acks or --flush measures only the table of those two, in
+about a minute. Add --rounds, or several values of another setting, to filter
+the preset "default" instead.`;
 const WORKLOAD_HELP = `
-Batching and compression are advised for a workload. Its defaults are --rate ${ORDINARY.ratePerSecond}
---producers ${ORDINARY.producers} --partitions ${ORDINARY.partitions} --keys ${ORDINARY.keys} --p99 ${ORDINARY.p99BudgetMs} --arrivals ${ORDINARY.arrivals}.`;
+Batching and compression are advised for a workload. Its defaults are
+--rate ${ORDINARY.ratePerSecond} --producers ${ORDINARY.producers} --partitions ${ORDINARY.partitions} --keys ${ORDINARY.keys} --p99 ${ORDINARY.p99BudgetMs}
+--arrivals ${ORDINARY.arrivals}.`;
 
 export function benchCommand(): Command {
   const presets = Object.entries(PRESETS)
@@ -70,14 +76,17 @@ export function benchCommand(): Command {
     .addCommand(microCommand())
     .option(
       '--preset <name>',
-      `one of ${Object.keys(PRESETS).join(', ')} (default: "default"; for your cluster, "start")`,
+      `one of ${Object.keys(PRESETS).join(', ')} (default: "default"; for your cluster, or with only --acks or --flush, "start")`,
     )
-    .option('--environment <list>', 'any of local, cloud (an emulated network volume and link for each node)')
-    .option('--fsync-latency <ms>', 'emulate a disk whose fsync takes this long: 1.5ms')
+    .option(
+      '--environment <list>',
+      'any of local, cloud (each node emulates the volume and link of an AWS m7g.large with gp3)',
+    )
+    .option('--fsync-latency <ms>', 'emulate a disk whose fsync takes this long: 1.5ms, 50us')
     .option('--disk-iops <n>', 'emulate a limit on disk operations per second')
     .option('--disk-throughput <size>', 'emulate a limit on bytes read and written per second: 125MiB')
     .option('--round-trip <ms>', 'emulate this round trip between nodes, and to clients')
-    .option('--bandwidth <rate>', "emulate this speed of each node's link: 100Mbit, 1Gbit")
+    .option('--bandwidth <rate>', "emulate this speed of each node's link: 100Mbit, 10G")
     .option('--acks <list>', 'any of 0, 1, all')
     .option('--flush <list>', 'any of sync, async, none')
     .option('--batch <list>', 'batch sizes (16k, 256k), or 1 for one record per batch')
@@ -93,7 +102,7 @@ export function benchCommand(): Command {
       '--partitions <list>',
       'partition counts; each producer sends to all in turn (default: 1, and 24 in the advice)',
     )
-    .option('--replicas <list>', 'replication factors: any of 1, 2, 3 (default: 3)')
+    .option('--replicas <list>', 'replication factors: 1 to 3, or on your cluster up to 9 (default: 3)')
     .option('--linger <list>', 'milliseconds that a batch waits for more records (default: 0)')
     .option('--window <n>', 'records in flight per producer')
     .option('--rate <n>', 'open loop: records per second over all producers (default: closed loop)')
@@ -118,12 +127,9 @@ export function benchCommand(): Command {
     .option('--target <file>', "compare the settings of this module's broker instead, by speed and loss")
     .option('--rerun <file>', 'repeat the run of a result.json or report.html; the flags above are ignored')
     .option('--resume <file>', 'continue an interrupted run from its unfinished.json');
-  return withOutputs(command)
-    .addHelpText(
-      'after',
-      `\nPresets:\n${presets}\n\nacks × flush is measured with 256k batches and no compression, if those are selected. Every\nbatch size and codec is measured with acks=all, flush=sync.\n${WORKLOAD_HELP}\n${EXIT_HELP}`,
-    )
-    .action((flags: BenchFlags & OutputFlags & { readonly rerun?: string; readonly resume?: string }) => {
+  const details = `\nPresets:\n${presets}\n${SETTINGS_HELP}\n${WORKLOAD_HELP}\n${EXIT_HELP}`;
+  return withHelp(withOutputs(command), details).action(
+    (flags: BenchFlags & OutputFlags & { readonly rerun?: string; readonly resume?: string }) => {
       if ('target' in flags) return benchTarget(command);
       if (flags.resume !== undefined) {
         const resumed = readUnfinishedRun(parsePath(flags.resume));
@@ -133,7 +139,8 @@ export function benchCommand(): Command {
         flags.rerun === undefined ? planFrom(flags, remoteKindOf(flags)) : readResult(flags.rerun).plan,
         flags,
       );
-    });
+    },
+  );
 }
 
 function runCommand(): Command {
@@ -168,7 +175,7 @@ function withOutputs(command: Command): Command {
     .option('--keep', 'keep the data and logs of the nodes')
     .option('--json <file>', 'write the result as JSON')
     .option('--html <file>', 'write the report (default: varve-bench-<time>/report.html, beside result.json)')
-    .option('--csv <file>', 'write one line per setting and round')
+    .option('--csv <file>', 'write one line per setting, load and round')
     .option('--markdown <file>', 'write a summary for a pull request or a CI run')
     .option('--hgrm <folder>', 'write an HdrHistogram percentile file per setting')
     .option('--junit <file>', 'write a JUnit test per setting and fault');
@@ -229,12 +236,27 @@ async function bench(
     throw new VarveError('INVALID_CONFIG', `that run measured ${advice}`);
   }
   const paths = outputPaths(flags, plan, resumed?.startedAt ?? new Date().toISOString());
-  const dir = flags.dir === undefined ? resumed?.dir : existingFolder(flags.dir);
+  const dir = flags.dir === undefined ? resumed?.dir : dataFolder(flags.dir);
   await inWorkspace({ ...flags, dir }, async (workspace) => {
     const latencies = new LatencyLogs();
     if (resumed !== undefined) latencies.restore(resumed.latencies);
     const remote = kind && (await connectRemote(kind, flags));
-    workspace.cleanup.onInterrupt = remote && (() => remote.close());
+    const screen = new Screen();
+    const report = async (result: BenchResult): Promise<void> => {
+      process.stdout.write(screen.report(result, flags.client));
+      await writeFiles(result, paths);
+      if (paths.hgrm !== undefined) {
+        process.stdout.write(`latencies of ${latencies.write(paths.hgrm)} settings: ${printable(paths.hgrm)}\n`);
+      }
+    };
+    let soFar: BenchResult | undefined;
+    let interrupted: Promise<void> | undefined;
+    const interrupt = async (): Promise<void> => {
+      workspace.cleanup.hasPartialResult = soFar !== undefined;
+      const reported = soFar && report(soFar).catch(({ message }: Error) => say(`warning: ${printable(message)}`));
+      await Promise.all([reported, remote?.close()]);
+    };
+    workspace.cleanup.onInterrupt = () => (interrupted ??= interrupt());
     const result = await runBench({
       remote,
       ...workspace,
@@ -242,15 +264,21 @@ async function bench(
       command: resumed?.command ?? commandLine(),
       latencies,
       save: (run, tell) => {
-        if (remote === undefined) kept.save({ ...run, ...(dir !== undefined && { dir }) }, tell);
+        if (remote === undefined && !interrupted) kept.save({ ...run, ...(dir !== undefined && { dir }) }, tell);
+      },
+      publish: (result, tables) => {
+        if (interrupted) return;
+        soFar = result;
+        const text = screen.tables(result, tables);
+        if (text !== '') process.stdout.write(`${text}\n`);
       },
       ...(resumed !== undefined && { resumed }),
-    }).finally(() => remote?.close());
-    process.stdout.write(resultText(result, flags.client));
-    await writeFiles(result, paths);
-    if (paths.hgrm !== undefined) {
-      process.stdout.write(`latencies of ${latencies.write(paths.hgrm)} settings: ${printable(paths.hgrm)}\n`);
-    }
+    }).finally(() =>
+      // Ctrl-C also reaches the nodes, which fails the run. The signal's handler ends the process once the report is written.
+      interrupted ? new Promise<never>(() => {}) : remote?.close(),
+    );
+    soFar = undefined;
+    await report(result);
     kept.done();
     if (result.failed) process.exitCode = EXIT_FAILED;
   });

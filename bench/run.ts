@@ -1,5 +1,5 @@
 /**
- * A run from beginning to end: preflight, baselines, cluster, advice, rounds, faults, result. Everything it starts is ended and
+ * A run from beginning to end: preflight, the main table, rounds, advice, faults, result. Everything it starts is ended and
  * everything it writes is removed before it returns or throws.
  */
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ import {
 } from './machine/yardstick.js';
 import { RecordSource, runIdentity } from './payload/record-source.js';
 import { type Payload, type PayloadFigures, templatesOf } from './payload/templates.js';
-import { type EnvironmentName, environmentLabel } from './plan/environments.js';
+import { type EnvironmentName, environmentLabel, LOCAL } from './plan/environments.js';
 import { faultKind, faultName } from './plan/fault.js';
 import {
   type BenchPlan,
@@ -47,8 +47,15 @@ import {
   roundSteps,
   windowOf,
 } from './plan/plan.js';
-import { mainEnvironment, runningEnvironments } from './plan/rankings.js';
-import { batchingStrikes, type Strike, strikesOf, sustainableRate } from './plan/strikes.js';
+import { isRanked, mainEnvironment, RANKING_ROUNDS, rankingsOf, runningEnvironments } from './plan/rankings.js';
+import {
+  batchingStrikes,
+  firstStrikes,
+  type PacedStrike,
+  type Strike,
+  strikesOf,
+  sustainableRate,
+} from './plan/strikes.js';
 import { recordBytesFor, workloadOf } from './plan/workload-plan.js';
 import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
 import { remoteTarget } from './remote/replay-target.js';
@@ -56,10 +63,12 @@ import { adviceFor, OWN_WORKLOAD } from './report/advice.js';
 import type { Measurements } from './report/figures.js';
 import type { LatencyLogs } from './report/latency-logs.js';
 import { intentionOf, pointOutcome, stepName, strikeName, strikeOutcome } from './report/progress-text.js';
+import type { TablesToShow } from './report/table.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from './result/comparisons.js';
 import { disagreements, impossibleFigures } from './result/cross-checks.js';
 import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
 import { summarizeStrikes } from './result/losses.js';
+import { measurementsOf } from './result/measurement-list.js';
 import {
   type BenchResult,
   type CellResult,
@@ -101,6 +110,7 @@ const FIRST_LOAD_SLICE_SECONDS = 0.25;
 const RATIO_TOLERANCE = 0.1;
 /** The largest acceptable backlog at the end. With more, --rate was not reached and the latencies are invalid. */
 const LATE_SECONDS = 0.1;
+const UNFINISHED = 'The run was interrupted, so this report has only what was measured until then.';
 
 export interface RunOptions extends Workspace {
   readonly plan: BenchPlan;
@@ -113,6 +123,8 @@ export interface RunOptions extends Workspace {
   readonly resumed?: UnfinishedRun;
   /** Called with resumable state after each part of the run. */
   readonly save: (run: UnfinishedRun, say: (line: string) => void) => void;
+  /** Called with the result so far after each part of the run, and with the tables of it that are worth showing now. */
+  readonly publish: (soFar: BenchResult, tables: TablesToShow) => void;
 }
 
 interface RunWorkload {
@@ -128,6 +140,7 @@ class Run {
   readonly #findings: Findings;
   readonly #clusters = new Map<EnvironmentName, BenchCluster>();
   readonly #environment: Environment;
+  readonly #warm = new Set<EnvironmentName>();
   #power: PowerSupply | undefined;
   readonly #startedAt: string;
   readonly #beganMs: number;
@@ -146,6 +159,7 @@ class Run {
     this.#environment = resumed?.environment ?? environment;
   }
 
+  /** The parts of every preset, in the order of their tables. Each part skips what its plan lacks, and what the findings already have. */
   async execute(): Promise<BenchResult> {
     const planned = await possibleStrikes(strikesOf(this.#plan), this.#findings.warnings);
     if (planned.some(({ fault }) => faultKind(fault).power)) {
@@ -154,37 +168,79 @@ class Run {
     }
     const strikes = planned.length + batchingStrikes(this.#plan, []).length - this.#findings.strikesDone;
     const progress = new Progress(process.stderr, this.#stepKinds(strikes));
+    const single = new SingleProducer(this.#plan, this.#findings, progress, (plan, cell) => this.#load(plan, cell));
     await this.#preflight(progress);
-    const curves = curveCells(this.#plan).slice(this.#findings.curves.length);
+    // This is read before the run's own servers start.
+    const cores = this.#stated && (await readFreeCores());
+    const ranked = isRanked(this.#plan);
     try {
-      if (this.#findings.rounds < this.#plan.rounds || curves.length > 0)
-        await this.#measure(curves, strikes, progress);
+      if (ranked) await this.#mainTable(planned, single, progress);
+      await this.#measure(ranked ? 0 : strikes, cores, single, progress);
+      await this.#stopClusters(ranked ? this.#rankedEnvironments : []);
+      if (this.#findings.slowFollower === undefined)
+        await measureSlowFollower(this.#options, this.#findings, progress, (recordBytes) => this.#source(recordBytes));
+      this.#save(progress);
+      const ofBatching = await this.#batchingRisks(progress);
+      await this.#survive(ranked ? [...planned, ...ofBatching] : [...ofBatching, ...planned], single, progress);
+      if (ranked) await this.#spareRounds(single, progress);
     } catch (error) {
-      if (!(error instanceof ByteCapReached) || this.#findings.cells.length < cellsOf(this.#plan).length) throw error;
+      const hasTable = this.#findings.rankings.some(({ subject }) => subject === 'pipelined');
+      const hasCells = this.#findings.cells.length === cellsOf(this.#plan).length;
+      if (!(error instanceof ByteCapReached && (hasTable || hasCells))) throw error;
       this.#findings.warnings.push('The run ended early, at --max-bytes. Raise it for narrower intervals.');
     }
-    if (this.#findings.slowFollower === undefined)
-      await measureSlowFollower(this.#options, this.#findings, progress, (recordBytes) => this.#source(recordBytes));
-    await this.#survive(planned, progress);
+    await this.#stopClusters([]);
     progress.close();
     return this.#result();
   }
 
-  async #measure(curves: readonly CellSettings[], strikes: number, progress: Progress): Promise<void> {
-    const reserved = Math.min(
-      strikes * STRIKE_SECONDS + (this.#hasRisksLeft ? RISKS_SECONDS : 0),
-      STRIKES_BUDGET_SHARE * (this.#plan.budgetSeconds ?? 0),
-    );
-    const { folder, cleanup } = this.#options;
-    // This is read before the run's own servers start.
-    const cores = this.#stated && (await readFreeCores());
-    const floors = new Map<FloorStorage, FloorCluster>();
-    for (const storage of new Set(
-      roundSteps(this.#plan).flatMap((step) => (step.kind === 'floor' ? step.storage : [])),
-    )) {
-      floors.set(storage, await startFloor(storage, join(folder, `floor-${storage}`), cleanup));
+  /** Measures what acks and flush cost and lose. The table is shown after one round and the most telling faults, and again when it is whole. */
+  async #mainTable(planned: readonly Strike[], single: SingleProducer, progress: Progress): Promise<void> {
+    const { name } = mainEnvironment(this.#plan);
+    await this.#startClusters([name]);
+    await this.#warmUp([name], progress);
+    await single.rankDurabilities(1);
+    this.#save(progress);
+    const first = firstStrikes(planned).length;
+    const showFirst = (): void => {
+      if (this.#findings.strikesDone === first) this.#publish(progress, 'main');
+    };
+    showFirst();
+    await this.#survive(planned, single, progress, showFirst);
+    await this.#startClusters(this.#rankedEnvironments);
+    for (let round = 1; round <= RANKING_ROUNDS.min; round += 1) {
+      const began = this.#elapsed;
+      await single.rankAll(round);
+      this.#findings.rankingRoundSeconds = Math.max(this.#findings.rankingRoundSeconds, this.#elapsed - began);
+      this.#save(progress);
     }
-    const starting = (this.#options.remote ? [] : runningEnvironments(this.#plan)).map(async ({ name, emulated }) => {
+    await single.timeSteadyLoads();
+    this.#save(progress);
+    if (!this.#plan.mainTableOnly) this.#publish(progress, 'overview');
+  }
+
+  /** Spends the rest of the time budget on further rounds of the rankings. */
+  async #spareRounds(single: SingleProducer, progress: Progress): Promise<void> {
+    for (let round = RANKING_ROUNDS.min + 1; round <= RANKING_ROUNDS.max; round += 1) {
+      if (!this.#hasTime(this.#findings.rankingRoundSeconds)) return;
+      await single.rankAll(round);
+      this.#save(progress);
+    }
+  }
+
+  get #rankedEnvironments(): EnvironmentName[] {
+    const settings = rankingsOf(this.#plan).flatMap((ranking) => ranking.settings);
+    return settings.map(({ environment = 'local' }) => environment);
+  }
+
+  /** Starts the clusters of those of these environments that have none. */
+  async #startClusters(names: readonly EnvironmentName[]): Promise<void> {
+    if (this.#options.remote) return;
+    const { folder, cleanup } = this.#options;
+    const missing = runningEnvironments(this.#plan).filter(
+      ({ name }) => names.includes(name) && !this.#clusters.has(name),
+    );
+    const starting = missing.map(async ({ name, emulated }) => {
       const cluster = await BenchCluster.start(
         { folder: join(folder, emulated ? `cluster-${name}` : 'cluster'), cleanup },
         emulated,
@@ -193,8 +249,39 @@ class Run {
       await cluster.gatherLeaders();
     });
     await Promise.all(starting);
-    await this.#firstLoads(floors, progress);
-    await this.#advise(cores, progress);
+  }
+
+  async #stopClusters(kept: readonly EnvironmentName[]): Promise<void> {
+    const ending = [...this.#clusters].filter(([name]) => !kept.includes(name));
+    for (const [name] of ending) this.#clusters.delete(name);
+    const killed = (await Promise.all(ending.map(([, cluster]) => cluster.stop()))).flat();
+    if (killed.length > 0)
+      this.#findings.warnings.push(`node ${killed.join(', ')} did not shut down in time and was killed`);
+  }
+
+  /** Measures the rounds at the plan's own load, the advice and the curves. @param strikes the faults that come afterwards */
+  async #measure(
+    strikes: number,
+    cores: number | undefined,
+    single: SingleProducer,
+    progress: Progress,
+  ): Promise<void> {
+    const curves = curveCells(this.#plan).slice(this.#findings.curves.length);
+    if (this.#findings.rounds >= this.#plan.rounds && curves.length === 0) return;
+    const reserved = Math.min(
+      strikes * STRIKE_SECONDS + (this.#hasRisksLeft ? RISKS_SECONDS : 0) + slowFollowerSeconds(this.#plan),
+      STRIKES_BUDGET_SHARE * (this.#plan.budgetSeconds ?? 0),
+    );
+    const { folder, cleanup } = this.#options;
+    const floors = new Map<FloorStorage, FloorCluster>();
+    for (const storage of new Set(
+      roundSteps(this.#plan).flatMap((step) => (step.kind === 'floor' ? step.storage : [])),
+    )) {
+      floors.set(storage, await startFloor(storage, join(folder, `floor-${storage}`), cleanup));
+    }
+    const names = (this.#plan.environments ?? [LOCAL]).map(({ name }) => name);
+    await this.#startClusters(names);
+    await this.#warmUp(names, progress, floors);
     const steps = roundSteps(this.#plan).map(
       (step): Step => ({
         name: stepName(this.#plan, step),
@@ -208,9 +295,12 @@ class Run {
       const roundSeconds = this.#elapsed - began;
       const left = rounds - round - 1;
       if (round === 0) {
-        const single = new SingleProducer(this.#plan, this.#findings, progress, (plan, cell) => this.#load(plan, cell));
-        const after = this.#plan.oneChange ? reserved + slowFollowerSeconds(this.#plan) : 0;
-        await single.run((seconds) => this.#elapsed + seconds + after < (this.#plan.budgetSeconds ?? Infinity));
+        await single.timeWriters((seconds) =>
+          this.#hasTime(seconds + (this.#plan.oneChange ? progress.secondsLeft : 0)),
+        );
+        await single.timeSteadyLoads();
+        if (this.#plan.lightLoads && !this.#plan.oneChange) this.#publish(progress, 'main');
+        await this.#advise(cores, progress);
       }
       // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.
       const spare =
@@ -220,6 +310,8 @@ class Run {
       }
       this.#findings.endRound(readings);
       this.#save(progress);
+      // Without light loads, the table has nothing to show until its rates have a range.
+      if (round === 1 && left > 0 && !this.#plan.lightLoads) this.#publish(progress, 'main');
       began = this.#elapsed;
       return (
         left > 0 &&
@@ -228,15 +320,14 @@ class Run {
     };
     await runRounds(this.#options, { steps, rounds, done: this.#findings.rounds, progress, afterRound });
     for (const { servers } of floors.values()) await Promise.all(servers.map((server) => server.kill()));
+    if (strikes + curves.length > 0) this.#publish(progress, 'details');
     for (const cell of curves) {
       const seconds = CURVE_LOADS.length * pointSeconds(this.#plan) + reserved;
       if (this.#isOver(this.#elapsed + seconds, 'some latency curves are missing')) break;
       await this.#curve(cell, progress);
       this.#save(progress);
+      if (this.#plan.sustainedSeconds && cell !== curves.at(-1)) this.#publish(progress, 'main');
     }
-    const killed = (await Promise.all([...this.#clusters.values()].map((cluster) => cluster.stop()))).flat();
-    if (killed.length > 0)
-      this.#findings.warnings.push(`node ${killed.join(', ')} did not shut down in time and was killed`);
   }
 
   /**
@@ -335,18 +426,27 @@ class Run {
     return possibleStrikes(batchingStrikes(this.#plan, cells), warnings);
   }
 
-  async #survive(ofCells: readonly Strike[], progress: Progress): Promise<void> {
-    const planned = [...(await this.#batchingRisks(progress)), ...ofCells];
-    const test = new SurvivalTest(this.#power, this.#options);
+  /** Injects the faults that are not done yet. @param afterEach called after each of them */
+  async #survive(
+    planned: readonly Strike[],
+    single: SingleProducer,
+    progress: Progress,
+    afterEach?: () => void,
+  ): Promise<void> {
+    const folder = join(this.#options.folder, `faults-${this.#findings.strikesDone}`);
+    const test = new SurvivalTest(this.#power, { ...this.#options, folder });
+    const peaks = this.#plan.ratePerSecond === undefined ? single.peaks() : [];
     let seconds = STRIKE_SECONDS;
     for (const strike of planned.slice(this.#findings.strikesDone)) {
       const before = this.#elapsed;
       const consequence = `only ${this.#findings.strikesDone} of ${planned.length} faults were injected`;
       if (!strike.isRequired && this.#isOver(before + seconds, consequence)) break;
-      await this.#strike(test, strike, planned.length - this.#findings.strikesDone, progress);
+      const paced = { ...strike, perSecond: sustainableRate(strike, peaks) };
+      await this.#strike(test, paced, planned.length - this.#findings.strikesDone, progress);
       seconds = this.#elapsed - before;
       this.#findings.strikesDone += 1;
       this.#save(progress);
+      afterEach?.();
     }
     await test.close();
   }
@@ -374,6 +474,17 @@ class Run {
       }),
       (line) => progress.say(line),
     );
+    this.#publish(progress, 'none');
+  }
+
+  #publish(progress: Progress, tables: TablesToShow): void {
+    if (tables !== 'none') progress.close();
+    // The findings go on changing, and an interrupt kills the nodes, so the report of an interrupted run needs its own copy.
+    this.#options.publish(structuredClone(this.#result(true)), tables);
+  }
+
+  #hasTime(seconds: number): boolean {
+    return this.#elapsed + seconds < (this.#plan.budgetSeconds ?? Infinity);
   }
 
   /** Returns true, and adds a warning to the result, if `secondsThen` exceeds the plan's time budget. */
@@ -443,12 +554,21 @@ class Run {
     }
   }
 
-  async #firstLoads(floors: ReadonlyMap<FloorStorage, FloorCluster>, progress: Progress): Promise<void> {
-    const seconds = this.#plan.firstLoadSeconds ?? firstLoadSeconds(this.#plan);
+  /** Warms up the baselines, and those of these environments that have had no load yet. */
+  async #warmUp(
+    names: readonly EnvironmentName[],
+    progress: Progress,
+    floors: ReadonlyMap<FloorStorage, FloorCluster> = new Map(),
+  ): Promise<void> {
+    const cold = names.filter((name) => !this.#warm.has(name));
+    for (const name of cold) this.#warm.add(name);
+    const seconds = ((this.#plan.firstLoadSeconds ?? firstLoadSeconds(this.#plan)) * cold.length) / names.length;
     if (seconds === 0) return;
     // Interleave the environments, so that a short warm-up reaches all of them.
     const order = ({ environment: _, ...cell }: CellSettings): string => cellName(cell);
-    const cells = cellsOf(this.#plan).sort((a, b) => order(b).localeCompare(order(a)));
+    const cells = cellsOf(this.#plan)
+      .filter(({ environment = 'local' }) => cold.includes(environment))
+      .sort((a, b) => order(b).localeCompare(order(a)));
     // Warm up at full speed, even if the plan has a rate.
     const { ratePerSecond: _, ...plan } = { ...this.#plan, seconds: Math.min(seconds, FIRST_LOAD_SLICE_SECONDS) };
     progress.say(`warming up for ${seconds.toFixed(1)} s`);
@@ -557,19 +677,15 @@ class Run {
   }
 
   /** @param left the faults that the run has yet to inject, with this one */
-  async #strike(test: SurvivalTest, planned: Strike, left: number, progress: Progress): Promise<void> {
-    const { fault, rate, cells } = planned;
-    const peaks = (this.#plan.ratePerSecond === undefined ? this.#findings.cells : []).map(({ settings, rounds }) => ({
-      settings,
-      recordsPerSecond: median(rounds.map((round) => round.recordsPerSecond)),
-    }));
-    const strike = { ...planned, perSecond: sustainableRate(planned, peaks) };
+  async #strike(test: SurvivalTest, strike: PacedStrike, left: number, progress: Progress): Promise<void> {
+    const { fault, rate, cells } = strike;
     const isSimulated = faultKind(fault).power && this.#power?.isSimulated === true;
     const name = `${isSimulated ? 'simulated ' : ''}${strikeName(strike)}`;
     progress.begin(name);
     const payload = rate === 'moderate' ? this.#stated!.payload : undefined;
     const sources = (): RecordSource[] => cells.map(({ recordBytes }) => this.#source(recordBytes, payload));
-    const hasTime = (): boolean => this.#elapsed + left * STRIKE_SECONDS < (this.#plan.budgetSeconds ?? Infinity);
+    // A ranked run injects its faults first, and has most of its other parts left.
+    const hasTime = (): boolean => this.#hasTime(isRanked(this.#plan) ? progress.secondsLeft : left * STRIKE_SECONDS);
     const { results, warnings } = await attemptStrike(strike, (attempt) => test.run(attempt, sources()), hasTime);
     this.#findings.warnings.push(...warnings);
     for (const { settings, broken } of results) {
@@ -587,9 +703,11 @@ class Run {
     return new RecordSource(payload, runIdentity(this.#plan.seed, this.#findings.loads));
   }
 
-  #result(): BenchResult {
+  #result(unfinished = false): BenchResult {
     const plan = this.#plan;
-    const { yardstick, curves, lightLoads, strikeResults, failures, warnings, problems } = this.#findings;
+    const { yardstick, curves, lightLoads, strikeResults, failures } = this.#findings;
+    const warnings = [...(unfinished ? [UNFINISHED] : []), ...this.#findings.warnings];
+    const problems = [...this.#findings.problems];
     const floors = this.#findings.floors.map((floor) => ({
       ...floor,
       summary: summarizeFloor(floor.rounds),
@@ -615,6 +733,7 @@ class Run {
       failed: failures.length > 0,
       failures,
       warnings,
+      ...(unfinished && { unfinished }),
       floors,
       cells,
       comparisons: this.#comparisons(),
@@ -628,7 +747,7 @@ class Run {
       ...(this.#power !== undefined && { powerCut: this.#power.name, powerCutSimulated: this.#power.isSimulated }),
       payload: [...this.#templates.values()].map(({ figures }) => figures),
     };
-    return { ...result, ...adviceFor(result) };
+    return { ...result, ...adviceFor(result), measurements: measurementsOf(result) };
   }
 }
 

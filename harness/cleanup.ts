@@ -27,11 +27,15 @@ export class Cleanup {
     if (this.#uninterrupted.size > 0) await Promise.allSettled(this.#uninterrupted);
     if (this.onInterrupt !== undefined) await this.onInterrupt();
     this.now();
-    process.stderr.write(`\nvarve: ended by ${signal}: the run under way was broken off, and has no result\n`);
+    process.stderr.write(
+      `\nvarve: ended by ${signal}: the run under way was broken off${this.hasPartialResult ? '' : ', and has no result'}\n`,
+    );
     process.exit(EXIT_CODES[signal]);
   };
   /** A hook that is awaited before a signal ends the process. It must not reject, and is called for every signal. */
   onInterrupt: (() => Promise<void>) | undefined;
+  /** Whether `onInterrupt` has reported what was measured. */
+  hasPartialResult = false;
   keepFolders = false;
 
   constructor() {

@@ -12,10 +12,13 @@ export class CellProducer implements TargetProducer {
   readonly #partitions: number;
   #sent = 0;
 
-  /** @param partitions the number of partitions, which are written round-robin */
-  constructor(options: ProducerOptions, topic: string, partitions = 1) {
+  /**
+   * @param partitions the number of partitions, which are written round-robin
+   * @param ProducerOfBuild another build's class, for a comparison with that build
+   */
+  constructor(options: ProducerOptions, topic: string, partitions = 1, ProducerOfBuild = Producer) {
     this.acks = options.acks;
-    this.#producer = new Producer(options);
+    this.#producer = new ProducerOfBuild(options);
     this.#topic = topic;
     this.#partitions = partitions;
   }

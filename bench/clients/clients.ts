@@ -1,4 +1,5 @@
 /** The load generators: producers in this process, or in several others when one is not fast enough (client-processes.ts). */
+import { pathToFileURL } from 'node:url';
 import type { LoadFigures } from '../../src/cluster/node/process-load.js';
 import type { OfferedRate } from '../load/arrivals.js';
 import { bufferBytesFor, CellProducer, producerOptions } from './cell-producer.js';
@@ -16,7 +17,14 @@ export interface Clients
 }
 
 export type Target =
-  | { readonly kind: 'cell'; readonly cell: CellSettings; readonly topic: string; readonly brokers: readonly string[] }
+  | {
+      readonly kind: 'cell';
+      readonly cell: CellSettings;
+      readonly topic: string;
+      readonly brokers: readonly string[];
+      /** The entry point of the build whose Producer is used. Default: this build. */
+      readonly library?: string | undefined;
+    }
   | { readonly kind: 'floor'; readonly port: number };
 
 export interface LoadShape {
@@ -47,6 +55,7 @@ export class LocalClients extends Load implements Clients {
 
 async function connect(target: Target, bufferBytes: number): Promise<TargetProducer> {
   if (target.kind === 'floor') return FloorProducer.connect(target.port, bufferBytes);
-  const { cell, topic, brokers } = target;
-  return new CellProducer(producerOptions(cell, brokers, bufferBytes), topic, cell.partitions);
+  const { cell, topic, brokers, library } = target;
+  const build = library === undefined ? undefined : await import(pathToFileURL(library).href);
+  return new CellProducer(producerOptions(cell, brokers, bufferBytes), topic, cell.partitions, build?.Producer);
 }

@@ -155,6 +155,7 @@ export class Verifier {
   /** Bytes of the batches as stored, and as they would be without a codec. Control batches don't count. */
   storedBytes = 0;
   plainBytes = 0;
+  batches = 0;
 
   constructor(runs: readonly SentRun[], firstOffset: number) {
     this.#runs = runs.map((run) => new RunTally(run));
@@ -235,6 +236,7 @@ export class Verifier {
     this.cover(first, lastOffsetAt(batch, 0) + 1);
     if (isControlAt(batch, 0)) return;
     this.storedBytes += batch.length;
+    this.batches += 1;
     let plainBytes = batch.length;
     const visit: RecordVisitor = (offset, _time, bytes, _key, _keyLength, start, length) => {
       if (bytes !== batch) plainBytes = BATCH_HEADER_BYTES + bytes.length;

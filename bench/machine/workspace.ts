@@ -1,4 +1,5 @@
 /** Shared by all benchmark commands: a folder for servers, the command line, and result files. */
+import { existsSync } from 'node:fs';
 import { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';
 import { writeOutput } from '../../harness/output-paths.js';
@@ -15,7 +16,7 @@ export async function inWorkspace<T>(
   { dir, keep }: { readonly dir?: string | undefined; readonly keep?: boolean | undefined },
   work: (workspace: Workspace) => Promise<T>,
 ): Promise<T> {
-  const parent = dir === undefined ? undefined : existingFolder(dir);
+  const parent = dir === undefined ? undefined : dataFolder(dir);
   const cleanup = new Cleanup();
   const folder = cleanup.folder(parent);
   cleanup.keepFolders = keep === true;
@@ -25,6 +26,14 @@ export async function inWorkspace<T>(
     if (keep) say(`data and logs of the servers are kept in ${printable(folder)}`);
     await cleanup.finish();
   }
+}
+
+/** Returns the absolute path of `--dir`. A folder that has to be created is usually on a volume that is not mounted. */
+export function dataFolder(dir: string): string {
+  const existed = existsSync(dir);
+  const path = existingFolder(dir);
+  if (!existed) say(`warning: --dir: created ${printable(path)}. If you meant a volume, check that it is mounted`);
+  return path;
 }
 
 export function say(line: string): void {

@@ -1,5 +1,5 @@
 /** Benchmark environments: this machine, this machine with an emulated disk and network, or an existing cluster. */
-import { ENVIRONMENTS, isEmulated, type Limits } from '../../harness/emulation/limits.js';
+import { ENVIRONMENTS, isEmulated, type Limits, limitsText } from '../../harness/emulation/limits.js';
 import { invalidValue, named, parseDuration, parseInteger, parseNumber, parseSize } from '../../src/input/values.js';
 
 export type RemoteKind = 'broker' | 'kafka';
@@ -27,6 +27,11 @@ export function environmentLabel(name: EnvironmentName = 'local'): string {
   return name === 'local' ? name : `${name} (emulated)`;
 }
 
+/** An emulated environment's limits. Those of `cloud` are the baselines of the instance and the volume that the text names. */
+export function hardwareText(name: EnvironmentName | undefined, limits: Limits): string {
+  return name === 'cloud' ? `like AWS's m7g.large with a gp3 volume (${limitsText(limits)})` : limitsText(limits);
+}
+
 /** Applies the disk and network limit flags to the emulated environment, or else to the local one. @throws VarveError INVALID_CONFIG */
 export function withLimits(environments: readonly BenchEnvironment[], flags: LimitFlags): readonly BenchEnvironment[] {
   const limit = (name: keyof Limits, flag: string, text: string | undefined, parse: (text: string) => number) =>
@@ -46,6 +51,8 @@ export function withLimits(environments: readonly BenchEnvironment[], flags: Lim
 
 /** Parses a delay in milliseconds, which unlike other durations may be fractional. */
 function parseDelay(text: string): number {
+  const microseconds = /^([\d.]+) ?[uµ]s$/.exec(text.trim())?.[1];
+  if (microseconds !== undefined) return parseDelay(`${parseNumber(microseconds) / 1000}`);
   const withUnit = Number.isNaN(Number(text.replaceAll('_', ''))) ? text : `${parseNumber(text)}ms`;
   return Math.round(1e6 * parseDuration(withUnit, 's', [0, MAX_DELAY_MS / 1000])) / 1000;
 }
@@ -55,7 +62,7 @@ function parseThroughput(text: string): number {
 }
 
 function parseBandwidth(text: string): number {
-  const [, amount, prefix] = /^([\d.]+) ?([mMgG])(?:bit(?:\/s)?|bps)$/.exec(text.trim()) ?? [];
+  const [, amount, prefix] = /^([\d.]+) ?([mMgG])(?:bit(?:\/s)?|bps|bE)?$/.exec(text.trim()) ?? [];
   const megabits = Number(amount) * (prefix?.toLowerCase() === 'g' ? 1000 : 1);
   if (megabits >= 10) return megabits;
   throw invalidValue('bandwidth', text, 'at least 10Mbit, such as 100Mbit or 2.5Gbit');

@@ -2,11 +2,11 @@
 import type { Limits } from '../../harness/emulation/limits.js';
 import { NODES } from '../cluster/cluster.js';
 import { type BenchPlan, type CellSettings, changesOf, durabilitiesOf, referencesOf } from './plan.js';
-import { isRanked, mainEnvironment } from './rankings.js';
+import { isRanked, mainEnvironment, mainReference } from './rankings.js';
 
 const RECORDS_PER_SECOND = 5000;
-/** A short run's nodes are emulated, which costs CPU time. Its tail should show the settings, and not the wait for a core. */
-const SHORT_RECORDS_PER_SECOND = 1000;
+/** The records that a round of a steady load should have, so that 50 lie above its p99. */
+const P99_RECORDS = 5000;
 const BYTES_PER_SECOND = 5 * 2 ** 20;
 /** The moderate load's share of the maximum rate. */
 const MODERATE_SHARE = 0.5;
@@ -29,16 +29,20 @@ export function lightLoadsOf(plan: BenchPlan): LightLoad[] {
     const steady = plan.oneChange ? [] : [...durabilities, ...changesOf(plan, reference).lingerMs];
     return [...loads('steady', steady), ...loads('one', durabilities.toReversed())];
   });
-  if (!plan.oneChange) return inEach;
+  if (!plan.oneChange || plan.mainTableOnly) return inEach;
   // A short run has steady loads only where its summary is measured. Readers of the JSON rely on the order of the others.
   const onAll = slowFollowerOf(plan)?.settings.filter(({ minInSyncReplicas }) => minInSyncReplicas) ?? [];
   return [...inEach, ...loads('steady', [...durabilitiesOf(plan, mainReference(plan)), ...onAll])];
 }
 
-export function steadyRate({ oneChange }: BenchPlan, recordBytes: number, maximumRate: number): number {
-  const most = oneChange ? SHORT_RECORDS_PER_SECOND : RECORDS_PER_SECOND;
-  const rate = Math.min(most, BYTES_PER_SECOND / recordBytes, MODERATE_SHARE * maximumRate);
+export function steadyRate(recordBytes: number, maximumRate: number): number {
+  const rate = Math.min(RECORDS_PER_SECOND, BYTES_PER_SECOND / recordBytes, MODERATE_SHARE * maximumRate);
   return Math.max(1, Number(rate.toPrecision(1)));
+}
+
+/** The length of a steady load's round. A short run extends it to get enough records, but at most to twice its usual length. */
+export function steadySeconds({ oneChange, seconds }: BenchPlan, ratePerSecond = RECORDS_PER_SECOND): number {
+  return oneChange ? Math.max(seconds, Math.min(2 * seconds, P99_RECORDS / ratePerSecond)) : seconds;
 }
 
 /** A short run states the range of its steady loads' rounds. */
@@ -60,17 +64,14 @@ export interface SlowFollowerPlan {
  */
 export function slowFollowerOf(plan: BenchPlan): SlowFollowerPlan | undefined {
   const { emulated } = mainEnvironment(plan);
-  if (!isRanked(plan) || emulated === undefined) return undefined;
+  if (!isRanked(plan) || plan.mainTableOnly || emulated === undefined) return undefined;
   // With more partitions, the slow node would lead some.
   const { partitions = 1, replicas = NODES } = mainReference(plan);
-  if (partitions !== 1 || replicas !== NODES) return undefined;
-  const settings = (['sync', 'none'] as const).flatMap((flush) => {
+  const modes = (['sync', 'none'] as const).filter((flush) => plan.flush.includes(flush));
+  if (partitions !== 1 || replicas !== NODES || !plan.acks.includes('all') || modes.length === 0) return undefined;
+  const settings = modes.flatMap((flush) => {
     const byMajority = { ...mainReference(plan), flush };
     return [byMajority, { ...byMajority, minInSyncReplicas: NODES }];
   });
   return { emulated, delayMs: SLOW_FOLLOWER_MS, settings };
-}
-
-function mainReference(plan: BenchPlan): CellSettings {
-  return referencesOf(plan).find(({ environment = 'local' }) => environment === mainEnvironment(plan).name)!;
 }

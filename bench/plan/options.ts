@@ -30,7 +30,7 @@ import {
   type RecordTemplates,
   wholeEventTemplates,
 } from '../payload/record-source.js';
-import { type BatchSetting, type BenchPlan, PRESETS, type PresetName, type SurvivalScope } from './plan.js';
+import { type BatchSetting, type BenchPlan, MAIN_TABLE, PRESETS, type PresetName, type SurvivalScope } from './plan.js';
 import { LIMIT_FLAGS, LOCAL, namedEnvironment, type RemoteKind, withLimits } from './environments.js';
 import { FAULT_NAMES } from './fault.js';
 import { variantsOf } from './variants.js';
@@ -53,6 +53,9 @@ const FLUSH_MODES: readonly FlushMode[] = ['sync', 'async', 'none'];
 const MAX_WINDOW = 100_000;
 const WINDOW_BYTES = 2 * 1024 * 1024;
 const MAX_PARTITIONS = 1000;
+const MAX_REMOTE_REPLICAS = 9;
+/** The default `buffer.memory` of Kafka's Java client, which its own load tool keeps full. */
+const KAFKA_BUFFER_BYTES = 32 * 1024 * 1024;
 const MAX_PROCESSES = 64;
 const MAX_STRIKES = 100;
 const MAX_LINGER_MS = 1000;
@@ -62,9 +65,10 @@ const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
 
 /** @throws VarveError INVALID_CONFIG */
 export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
-  const presetName = flags.preset ?? (remote === undefined ? 'default' : 'start');
+  const isMainTable = remote === undefined && asksForMainTable(flags);
+  const presetName = flags.preset ?? (remote === undefined && !isMainTable ? 'default' : 'start');
   const preset = named('--preset', () => parseChoice(presetName, Object.keys(PRESETS) as PresetName[]));
-  const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = PRESETS[preset];
+  const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = isMainTable ? MAIN_TABLE : PRESETS[preset];
   if (flags.rounds !== undefined && flags.repeats !== undefined) {
     throw invalid('--rounds and --repeats are synonyms: give only one');
   }
@@ -72,7 +76,7 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   const producers = numbersOf('--producers', flags.producers, 1, MAX_PRODUCERS);
   const variants = variantsOf({
     partitions: numbersOf('--partitions', flags.partitions, 1, MAX_PARTITIONS),
-    replicas: numbersOf('--replicas', flags.replicas, 1, NODES),
+    replicas: numbersOf('--replicas', flags.replicas, 1, remote === undefined ? NODES : MAX_REMOTE_REPLICAS),
     producers: producers === undefined || producers.length === 1 ? undefined : producers,
     lingerMs: listOf('--linger', flags.linger, (text) =>
       named('--linger', () => parseDuration(text, 'ms', [0, MAX_LINGER_MS])),
@@ -82,12 +86,15 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   const recordBytes = listOf('--size', flags.size, recordBytesOf) ?? (events ? [events.recordBytes] : base.recordBytes);
   const largest = Math.max(...recordBytes, events?.maxRecordBytes ?? 0);
   // A preset's larger-than-default window assumes records of about 1 KiB, so it shrinks for larger records.
-  const window = Math.min(
-    base.window,
-    Math.max(PRESETS.default.window, Math.floor(WINDOW_BYTES / largest)),
-    Math.floor(MAX_IN_FLIGHT_BYTES / largest / Math.max(...(producers ?? [base.producers]))),
-  );
-  const isOneChange = oneChange && (flags.acks ?? flags.flush ?? flags.batch ?? flags.compression) === undefined;
+  const ownWindow = Math.min(base.window, Math.max(PRESETS.default.window, Math.floor(WINDOW_BYTES / largest)));
+  const windowWithin = (bytes: number): number =>
+    Math.floor(bytes / largest / Math.max(...(producers ?? [base.producers])));
+  // Five compressed batches hold far more records than a preset's window.
+  const kafkaWindow = remote === 'kafka' ? Math.min(MAX_WINDOW, windowWithin(KAFKA_BUFFER_BYTES)) : 0;
+  const window = Math.min(Math.max(ownWindow, kafkaWindow), windowWithin(MAX_IN_FLIGHT_BYTES));
+  const lightLoads = flags.curves !== false && flags.rate === undefined && base.lightLoads === true;
+  // Named settings filter a short run. Only where it ranks nothing do named batch sizes and codecs need cells of their own.
+  const isOneChange = oneChange && (lightLoads || (flags.batch ?? flags.compression) === undefined);
   const plan: BenchPlan = {
     ...base,
     ...(variants !== undefined && { variants }),
@@ -97,7 +104,7 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
     preset,
     ...(isOneChange && { oneChange }),
     ...environmentsOf(flags, base),
-    lightLoads: flags.curves !== false && flags.rate === undefined && base.lightLoads === true,
+    lightLoads,
     acks: listOf('--acks', flags.acks, (text) => named('--acks', () => parseAcks(text))) ?? base.acks,
     flush: choicesOf('--flush', flags.flush, FLUSH_MODES) ?? base.flush,
     compression: choicesOf<Compression>('--compression', flags.compression, COMPRESSIONS) ?? base.compression,
@@ -130,9 +137,31 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   }
   return {
     ...(remote === undefined ? plan : remotePlan(plan, flags, remote)),
-    ...workloadFrom(flags, plan),
+    ...(!isMainTable && workloadFrom(flags, plan)),
     ...(plan.sustainedSeconds !== undefined && sustainedTimes(flags, plan)),
   };
+}
+
+/** Whether the flags name acks or flush values, and ask for nothing that the table of those two lacks. */
+function asksForMainTable(flags: BenchFlags): boolean {
+  const ofLongRuns = [
+    'preset',
+    'rounds',
+    'repeats',
+    'rate',
+    'survival',
+    'producers',
+    'processes',
+    'p99',
+    'keys',
+  ] as const;
+  const lists = ['batch', 'compression', 'size', 'partitions', 'replicas', 'linger', 'environment'] as const;
+  return (
+    (flags.acks ?? flags.flush) !== undefined &&
+    flags.curves !== false &&
+    ofLongRuns.every((name) => flags[name] === undefined) &&
+    lists.every((name) => !flags[name]?.includes(','))
+  );
 }
 
 /** In a sustained run, --seconds is the time at each rate. The round before, which only finds the peak rates, stays short. */

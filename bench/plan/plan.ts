@@ -47,6 +47,8 @@ export interface MatrixSettings {
   readonly environments?: readonly BenchEnvironment[];
   /** Measures only the acks and flush settings of `durabilitiesOf`, at one batch size and codec. */
   readonly oneChange?: boolean;
+  /** Limits a one-change run to the table of acks and flush, which then has every combination of the two. */
+  readonly mainTableOnly?: boolean;
 }
 
 export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
@@ -144,7 +146,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     curves: false,
     // Beyond this, a run leaves out what it can do without, so as to end within five minutes. It still injects all its faults.
     budgetSeconds: 285,
-    about: 'latency, throughput and loss by setting, and advice for one workload, in about 4 minutes',
+    about: 'speed and loss by setting, and advice for a workload, in 5 minutes',
   },
   quick: {
     ...BASE,
@@ -194,16 +196,34 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     consumer: true,
     lightLoads: false,
     survival: 'none',
-    about: 'p99 by rate for each acks × flush, with a consumer and retention, in about 9 minutes',
+    about: 'p99 by rate, with a consumer and retention, in about 9 minutes',
   },
+};
+
+/** The default `batch.size` of Kafka's Java client. */
+export const SMALL_BATCH_BYTES = 16 * 1024;
+
+/** What --acks or --flush alone runs: the first table of the preset start, for the values that they name. */
+export const MAIN_TABLE: (typeof PRESETS)[PresetName] = {
+  ...PRESETS.start,
+  mainTableOnly: true,
+  acks: ['all'],
+  flush: ['sync'],
+  batch: [SMALL_BATCH_BYTES, 256 * 1024],
+  compression: ['none'],
+  environments: [namedEnvironment('cloud')],
+  faults: ['power-all', 'cut-off'],
+  budgetSeconds: 55,
 };
 
 /**
  * The records in flight per producer. It is capped for unbatched records with acks=all: an idempotent producer sends only five batches per
- * partition at a time, so a larger window would only take long to drain.
+ * partition at a time, so a larger window would only take long to drain. Kafka's producer does so with any acks.
  */
-export function windowOf({ window }: BenchPlan, { acks, batch, partitions = 1 }: CellSettings): number {
-  return acks === 'all' && batch === 'record' ? Math.min(window, BASE.window * partitions) : window;
+export function windowOf({ window }: BenchPlan, { acks, batch, environment, partitions = 1 }: CellSettings): number {
+  return (acks === 'all' || environment === 'kafka') && batch === 'record'
+    ? Math.min(window, BASE.window * partitions)
+    : window;
 }
 
 /** Whether the cells' rates are printed. A short run's single round at full speed verifies records and counts costs, but its rates are noise. */
@@ -270,6 +290,12 @@ export function changesOf(matrix: MatrixSettings, reference: CellSettings): Reco
  * fsync, which is what acks=1 means on Kafka.
  */
 export function durabilitiesOf(matrix: MatrixSettings, reference: CellSettings): CellSettings[] {
+  if (matrix.mainTableOnly) {
+    const modes = (['sync', 'async', 'none'] as const).filter((flush) => matrix.flush.includes(flush));
+    return (['all', 1, 0] as const)
+      .filter((acks) => matrix.acks.includes(acks))
+      .flatMap((acks) => modes.map((flush) => ({ ...reference, acks, flush })));
+  }
   const { flush, acks } = changesOf(matrix, reference);
   const unflushed = flush.filter((one) => one.flush === 'none');
   const leaderOnly = acks.some((one) => one.acks === 1) ? [reference, ...unflushed] : [];
@@ -293,10 +319,12 @@ export function cellsOf(matrix: MatrixSettings): CellSettings[] {
     batch === reference.batch &&
     compression === reference.compression &&
     durabilitiesOf(matrix, reference).some((one) => one.acks === acks && one.flush === flush);
-  return inEnvironments(
-    matrix,
-    crossed(matrix).filter((cell) => !matrix.oneChange || isOneChange(cell)),
-  );
+  const all = crossed(matrix);
+  if (!matrix.oneChange) return inEnvironments(matrix, all);
+  // A cluster of the user's has no time budget, so its JSON also has every batch size and codec, after the settings of the main table.
+  const isOfBatching = (cell: CellSettings): boolean =>
+    !isOneChange(cell) && cell.acks === reference.acks && cell.flush === reference.flush;
+  return inEnvironments(matrix, [...all.filter(isOneChange), ...(remoteOf(matrix) ? all.filter(isOfBatching) : [])]);
 }
 
 function crossed(matrix: MatrixSettings): CellSettings[] {

@@ -89,7 +89,16 @@ export function strikesOf(plan: BenchPlan): Strike[] {
       }
     }
   }
-  return ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
+  const sorted = ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
+  return plan.oneChange ? [...new Set([...firstStrikes(sorted), ...sorted])] : sorted;
+}
+
+/** The fault tests of the main table's first version: what acks risks, and the power cut of the safest and of the weakest flush mode. */
+export function firstStrikes(strikes: readonly Strike[]): Strike[] {
+  const of = (fault: Fault): Strike[] => strikes.filter((one) => one.fault === fault && one.rate === 'high');
+  const powerCuts = of('power-all');
+  const weakest = powerCuts.find(({ cells }) => cells[0]!.flush === 'none');
+  return [...new Set([of('cut-off')[0], powerCuts[0], weakest])].filter((one) => one !== undefined);
 }
 
 /**

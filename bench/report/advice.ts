@@ -83,7 +83,9 @@ export interface ShownAnswer {
 /** The answers as the reports show them. The linger is a second step, so it follows the codec; the JSON keeps its order. */
 export function shownAnswers(result: BenchResult): ShownAnswer[] {
   const costs = safetyCosts(result);
+  const hasNoOthers = result.workloadAdvice === undefined && (result.unfinished || result.plan.mainTableOnly);
   return result.answers
+    .filter(({ question }) => question === DURABILITY_QUESTION || !hasNoOthers)
     .toSorted((a, b) => Number(a.question === BATCHING_QUESTION) - Number(b.question === BATCHING_QUESTION))
     .map(({ question, verdicts }) => {
       // The choice is the same in every environment.
@@ -92,7 +94,7 @@ export function shownAnswers(result: BenchResult): ShownAnswer[] {
       const reasons = costs
         ? [costSentence(costs), `${riskSentences(result, costs)} ${kafkaSentence(result)}`]
         : [...reasonsOf(verdicts), kafkaSentence(result)];
-      return { question, choice, reasons };
+      return { question, choice, reasons: reasons.filter(Boolean) };
     });
 }
 
@@ -121,7 +123,7 @@ function durability(result: Measurements, { reference, acks, flush }: Candidates
   const isSafe = reference.settings.acks === 'all' && (isKafka || reference.settings.flush === 'sync');
   const costs = safetyCosts(result);
   if (costs && costs.rows[0]!.settings.environment === reference.settings.environment)
-    return { ...safe, reason: `${costSentence(costs)} ${riskSentences(result, costs)}` };
+    return { ...safe, reason: `${costSentence(costs)} ${riskSentences(result, costs)}`.trim() };
   const others = (['flush', 'acks'] as const).flatMap((change) => {
     const [{ one, settings } = reference] = { acks, flush }[change];
     return one && one !== reference.one ? `${milliseconds(one.p50Ms)} ms with ${changeText(change, settings)}` : [];

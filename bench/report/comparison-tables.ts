@@ -87,6 +87,9 @@ function throughputTable(result: BenchResult, cells: readonly CellResult[], wher
     note:
       `Rounds of ${seconds} s ${ratePerSecond ? `at ${count(ratePerSecond)} records/s` : 'at the maximum rate, where latency is mostly queueing'}. ` +
       'Rates are medians. Ratios are to the reference in the same round, so they can differ from the ratio of medians; "same" is within 10 %.' +
+      (cells.filter(({ summary }) => summary.limitedBy === 'network').length > 1
+        ? ' Rows that the network limited (see the next table) have the rate of the link, whatever their setting costs.'
+        : '') +
       (baselines.length === 0 ? '' : ` Baselines in records/s: ${baselines.join(', ')}.`),
   };
 }

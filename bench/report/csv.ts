@@ -1,71 +1,43 @@
-/** One line per round of each cell, for spreadsheets and scripts (RFC 4180). Times in milliseconds. */
+/** The list of measurements for spreadsheets and scripts (RFC 4180): a line for each round, and one for all rounds together. */
 import { environmentLabel } from '../plan/environments.js';
 import { batchName } from '../plan/plan.js';
-import type { BenchResult, CellRound } from '../result/result.js';
-import type { Variant } from '../plan/variants.js';
+import { type Measurement, measurementsOf } from '../result/measurement-list.js';
+import type { BenchResult } from '../result/result.js';
 
-const FIGURES = [
-  'round',
-  'recordsPerSecond',
-  'mbPerSecond',
-  'p50Ms',
-  'p99Ms',
-  'p999Ms',
-  'maxMs',
-  'syncsPerSecond',
-  'recordsPerSync',
-  'compressionRatio',
-  'ratioToFloor',
-  'errors',
-  'yardstickMs',
-  'othersCpuPercent',
-] as const satisfies readonly (keyof CellRound)[];
+type Line = Readonly<Record<string, string | number | undefined>>;
 
-/** CSV columns for variant settings. They are empty where the run uses one value for all its cells. */
-const VARIED = ['partitions', 'replicas', 'producers', 'lingerMs'] as const satisfies readonly (keyof Variant)[];
-
-/** CSV columns for costs: CPU time of all processes per record in microseconds, sync latency, and journal bytes written per byte accepted. */
-const COSTS = ['cpuUsPerRecord', 'syncP50Ms', 'syncP99Ms', 'journalBytesPerByte'];
-
-const PER_RECORD = ['clientCpuUs', 'nodesCpuUs', 'deviceBytes', 'networkBytes', 'fsyncs'] as const;
-
-function costsOf({ processes, syncs, writtenPerByte }: CellRound): (number | '')[] {
-  const cpuUs = processes?.reduce((sum, { cpuUsPerRecord }) => sum + cpuUsPerRecord, 0);
-  return [cpuUs ?? '', syncs?.p50Ms ?? '', syncs?.p99Ms ?? '', writtenPerByte?.journal ?? ''];
-}
+/** Scripts rely on the positions of these columns. Those of other metrics follow. */
+const COLUMNS = [
+  ...['acks', 'flush', 'batch', 'compression', 'recordBytes', 'partitions', 'replicas', 'producers', 'lingerMs'],
+  ...['round', 'recordsPerSecond', 'mbPerSecond', 'p50Ms', 'p99Ms', 'p999Ms', 'maxMs', 'syncsPerSecond'],
+  ...['recordsPerSync', 'compressionRatio', 'ratioToFloor', 'errors', 'yardstickMs', 'othersCpuPercent'],
+  ...['cpuUsPerRecord', 'syncP50Ms', 'syncP99Ms', 'journalBytesPerByte', 'marks', 'verified', 'lost', 'extra'],
+  ...['limitedBy', 'clientCpuUsPerRecord', 'nodesCpuUsPerRecord', 'deviceBytesPerRecord', 'networkBytesPerRecord'],
+  ...['fsyncsPerRecord', 'environment', 'load'],
+];
 
 export function resultCsv(result: BenchResult): string {
-  const head = [
-    'acks',
-    'flush',
-    'batch',
-    'compression',
-    'recordBytes',
-    ...VARIED,
-    ...FIGURES,
-    ...COSTS,
-    'marks',
-    'verified',
-    'lost',
-    ...['extra', 'limitedBy', ...PER_RECORD.map((name) => `${name}PerRecord`)],
-    'environment',
+  const list = measurementsOf(result);
+  const lines = [
+    ...list.flatMap((one) =>
+      one.rounds.map(
+        ({ metrics, marks, ...round }): Line => ({ ...keyOf(one), ...round, marks: marks?.join(' and '), ...metrics }),
+      ),
+    ),
+    ...list.flatMap((one): Line[] =>
+      one.overall ? [{ ...keyOf(one), round: 'all', limitedBy: one.limitedBy, ...one.overall }] : [],
+    ),
   ];
-  const lines = result.cells.flatMap(({ settings, rounds }) =>
-    rounds.map((round) => [
-      settings.acks,
-      settings.flush,
-      batchName(settings.batch),
-      settings.compression,
-      settings.recordBytes,
-      ...VARIED.map((name) => settings[name] ?? ''),
-      ...FIGURES.map((figure) => round[figure] ?? ''),
-      ...costsOf(round),
-      (round.marks ?? []).join(' and '),
-      round.verified.verified,
-      round.verified.lost,
-      ...[round.extra ?? '', round.limitedBy ?? '', ...PER_RECORD.map((name) => round.perRecord?.[name] ?? '')],
-      environmentLabel(settings.environment),
-    ]),
-  );
-  return [head, ...lines].map((line) => `${line.join(',')}\r\n`).join('');
+  const head = [...new Set([...COLUMNS, ...lines.flatMap((line) => Object.keys(line))])];
+  const rows = lines.map((line) => head.map((column) => line[column] ?? ''));
+  return [head, ...rows].map((row) => `${row.join(',')}\r\n`).join('');
+}
+
+function keyOf({ settings, environment, load }: Measurement): Line {
+  return {
+    ...settings,
+    batch: settings.batch && batchName(settings.batch),
+    environment: environmentLabel(environment),
+    load,
+  };
 }

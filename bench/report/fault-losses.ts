@@ -2,7 +2,7 @@
 import { count, milliseconds, whole } from '../../harness/report/format.js';
 import type { Fault } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { offeredIn, worstStrike } from '../result/losses.js';
+import { lostSpanMs, offeredIn, worstStrike } from '../result/losses.js';
 import { faultsOf, type Measurements } from './figures.js';
 import { atOtherRate, highRateOf, NOT_MEASURED, OFFLINE, OFFLINE_NOTE, shownResult, VIOLATED } from './loss-tables.js';
 
@@ -55,8 +55,7 @@ export function lossOf(result: Measurements, settings: CellSettings, fault: Faul
     wasOffline,
   });
   if (records === 0) return loss(promise.mayLose === 'nothing' ? '' : ', but can lose');
-  // Each measure can only understate the span: the records of a batch are acknowledged at once, and producers can fall behind their rate.
-  const spanMs = Math.max(windowMs, (1000 * records) / offeredIn(worstStrike(shown), shown.settings));
+  const spanMs = lostSpanMs(records, windowMs, offeredIn(worstStrike(shown), shown.settings));
   const span = ` (${milliseconds(spanMs)} ms${isBoundByTest(fault, settings) ? '*' : ''})`;
   return { ...loss(span), amount: { records, spanMs } };
 }

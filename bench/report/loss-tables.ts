@@ -16,6 +16,8 @@ export interface TextTable {
   readonly head: readonly string[];
   readonly rows: readonly (readonly string[])[];
   readonly leftColumns: number;
+  /** The column that begins the second block, if a terminal is too narrow for the table. Default: the first that does not fit. */
+  readonly breakColumn?: number;
   readonly note: string;
 }
 

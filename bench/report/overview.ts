@@ -8,7 +8,7 @@ import { changeText } from './advice.js';
 import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import { type Figures, figuresOf, type Measurements } from './figures.js';
 import { NOT_MEASURED, riskTable, type TextTable } from './loss-tables.js';
-import { batchingTables } from './ranking-tables.js';
+import { batchingTables, limitText } from './ranking-tables.js';
 import { CANNOT_WAIT, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
 import { steadyRateOf } from './steady-figures.js';
 import { sustainedTable } from './sustained-table.js';
@@ -67,11 +67,15 @@ function rankedTable(result: Measurements, costs: SafetyCosts): TextTable {
   return {
     ...besideLosses(result, settings, [
       { title: 'a producer\nthat waits:\none write', texts: rows.map(({ write }) => write?.text ?? CANNOT_WAIT) },
-      { title: 'one that\ndoes not:\nrecords/s', texts: rows.map(({ rate }) => rate.text) },
+      ...rows[0]!.throughputs.flatMap(({ batch }, i) => [
+        { title: `records/s,\nbatches of\n${batch}`, texts: rows.map(({ throughputs }) => throughputs[i]!.text) },
+        { title: 'limit', texts: rows.map(({ throughputs }) => limitText(throughputs[i]!.limitedBy)) },
+      ]),
       { title: `${at}\np99 until\nthe ack`, texts: rows.map(({ ackP99 }) => ackP99?.text) },
       { title: 'p99 until\na consumer\nhas it', texts: rows.map(({ consumerP99 }) => consumerP99?.text) },
     ]),
     leftColumns: 2,
+    breakColumn: 3 + 2 * rows[0]!.throughputs.length,
     note: safetyNote(result, costs),
   };
 }

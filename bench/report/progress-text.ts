@@ -12,6 +12,7 @@ import {
   type PlanStep,
   showsCellRates,
 } from '../plan/plan.js';
+import { isRanked } from '../plan/rankings.js';
 import { batchingStrikes, type PacedStrike, type Strike, strikesOf } from '../plan/strikes.js';
 import { groupBy, worstOf } from '../result/losses.js';
 import type { RatePoint, SurvivalResult } from '../result/result.js';
@@ -23,9 +24,11 @@ export function intentionOf(plan: BenchPlan): string {
   const measured = showsCellRates(plan)
     ? `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s`
     : 'the speed of each setting';
+  const records = `records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
+  if (isRanked(plan)) return `varve bench: ${measured}, and ${counted(faults, 'fault')} of nodes; ${records}`;
   const sustained = plan.sustainedSeconds && `${plan.sustainedSeconds} s at each of ${CURVE_LOADS.length} rates`;
   const then = sustained && faults === 0 ? sustained : `${counted(faults, 'fault')} of nodes`;
-  return `varve bench: ${measured}, then ${then}; records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
+  return `varve bench: ${measured}, then ${then}; ${records}`;
 }
 
 export function stepName(plan: BenchPlan, step: PlanStep): string {

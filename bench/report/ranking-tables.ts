@@ -10,18 +10,40 @@ import { spanText } from './ranges.js';
 const RANKING_HEAD = ['records/s', 'gain', 'limit'];
 
 const LIMITS: Readonly<Record<Limit, string>> = {
-  client: "client's CPU",
-  node: "nodes' CPU",
+  client: 'client CPU',
+  node: 'node CPU',
   disk: 'disk',
   network: 'link',
-  cluster: 'cluster or network',
+  cluster: 'cluster',
+  batches: '5 batches',
+  window: 'window',
 };
 
-/** The cells under `RANKING_HEAD`, for each row. A limit is named only if it was measured. */
+const LIMIT_NOTES: Readonly<Partial<Record<Limit, string>>> = {
+  batches: '5 batches: the most that acks=all has in flight.',
+  window: 'window: the records in flight (--window).',
+  cluster: 'cluster: the cluster, or the way to it.',
+};
+
+/** A row has no limit if its rounds disagree, or if nothing that the benchmark watches was saturated. */
+export function limitText(limit: Limit | undefined): string {
+  return limit ? LIMITS[limit] : 'unclear';
+}
+
+/** Explains those limits of the rows whose names do not explain themselves. */
+export function limitNote(rows: readonly { readonly limitedBy?: Limit | undefined }[]): string {
+  return [...new Set(rows.flatMap(({ limitedBy }) => (limitedBy && LIMIT_NOTES[limitedBy]) ?? []))].join(' ');
+}
+
+export function roundsText(rounds: number): string {
+  return rounds === 1 ? 'One round so far' : `Ranges of ${rounds} rounds`;
+}
+
+/** The cells under `RANKING_HEAD`, for each row. */
 function rankingCells({ subject, rows }: Ranking): string[][] {
   return rows.map((row, i) => {
     const { verdict, like, rates } = row;
-    const limit = row.limitedBy ? LIMITS[row.limitedBy] : '';
+    const limit = limitText(row.limitedBy);
     if (like !== undefined) {
       const other = settingText(subject, rows[like]!.settings);
       return [verdict === 'same' ? `same as ${other}` : 'too noisy to rank', '', limit];
@@ -49,12 +71,15 @@ export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
       head: [...left, ...RANKING_HEAD],
       rows,
       leftColumns: left.length,
-      note: `One producer with acks=all that does not wait. Ranges of ${shown[0]!.rows[0]!.rates.length} rounds; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %.`,
+      note: `One producer with acks=all that does not wait. ${roundsText(shown[0]!.rows[0]!.rates.length)}; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %. ${limitNote(shown.flatMap((one) => one.rows))}`.trim(),
     },
   ];
 }
 
-function settingText(subject: Ranking['subject'], { batch, compression }: CellSettings): string {
-  if (subject === 'compression') return compression;
+function settingText(subject: Ranking['subject'], settings: CellSettings): string {
+  return subject === 'compression' ? settings.compression : batchSizeText(settings);
+}
+
+export function batchSizeText({ batch }: CellSettings): string {
   return batch === 'record' ? '1 record' : bytes(batch);
 }

@@ -8,6 +8,7 @@ import { FAULT_TITLES, lossOf, shownFaults } from './fault-losses.js';
 import type { Measurements } from './figures.js';
 import { OFFLINE } from './loss-tables.js';
 import type { Ranged } from './ranges.js';
+import { limitText } from './ranking-tables.js';
 import { CANNOT_WAIT, type SafetyCosts, safetyNote } from './safety-cost.js';
 import { slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
 
@@ -16,8 +17,8 @@ const HEAD_HEIGHT = 34;
 const ROW_HEIGHT = 36;
 /** The room between a bar of full length and the next column. */
 const GAP = 12;
-/** The share of a column that a loss's bar may take. The rest is for its detail. */
-const LOSS_SHARE = 0.4;
+/** The share of a column that a bar with a detail may take. */
+const DETAILED_SHARE = 0.4;
 const SMALL = { fontSize: 11, fill: 'var(--soft)' };
 
 /** A bar ends at the median, and a line spans the range. */
@@ -44,24 +45,22 @@ export function safetyChart(result: Measurements, costs: SafetyCosts): string {
     const { acks, flush, environment } = settings;
     return { settings, label: environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, ${flush}` };
   });
-  const of = (name: 'write' | 'rate' | 'ackP99' | 'consumerP99', missing = '–'): Bar[] =>
+  const of = (name: 'write' | 'ackP99' | 'consumerP99', missing = '–'): Bar[] =>
     costs.rows.map((row) => row[name] ?? plainBar(0, missing));
   const rate = steadyRateOf(result);
   const at = `at ${whole(rate ?? 0)} records/s`;
   const parts = [
-    part('What it costs one producer', 'var(--sync)', rows, [
-      ...scaled({ 'one that waits:\ntime for a write': of('write', CANNOT_WAIT) }),
-      ...scaled({ 'one that does not:\nrecords/s': of('rate') }),
-    ]),
+    part('Records/s of one producer, and their limit', 'var(--sync)', rows, throughputColumns(costs)),
+    lossPart(result, rows),
+    part('A producer that waits', 'var(--sync)', rows, scaled({ 'time for\none write': of('write', CANNOT_WAIT) })),
     rate === undefined
       ? ''
       : part(
-          `Its p99 ${at}`,
+          `p99 ${at}`,
           'var(--sync)',
           rows,
           scaled({ 'until it is\nacknowledged': of('ackP99'), 'until a consumer\nhas the record': of('consumerP99') }),
         ),
-    lossPart(result, rows),
     slowFollowerPart(result),
   ];
   const notes = [safetyNote(result, costs), ...(result.slowFollower ? [slowFollowerNote(result)] : [])];
@@ -70,6 +69,19 @@ export function safetyChart(result: Measurements, costs: SafetyCosts): string {
     ...notes,
   ].join('\n');
   return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>`;
+}
+
+function throughputColumns({ rows }: SafetyCosts): Column[] {
+  const columns = rows[0]!.throughputs.map(({ batch }, i): [string, Bar[]] => [
+    `batches of\n${batch}`,
+    rows.map(({ throughputs }) => ({ ...throughputs[i]!, detail: limitText(throughputs[i]!.limitedBy) })),
+  ]);
+  return narrowed(scaled(Object.fromEntries(columns)));
+}
+
+/** Leaves room after each bar for its detail. */
+function narrowed(columns: readonly Column[]): Column[] {
+  return columns.map((one) => ({ ...one, full: one.full / DETAILED_SHARE }));
 }
 
 function lossPart(result: Measurements, rows: readonly Row[]): string {
@@ -82,8 +94,7 @@ function lossPart(result: Measurements, rows: readonly Row[]): string {
     }),
   ]);
   if (columns.length === 0) return '';
-  const narrowed = scaled(Object.fromEntries(columns)).map((one) => ({ ...one, full: one.full / LOSS_SHARE }));
-  return part('What it loses after the ack', 'var(--bad)', rows, narrowed);
+  return part('What it loses after the ack', 'var(--bad)', rows, narrowed(scaled(Object.fromEntries(columns))));
 }
 
 function slowFollowerPart(result: Measurements): string {
@@ -134,7 +145,7 @@ function part(title: string, fill: string, rows: readonly Row[], columns: readon
                 Plot.ruleX([xOf(low), xOf(high)], { y1: y - 3, y2: y + 3 }),
               ]
             : []),
-          text(detail, xOf(median) + (median > 0 ? 4 : 0), y, SMALL),
+          text(detail, xOf(high) + (high > 0 ? 4 : 0), y, SMALL),
         ];
       }),
     ];

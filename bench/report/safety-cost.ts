@@ -3,69 +3,116 @@
  * latency, and one that does not wait pays in throughput. A figure is compared only with those of the same kind of producer, and a
  * cost is stated only if every round had it.
  */
-import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, milliseconds, whole } from '../../harness/report/format.js';
+import { hardwareText } from '../plan/environments.js';
 import type { Fault } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { compareRates, type RankedSetting, type Ranking } from '../result/rankings.js';
+import { findMeasurement, type SettingMeasurement, speedsOf, valuesOf } from '../result/measurement-list.js';
+import { compareRates, type Ranking } from '../result/rankings.js';
+import type { Limit } from '../result/result.js';
 import { lossNote, lossOf, shownFaults } from './fault-losses.js';
-import { faultsOf, figuresOf, type Measurements } from './figures.js';
+import { faultsOf, type Measurements } from './figures.js';
 import { extraTime, type Ranged, rangedRate, rangedTime, spanText } from './ranges.js';
+import { batchSizeText, limitNote, roundsText } from './ranking-tables.js';
 import { type SteadyFigures, steadyFigures } from './steady-figures.js';
 
 export const CANNOT_WAIT = 'cannot wait';
 
-export interface SettingCost extends RankedSetting, SteadyFigures {
-  /** One write's median latency in each round. Undefined for acks=0, which has nothing to wait for. */
-  readonly write: Ranged | undefined;
-  readonly rate: Ranged;
+/** The limits that lie outside a setting, and that therefore hide its cost. */
+const CAPS: Readonly<Partial<Record<Limit, string>>> = {
+  network: 'filled the link',
+  disk: "used up the disk's throughput",
+  client: "used up the client's CPU",
+  node: "used up the nodes' CPU",
+};
+
+/** The records per second of a producer that does not wait, with one batch size. */
+export interface Throughput extends Ranged {
+  readonly batch: string;
+  readonly rates: readonly number[];
+  readonly limitedBy: Limit | undefined;
 }
 
-export interface SafetyCosts extends Ranking {
+export interface SettingCost extends SteadyFigures {
+  readonly settings: CellSettings;
+  /** One write's median latency in each round. Undefined for acks=0, which has nothing to wait for. */
+  readonly write: Ranged | undefined;
+  /** With the run's large batches, and then with small ones if it has those too. */
+  readonly throughputs: readonly Throughput[];
+}
+
+export interface SafetyCosts extends Pick<Ranking, 'emulated'> {
   /** The safest setting is the first. */
   readonly rows: readonly SettingCost[];
 }
 
 /** Undefined if the run did not rank its settings. */
 export function safetyCosts(result: Measurements): SafetyCosts | undefined {
-  const ranking = result.rankings?.find(({ subject }) => subject === 'pipelined');
-  if (ranking === undefined) return undefined;
-  const rows = ranking.rows.map(
-    (row): SettingCost => ({
-      ...row,
-      ...steadyFigures(result.lightLoads, row.settings),
-      write: rangedTime(figuresOf(result, row.settings).one?.roundsP50Ms),
-      rate: rangedRate(row.rates),
-    }),
+  const rankings = (result.rankings ?? []).filter(
+    ({ subject }) => subject === 'pipelined' || subject === 'small-batches',
   );
-  return { ...ranking, rows };
+  if (rankings[0] === undefined) return undefined;
+  const list = speedsOf(result);
+  const rows = rankings[0].rows.map(({ settings }, i): SettingCost => {
+    const writesMs = valuesOf(findMeasurement(list, 'one-write', settings)!, 'p50Ms');
+    return {
+      settings,
+      ...steadyFigures(result.lightLoads, settings),
+      write: writesMs.length === 0 ? undefined : rangedTime(writesMs),
+      throughputs: rankings.map(({ rows }) => throughputOf(findMeasurement(list, 'pipelined', rows[i]!.settings)!)),
+    };
+  });
+  return { ...rankings[0], rows };
+}
+
+function throughputOf(measurement: SettingMeasurement): Throughput {
+  const rates = valuesOf(measurement, 'recordsPerSecond');
+  return { ...rangedRate(rates), rates, batch: batchSizeText(measurement.settings), limitedBy: measurement.limitedBy };
 }
 
 export function safetyNote(result: Measurements, { emulated, rows }: SafetyCosts): string {
   const settings = rows.map((row) => row.settings);
+  const { recordBytes, environment } = settings[0]!;
+  const counts = (result.lightLoads ?? []).flatMap(({ rounds = [] }) => rounds.flatMap(({ records }) => records ?? []));
+  const method = [
+    `${roundsText(rows[0]!.throughputs[0]!.rates.length)}. Rates count replicated records.`,
+    limitNote(rows.flatMap((row) => row.throughputs)),
+    counts.length > 0 && `Each p99 is of ${whole(Math.min(...counts))} records or more, from when they were due.`,
+  ];
   const lines = [
-    `Records of ${bytes(settings[0]!.recordBytes)}.${emulated ? ` Emulated: ${limitsText(emulated)}.` : ''}`,
-    'Ranges span all rounds. Rates count replicated records, and a p99 counts from when they were due.',
+    `Records of ${bytes(recordBytes)}.${emulated ? ` Emulated: ${hardwareText(environment, emulated)}.` : ''}`,
+    method.filter(Boolean).join(' '),
     lossNote(result, settings),
   ];
   return lines.join('\n').trim();
 }
 
-/** What the safest setting cost against the weakest one that still acknowledges, and what acks alone cost the producer and the consumer. */
+/**
+ * What the safest setting cost against the weakest one that still acknowledges, and what acks alone cost the producer and the consumer.
+ * Empty if the run has no two such settings.
+ */
 export function costSentence({ rows, emulated }: SafetyCosts): string {
   const safe = rows[0]!;
-  const weak = rows.findLast(({ settings }) => settings.acks === 1)!;
-  const name = weak.settings.environment === 'kafka' ? 'acks=1' : 'acks=1 without fsync';
-  const committed = rows.find(({ settings }) => settings.acks === 'all' && settings.flush === weak.settings.flush)!;
+  const weak = rows.findLast(({ settings }) => settings.acks !== 0);
+  if (weak === undefined || weak === safe) return '';
+  const committed = rows.find(({ settings }) => settings.acks === 'all' && settings.flush === weak.settings.flush);
   const ofAcks = [
-    committed !== safe && `${timeCost(committed.write!, weak.write!)} per write`,
-    committed.consumerP50 && `${timeCost(committed.consumerP50, weak.consumerP50!)} until a consumer had it (p50)`,
+    committed && committed !== safe && committed !== weak && `${timeCost(committed.write!, weak.write!)} per write`,
+    committed?.consumerP50 &&
+      committed !== weak &&
+      `${timeCost(committed.consumerP50, weak.consumerP50!)} until a consumer had it (p50)`,
   ].filter(Boolean);
+  const ofRates = safe.throughputs.map((one, i) => rateCost(one, weak.throughputs[i]!)).reverse();
   return (
-    `Compared with ${name}${emulated ? ', on emulated hardware' : ''}, safety cost ${timeCost(safe.write!, weak.write!)} per write ` +
-    `for a producer that waits, and ${rateCost(safe, weak)} for one that does not.` +
+    `Compared with ${nameOf(weak.settings)}${emulated ? ', on emulated hardware' : ''}, safety cost ${timeCost(safe.write!, weak.write!)} per write ` +
+    `for a producer that waits. For one that does not, it cost ${ofRates.join(', and ')}.` +
     (ofAcks.length === 0 ? '' : ` acks=all alone cost ${ofAcks.join(', and ')}.`)
   );
+}
+
+function nameOf({ acks, flush, environment }: CellSettings): string {
+  if (environment === 'kafka') return `acks=${acks}`;
+  return flush === 'none' ? `acks=${acks} without fsync` : `acks=${acks} and flush=${flush}`;
 }
 
 function timeCost(safe: Ranged, weak: Ranged): string {
@@ -73,11 +120,19 @@ function timeCost(safe: Ranged, weak: Ranged): string {
   return extraTime(safe, weak) ?? (saved ? `${saved} less` : 'no measurable time');
 }
 
+/** A limit that capped the weaker setting makes the cost look smaller than it is, so the sentence names it. */
+function rateCost(safe: Throughput, weak: Throughput): string {
+  const cap = weak.limitedBy && CAPS[weak.limitedBy];
+  const who = safe.limitedBy === weak.limitedBy ? 'both' : 'the weaker';
+  const batches = safe.batch === '1 record' ? 'without batches' : `with ${safe.batch} batches`;
+  return `${shareLost(safe.rates, weak.rates)} ${batches}${cap ? ` (${who} ${cap})` : ''}`;
+}
+
 /** This follows the ranking, so that it agrees with the JSON. */
-function rateCost(safe: SettingCost, weak: SettingCost): string {
-  const verdict = compareRates(safe.rates, weak.rates);
+function shareLost(safe: readonly number[], weak: readonly number[]): string {
+  const verdict = compareRates(safe, weak);
   if (verdict === 'undecided') return 'a share of throughput too noisy to tell';
-  const percents = safe.rates.map((rate, round) => 100 * (1 - rate / weak.rates[round]!));
+  const percents = safe.map((rate, round) => 100 * (1 - rate / weak[round]!));
   if (verdict === 'same') {
     const most = Math.ceil(Math.max(...percents));
     return most > 0 ? `at most ${most}\u00a0% of the throughput` : 'no throughput';
@@ -89,7 +144,9 @@ function rateCost(safe: SettingCost, weak: SettingCost): string {
 export function riskSentences(result: Measurements, { rows }: SafetyCosts): string {
   const safe = rows[0]!.settings;
   const lossWith = (change: Partial<CellSettings>, fault: Fault) => lossOf(result, { ...safe, ...change }, fault);
-  const isolated = lossWith({ acks: 1, flush: 'none' }, 'cut-off').amount;
+  const leaderOnly = rows.findLast(({ settings }) => settings.acks === 1)?.settings;
+  const isolated = leaderOnly && lossOf(result, leaderOnly, 'cut-off').amount;
+  const isSafe = safe.acks === 'all' && safe.flush === 'sync';
   const { amount: unflushed, wasOffline } = lossWith({ flush: 'none' }, 'power-all');
   const atRate =
     shownFaults(result)
@@ -97,12 +154,12 @@ export function riskSentences(result: Measurements, { rows }: SafetyCosts): stri
       .find(Boolean) ?? '';
   const offline = wasOffline ? ', and was offline until an operator accepted that' : '';
   const sentences = [
-    faultsOf(result, safe).length > 0 && `The safe setting lost nothing${atRate}.`,
+    isSafe && faultsOf(result, safe).length > 0 && `The safe setting lost nothing${atRate}.`,
     isolated
       ? `acks=1 lost ${milliseconds(isolated.spanMs)}\u00a0ms of writes to an isolated leader.`
       : 'acks=1 can lose whatever a failing leader has not replicated.',
     unflushed &&
-      `Without fsync, even acks=all lost ${milliseconds(unflushed.spanMs)}\u00a0ms in a power cut of all nodes${offline}.`,
+      `Without fsync, even acks=${safe.acks} lost ${milliseconds(unflushed.spanMs)}\u00a0ms in a power cut of all nodes${offline}.`,
   ];
   return sentences.filter(Boolean).join(' ');
 }

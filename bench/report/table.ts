@@ -1,4 +1,4 @@
-/** The result as text for a terminal of 100 columns. */
+/** The result as text for a terminal: 80 columns for the main tables and the answers, and 100 for the details of a long run. */
 import { plainTable } from '../../harness/report/table.js';
 import { printableLines } from '../../src/input/terminal-text.js';
 import type { ClientName, SettingsBlock } from '../clients/client-settings.js';
@@ -8,41 +8,96 @@ import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
 import { lossTables, type TextTable } from './loss-tables.js';
 import { overviewTables, trialTables } from './overview.js';
+import { batchingTables } from './ranking-tables.js';
 import { inSteps } from './workload-advice.js';
 
 const COLUMNS = 100;
+const SCREEN_COLUMNS = 80;
 
-/**
- * Formats a result for the terminal, ending with the recommendations. Details come first, and only if the run has more settings than the
- * overview shows.
- * @param client the client whose settings to paste are printed
- */
+/** 'overview' is the main table and that of batch sizes and codecs. 'details' are the tables of all settings, which a short run lacks. */
+export type TablesToShow = 'none' | 'main' | 'overview' | 'details';
+
+/** Formats the tables of a run as they are measured, and then its report. A table is repeated only if it has changed. */
+export class Screen {
+  readonly #shown = new Set<string>();
+
+  tables(soFar: BenchResult, which: TablesToShow): string {
+    if (which === 'none') return '';
+    if (which === 'details') return paragraphs(this.#unseen(detailTables(soFar).map(tableText)));
+    const [main] = overviewTables(soFar);
+    const tables = [main, ...(which === 'overview' ? batchingTables(soFar.rankings ?? []) : [])];
+    return paragraphs(this.#unseen(tables.map(narrowText)));
+  }
+
+  /** The report ends with the main table and the recommendations. @param client the client whose settings to paste are printed */
+  report(result: BenchResult, client?: ClientName): string {
+    const { workloadAdvice, clientSettings = [] } = result;
+    const topic = client === 'varve' ? 'varve-topic' : 'kafka-topic';
+    const blocks = client ? clientSettings.filter(({ name }) => name === client || name === topic) : [];
+    const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(({ question, choice, reasons }) =>
+      [`${question}  ${choice}`, ...reasons.map((reason) => wrap(reason, '  ', SCREEN_COLUMNS))].join('\n'),
+    );
+    const [main, ...batching] = overviewTables(result);
+    const workload = workloadAdvice
+      ? [wrap(`Workload: ${workloadText(workloadAdvice.workload)}`, '', SCREEN_COLUMNS)]
+      : [];
+    return paragraphs([
+      ...this.#unseen(detailTables(result).map(tableText)),
+      bulletList('Warnings', result.warnings, SCREEN_COLUMNS),
+      ...this.#unseen(batching.map(narrowText)),
+      clientSettings.length > 0 && !client
+        ? "The page has each client's settings to paste. --client prints them here."
+        : '',
+      // A terminal shows the end of the output, so the main table comes last.
+      narrowText(main),
+      durabilityAnswer,
+      [...workload, ...workloadAnswers].join('\n'),
+      ...blocks.flatMap(inSteps).map(settingsText),
+      bulletList('FAILED: guarantees were violated', result.failures, SCREEN_COLUMNS),
+      bulletList('Invalid run: do not quote these figures', result.problems, SCREEN_COLUMNS),
+    ]);
+  }
+
+  #unseen(tables: readonly string[]): string[] {
+    const unseen = tables.filter((table) => !this.#shown.has(table));
+    for (const table of unseen) this.#shown.add(table);
+    return unseen;
+  }
+}
+
+/** The whole report of a run, of which nothing has been shown yet. */
 export function resultText(result: BenchResult, client?: ClientName): string {
+  return new Screen().report(result, client);
+}
+
+/** Empty unless the run has more settings than the overview shows. */
+function detailTables(result: BenchResult): TextTable[] {
   const { oneChange, variants = [], recordBytes } = result.plan;
   const isBrief = oneChange && variants.length <= 1 && recordBytes.length === 1;
-  const { workloadAdvice, clientSettings = [] } = result;
-  const topic = client === 'varve' ? 'varve-topic' : 'kafka-topic';
-  const blocks = client ? clientSettings.filter(({ name }) => name === client || name === topic) : [];
-  const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(({ question, choice, reasons }) =>
-    [`${question}  ${choice}`, ...reasons.map((reason) => wrap(reason, '  '))].join('\n'),
-  );
-  const [durability, ...batching] = overviewTables(result);
-  const workload = workloadAdvice ? [wrap(`Workload: ${workloadText(workloadAdvice.workload)}`, '')] : [];
-  const parts = [
-    ...(isBrief ? [] : [...lossTables(result), ...speedTables(result), ...trialTables(result)].map(tableText)),
-    bulletList('Warnings', result.warnings),
-    // A terminal shows the end of the output, so the main table comes last.
-    ...[...batching, durability].map(tableText),
-    durabilityAnswer,
-    [...workload, ...workloadAnswers].join('\n'),
-    ...blocks.flatMap(inSteps).map(settingsText),
-    clientSettings.length > 0 && !client
-      ? 'The page has the settings to paste for each client. --client prints them here.'
-      : '',
-    bulletList('FAILED: guarantees were violated', result.failures),
-    bulletList('Invalid run: do not quote these figures', result.problems),
-  ];
-  return printableLines(`\n${parts.flatMap((part) => part.replace(/^\n|\n$/g, '') || []).join('\n\n')}\n`);
+  return isBrief ? [] : [...lossTables(result), ...speedTables(result), ...trialTables(result)];
+}
+
+function paragraphs(parts: readonly string[]): string {
+  const texts = parts.flatMap((part) => part.replace(/^\n|\n$/g, '') || []);
+  return texts.length === 0 ? '' : printableLines(`\n${texts.join('\n\n')}\n`);
+}
+
+/** A table within 80 columns. The columns that do not fit continue in a further block, which repeats the left-aligned ones. */
+function narrowText({ title, head, rows, leftColumns, breakColumn, note }: TextTable): string {
+  const cells = [head, ...rows];
+  const block = (from: number, to: number): string =>
+    plainTable(
+      cells.map((row) => [...row.slice(0, leftColumns), ...row.slice(from, to)]),
+      leftColumns,
+    );
+  const fits = (text: string): boolean => text.split('\n').every(({ length }) => length <= SCREEN_COLUMNS);
+  const blocks: string[] = [];
+  for (let from = leftColumns, to = head.length; from < head.length; from = to, to = head.length) {
+    if (breakColumn !== undefined && from < breakColumn && !fits(block(from, to))) to = breakColumn;
+    while (to > from + 1 && !fits(block(from, to))) to -= 1;
+    blocks.push(block(from, to));
+  }
+  return `${title}\n${blocks.join('\n\n')}\n${wrap(note, '', SCREEN_COLUMNS)}`;
 }
 
 export function settingsText({ title, text, notes }: SettingsBlock): string {
@@ -58,13 +113,13 @@ export function tableText({ title, head, rows, leftColumns, note }: TextTable): 
 }
 
 /** A paragraph with a title and its items. Empty without items. */
-export function bulletList(title: string, items: readonly string[]): string {
-  const lines = items.map((item) => `${wrap(printableLines(item), '    ').replace('    ', '  - ')}\n`);
+export function bulletList(title: string, items: readonly string[], columns = COLUMNS): string {
+  const lines = items.map((item) => `${wrap(printableLines(item), '    ', columns).replace('    ', '  - ')}\n`);
   return items.length === 0 ? '' : `\n${title}\n${lines.join('')}`;
 }
 
 /** Wraps text at spaces; a word longer than a line stays whole. */
-function wrap(text: string, indent: string): string {
-  const line = new RegExp(`[^ \\n].{0,${COLUMNS - indent.length - 1}}(?= |$)|[^ \\n]+`, 'gm');
+function wrap(text: string, indent: string, columns = COLUMNS): string {
+  const line = new RegExp(`[^ \\n].{0,${columns - indent.length - 1}}(?= |$)|[^ \\n]+`, 'gm');
   return (text.match(line) ?? []).map((part) => indent + part).join('\n');
 }

@@ -1,4 +1,4 @@
-/** A run's results and progress so far. They are saved after each round, curve and fault, for `--resume`. */
+/** A run's results and progress so far. They are saved after each part of the run, for `--resume`. */
 import { isDeepStrictEqual } from 'node:util';
 import { median } from '../../harness/statistics.js';
 import { VarveError } from '../../src/errors/errors.js';
@@ -16,7 +16,7 @@ import type {
 } from './result.js';
 import type { YardstickReading } from '../machine/yardstick.js';
 import { findSetting } from './comparisons.js';
-import type { Ranking } from './rankings.js';
+import type { Ranking, RankingRound } from './rankings.js';
 
 export type UnpairedRound = Omit<CellRound, 'ratioToFloor'>;
 
@@ -36,6 +36,12 @@ export class Findings {
   lightLoads: LightLoadResult[] = [];
   slowFollower: BenchResult['slowFollower'];
   rankings: Ranking[] = [];
+  /** The rounds that `rankings` is computed from, by load and setting. */
+  rankingRounds: Record<string, RankingRound[]> = {};
+  /** The duration of the longest round of the rankings. */
+  rankingRoundSeconds = 0;
+  /** The encoded latency histogram of each setting's single writer, over its rounds so far. */
+  writerLatencies: Record<string, string> = {};
   /** One result per injected fault and setting. */
   strikeResults: SurvivalResult[] = [];
   workloadAdvice: BenchResult['workloadAdvice'];

@@ -9,6 +9,14 @@ export function offeredIn({ rate, offeredPerSecond }: StrikeFigures, { recordByt
   return offeredPerSecond ?? offeredRate(rate, recordBytes);
 }
 
+/**
+ * How long the producers took to write the lost records. Each of the two measures can only understate that: the records of a batch are
+ * acknowledged at once, and producers can fall behind their rate.
+ */
+export function lostSpanMs(lost: number, windowMs: number, offeredPerSecond: number): number {
+  return Math.max(windowMs, (1000 * lost) / offeredPerSecond);
+}
+
 /** Whether the load fell short of its rate in this injection. */
 export function isShort(strike: StrikeFigures, settings: CellSettings): boolean {
   return !isSustained(strike.recordsPerSecond, offeredIn(strike, settings));

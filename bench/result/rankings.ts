@@ -10,12 +10,15 @@ export const RANKED_BEYOND = 1.2;
 
 export interface RankingRound {
   readonly recordsPerSecond: number;
-  /** Absent if nothing was saturated. */
   readonly limitedBy?: Limit;
+  readonly compressionRatio?: number;
+  readonly recordsPerBatch?: number;
 }
 
-export interface RankedSetting extends RankingRound {
+export interface RankedSetting extends Pick<RankingRound, 'recordsPerSecond' | 'limitedBy'> {
   readonly settings: CellSettings;
+  /** Absent in the results of earlier releases. */
+  readonly rounds?: readonly RankingRound[];
   /** The rate of each round. `recordsPerSecond` is their median. */
   readonly rates: readonly number[];
   /** 'distinct' if it differs from each earlier distinct row. 'undecided' if a round contradicts what the medians say. */
@@ -39,6 +42,7 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
     rows.push({
       settings: settings[i]!,
       rates,
+      rounds: own,
       recordsPerSecond: median(rates),
       ...(limitedBy && { limitedBy }),
       ...(verdict ? { verdict, like: verdicts.indexOf(verdict) } : { verdict: 'distinct' }),

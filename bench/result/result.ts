@@ -19,6 +19,7 @@ import type { TimelineFigures } from '../load/timeline.js';
 import type { Verification } from '../load/verify.js';
 import type { YardstickReading } from '../machine/yardstick.js';
 import type { SettingComparison } from './comparisons.js';
+import type { Measurement } from './measurement-list.js';
 import type { Ranking } from './rankings.js';
 
 export type { Environment };
@@ -89,8 +90,11 @@ export interface RecordCosts {
   readonly fsyncs: number;
 }
 
-/** The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. */
-export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster';
+/**
+ * The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. With none of those saturated, the producer
+ * waited for acknowledgements: of its five 'batches' in flight, or of all records in its 'window'.
+ */
+export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster' | 'batches' | 'window';
 
 export interface CellRound extends RoundFigures {
   /** For an extra round, its number after `round`, counted from 1. Extra rounds have no baseline of their own. */
@@ -103,6 +107,8 @@ export interface CellRound extends RoundFigures {
   readonly recordsPerSync?: number;
   /** Uncompressed size of the batches ÷ their stored size. */
   readonly compressionRatio: number;
+  /** The mean number of records in a stored batch. Absent in the results of earlier releases. */
+  readonly recordsPerBatch?: number;
   readonly verified: Verification;
   /** Throughput ÷ that of the local baseline in the same round. Absent if the run has no 'local' environment. */
   readonly ratioToFloor?: number;
@@ -276,6 +282,8 @@ export interface LightLoadResult extends LightLoad, LatencyMs {
 }
 
 export interface SteadyRound extends LatencyMs {
+  /** The records that the percentiles rest on. Absent in the results of earlier releases. */
+  readonly records?: number;
   readonly consumer: LatencyMs;
 }
 
@@ -317,6 +325,10 @@ export interface BenchResult {
   readonly failed: boolean;
   readonly failures: readonly string[];
   readonly warnings: readonly string[];
+  /** Set if the run had not ended: the result then has only what was measured so far. */
+  readonly unfinished?: boolean;
+  /** All figures as one list, in the form of the CSV. Absent in the results of earlier releases. */
+  readonly measurements?: readonly Measurement[];
   readonly floors: readonly FloorResult[];
   readonly cells: readonly CellResult[];
   readonly comparisons: readonly SettingComparison[];

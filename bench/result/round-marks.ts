@@ -23,7 +23,9 @@ export function marksOf(round: Measured, storage: CellResult['floor'], usualMs: 
 }
 
 /** The unmarked rounds, or all if every one is marked. */
-export function quotable<Round extends Pick<CellRound, 'marks'>>(rounds: readonly Round[]): readonly Round[] {
+export function quotable<Round extends { readonly marks?: readonly RoundMark[] | undefined }>(
+  rounds: readonly Round[],
+): readonly Round[] {
   const unmarked = rounds.filter(({ marks }) => marks === undefined || marks.length === 0);
   return unmarked.length === 0 ? rounds : unmarked;
 }

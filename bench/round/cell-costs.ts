@@ -7,6 +7,7 @@ import { deviceBytesOf } from '../../harness/process-cost.js';
 import { sum } from '../../harness/statistics.js';
 import { type LoadFigures, ProcessLoad } from '../../src/cluster/node/process-load.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
+import { REMEMBERED_BATCHES } from '../../src/log/compaction/producer-batches.js';
 import type { BenchCluster, LeaderCounters } from '../cluster/cluster.js';
 import { busyMs } from '../machine/free-cores.js';
 import type { BenchPlan, CellSettings } from '../plan/plan.js';
@@ -110,6 +111,27 @@ export function limitOf(
   const [client, node] = [Math.max(...ofClients), Math.max(...ofNodes)];
   if (Math.max(client, node) >= SATURATED_PERCENT) return client > node ? 'client' : 'node';
   return 100 * syncing >= SATURATED_PERCENT ? 'disk' : undefined;
+}
+
+/**
+ * Names the limit of a single producer. It always keeps the journal in an fsync, so the disk counts only if its emulated throughput was used
+ * up. If nothing was saturated, the producer waited for acknowledgements.
+ */
+export function producerLimit(
+  { environments, window }: Pick<BenchPlan, 'environments' | 'window'>,
+  { acks, flush, environment, partitions = 1, recordBytes }: CellSettings,
+  measured: Pick<CellRound, 'recordsPerSecond' | 'limitedBy' | 'processes' | 'recordsPerBatch' | 'writtenPerByte'>,
+): Limit | undefined {
+  const { recordsPerSecond, limitedBy, processes, recordsPerBatch = 1, writtenPerByte } = measured;
+  if (limitedBy === 'network' || processes === undefined || isCpuSaturated(processes)) return limitedBy;
+  const { diskMiBps } = environments?.find(({ name }) => name === environment)?.emulated ?? {};
+  const writtenMiBps = (recordsPerSecond * recordBytes * (writtenPerByte?.log ?? 1)) / 2 ** 20;
+  if (flush === 'sync' && diskMiBps && (100 * writtenMiBps) / diskMiBps >= SATURATED_PERCENT) return 'disk';
+  // With acks=0 a producer waits only for its socket.
+  if (acks === 0) return undefined;
+  // The producer's remaining records wait behind these batches. With a batch or less of those, the window is the tighter limit.
+  const batchedRecords = (REMEMBERED_BATCHES * partitions + 1) * recordsPerBatch;
+  return acks === 'all' && batchedRecords < window ? 'batches' : 'window';
 }
 
 /** Whether one process filled a core, or all of them the machine. */

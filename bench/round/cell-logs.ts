@@ -70,12 +70,17 @@ export class CellLogs {
   async readBack(
     source: RecordSource,
     load: Pick<Clients, 'ledger' | 'errors'>,
-  ): Promise<{ readonly verification: Verification; readonly compressionRatio: number }> {
+  ): Promise<{
+    readonly verification: Verification;
+    readonly compressionRatio: number;
+    readonly recordsPerBatch: number;
+  }> {
     this.close();
     const verifier = this.#tail?.verifier ?? (await this.#readAll({ ledger: load.ledger, source }));
     const compressionRatio = verifier.storedBytes === 0 ? 1 : verifier.plainBytes / verifier.storedBytes;
     const [verification] = verifier.finish();
-    return { verification: verification as Verification, compressionRatio };
+    const recordsPerBatch = (sum([...this.#ends]) - sum([...this.#starts])) / Math.max(1, verifier.batches);
+    return { verification: verification as Verification, compressionRatio, recordsPerBatch };
   }
 
   async clear(): Promise<void> {

@@ -35,17 +35,19 @@ export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFlo
   readonly leaderChanged: boolean;
 };
 
+/** @param library the entry point of the build whose Producer sends the load. Default: this build */
 export async function measureCell(
   cluster: BenchCluster,
   plan: BenchPlan,
   cell: CellSettings,
   source: RecordSource,
+  library?: string,
 ): Promise<MeasuredCell> {
   const logs = await CellLogs.of(cluster, cell, await cluster.topicFor({ ...cell, retentionMs: plan.retentionMs }));
   const cleanUp = await cleanUpOf(logs, plan);
   const deliveries = plan.consumer ? new Deliveries() : undefined;
   const { topic } = logs;
-  const target = { kind: 'cell', cell, topic, brokers: cluster.brokers } as const;
+  const target = { kind: 'cell', cell, topic, brokers: cluster.brokers, library } as const;
   const [begun, writtenBefore] = [await cluster.counters(topic), cluster.deviceBytes()];
   const load = await openClients(plan, target, source, cell.producers, deliveries);
   const beganMs = performance.now();
@@ -62,7 +64,7 @@ export async function measureCell(
     const recordsPerSecond = rateOf(plan, cell, measured, beganMs, settled);
     const ended = await cluster.counters(topic);
     // The disk is synced while the CPU verifies the records.
-    const [{ verification, compressionRatio }] = await Promise.all([
+    const [{ verification, compressionRatio, recordsPerBatch }] = await Promise.all([
       logs.readBack(source, load),
       syncFileSystem(cluster.dataFolder(1)),
     ]);
@@ -85,6 +87,7 @@ export async function measureCell(
       syncsPerSecond: !leaderChanged && seconds > 0 ? syncs / seconds : 0,
       ...(!leaderChanged && syncs > 0 && { recordsPerSync: (after.logEnd - before.logEnd) / syncs }),
       compressionRatio,
+      recordsPerBatch,
       verified: verification,
       ...(plan.ratePerSecond !== undefined && { behindRecords: measured.behindRecords }),
       ...costs,
@@ -131,7 +134,7 @@ export async function measureRemote(
     await cluster.stopped.or(drained(load));
     if (measured.records === 0 && load.firstError !== undefined) throw load.firstError;
     const recordsPerSecond = rateOf(plan, cell, measured, beganMs, await logs.settle(load));
-    const { verification, compressionRatio } = await logs.readBack(source, load);
+    const { verification, compressionRatio, recordsPerBatch } = await logs.readBack(source, load);
     const retention = await cleanUp();
     return {
       ...figures(recordsPerSecond, measured, source),
@@ -139,6 +142,7 @@ export async function measureRemote(
       ...(load.firstError !== undefined && { firstError: load.firstError.message }),
       syncsPerSecond: 0,
       compressionRatio,
+      recordsPerBatch,
       verified: verification,
       ...(plan.ratePerSecond === undefined
         ? { limitedBy: isClientBusy ? 'client' : 'cluster' }

@@ -19,8 +19,12 @@ export interface SingleCell {
   readonly cell: CellSettings;
   /** The checked path of `--json`. */
   readonly json: string | undefined;
-  /** @param changes overrides for fields of the plan @throws VarveError INVARIANT_BROKEN if a guarantee was violated */
-  measure(cluster: BenchCluster, changes?: Partial<BenchPlan>): Promise<MeasuredCell>;
+  /**
+   * @param changes overrides for fields of the plan
+   * @param library the entry point of the build whose Producer sends the load. Default: this build
+   * @throws VarveError INVARIANT_BROKEN if a guarantee was violated
+   */
+  measure(cluster: BenchCluster, changes?: Partial<BenchPlan>, library?: string): Promise<MeasuredCell>;
 }
 
 export function withCellOptions(command: Command): Command {
@@ -47,9 +51,9 @@ export async function singleCell(command: string, flags: CellFlags): Promise<Sin
   checkDistinct({ '--json': json, '--payload': plan.payloadFile });
   const templates = await templatesOf(plan, cell.recordBytes);
   let loads = 0;
-  const measure: SingleCell['measure'] = async (cluster, changes) => {
+  const measure: SingleCell['measure'] = async (cluster, changes, library) => {
     const source = new RecordSource(templates, runIdentity(plan.seed, ++loads));
-    const measured = await measureCell(cluster, { ...plan, ...changes }, cell, source);
+    const measured = await measureCell(cluster, { ...plan, ...changes }, cell, source, library);
     if (measured.fault === undefined) return measured;
     throw new VarveError('INVARIANT_BROKEN', `a guarantee was violated: ${measured.fault}`);
   };

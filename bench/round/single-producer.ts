@@ -1,17 +1,18 @@
 /** Measures the loads of a single producer: the light ones for latency, and those that rank the settings by throughput. */
+import hdr from 'hdr-histogram-js';
 import { milliseconds } from '../../harness/report/format.js';
 import type { Progress, StepKinds } from '../../harness/report/progress.js';
-import { mean, PAIRS_MIN } from '../../harness/statistics.js';
+import { mean, median, PAIRS_MIN } from '../../harness/statistics.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type LightLoad, lightLoadsOf, steadyRate } from '../plan/light-loads.js';
 import { type BenchPlan, type CellSettings, cellName, durabilityName, referencesOf } from '../plan/plan.js';
-import { RANKING_ROUNDS, type RankingPlan, rankingsOf, runningEnvironments } from '../plan/rankings.js';
+import { isOfMainTable, RANKING_ROUNDS, type RankingPlan, rankingsOf, runningEnvironments } from '../plan/rankings.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from '../result/comparisons.js';
 import type { Findings } from '../result/findings.js';
-import { groupBy } from '../result/losses.js';
 import { type RankingRound, rank } from '../result/rankings.js';
+import type { LightLoadResult } from '../result/result.js';
 import { latencyMs } from '../result/summary.js';
-import { isCpuSaturated } from './cell-costs.js';
+import { producerLimit } from './cell-costs.js';
 import type { MeasuredCell } from './round.js';
 import { type Measure, measureSteady, noteFaults, steadySteps } from './steady-loads.js';
 
@@ -24,9 +25,24 @@ const LATENCY_ROUNDS_MAX = 5;
 const PIPELINED_ROUND_FACTOR = 1.5;
 const STEADY = 'timing a producer and a consumer';
 
-/** Rankings of the same load share their rounds. */
-function loadName({ subject }: RankingPlan): string {
-  return `timing a producer that ${subject === 'durability' ? 'waits for each record' : 'does not wait'}`;
+/** Estimated time to set up a ranking's measurement and to verify its records. */
+const SETUP_SECONDS = 0.25;
+
+const STEP_NAMES: Readonly<Record<RankingPlan['subject'], string>> = {
+  durability: 'timing a producer that waits for each record',
+  pipelined: 'timing a producer that does not wait',
+  'small-batches': 'timing the same with small batches',
+  batch: 'timing each batch size',
+  compression: 'timing each codec',
+};
+
+/** A setting that is in several rankings of the same load is measured once, so that all tables agree on it. */
+function loadKey({ subject }: RankingPlan, cell: CellSettings): string {
+  return `${subject === 'durability' ? 'one' : 'pipelined'} ${cellName(cell)}`;
+}
+
+function lightKey({ load, settings }: LightLoad): string {
+  return `${load} ${cellName(settings)}`;
 }
 
 /** Whether a ranking measures this light load in passing. */
@@ -35,9 +51,10 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
   return waiting?.settings.some((one) => cellName(one) === cellName(settings)) === true;
 }
 
-function isPipelined(rankings: readonly RankingPlan[], cell: CellSettings): boolean {
-  const pipelined = rankings.find(({ subject }) => subject === 'pipelined');
-  return pipelined?.settings.some((one) => cellName(one) === cellName(cell)) === true;
+/** These loads are steady, so a short run gains more from further rounds than from longer ones. */
+function secondsOf({ oneChange, seconds }: BenchPlan, subject?: RankingPlan['subject']): number {
+  if (subject === 'pipelined') return PIPELINED_ROUND_FACTOR * seconds;
+  return oneChange ? seconds / 2 : seconds;
 }
 
 function lightsOf(plan: BenchPlan, kind: LightLoad['load']): LightLoad[] {
@@ -46,18 +63,20 @@ function lightsOf(plan: BenchPlan, kind: LightLoad['load']): LightLoad[] {
 
 /** The steps that `SingleProducer` reports to the progress line. */
 export function singleProducerSteps(plan: BenchPlan): StepKinds {
-  const seconds = plan.seconds + plan.warmUpSeconds;
-  const loads = groupBy(rankingsOf(plan), loadName).map((group) => [
-    loadName(group[0]!),
-    { count: RANKING_ROUNDS, expectedSeconds: seconds * group.flatMap(({ settings }) => settings).length },
+  const each = (subject?: RankingPlan['subject']): number =>
+    secondsOf(plan, subject) + plan.warmUpSeconds + SETUP_SECONDS;
+  const loads = rankingsOf(plan).map(({ subject, settings }) => [
+    STEP_NAMES[subject],
+    { count: RANKING_ROUNDS.max, expectedSeconds: each(subject) * settings.length },
   ]);
   return {
-    light: { count: lightsOf(plan, 'one').filter((light) => !isRanked(plan, light)).length, expectedSeconds: seconds },
+    light: { count: lightsOf(plan, 'one').filter((light) => !isRanked(plan, light)).length, expectedSeconds: each() },
     [STEADY]: steadySteps(plan, lightsOf(plan, 'steady').length),
     ...Object.fromEntries(loads),
   };
 }
 
+/** Each method measures only what the findings lack, so a resumed run calls the same ones as a new run. */
 export class SingleProducer {
   readonly #plan: BenchPlan;
   readonly #findings: Findings;
@@ -66,7 +85,6 @@ export class SingleProducer {
   readonly #lights: readonly LightLoad[];
   /** The light loads with a single record in flight. */
   readonly #writers: readonly LightLoad[];
-  readonly #histograms: MeasuredCell['latency'][] = [];
 
   constructor(plan: BenchPlan, findings: Findings, progress: Progress, measure: Measure) {
     this.#plan = plan;
@@ -77,82 +95,105 @@ export class SingleProducer {
     this.#writers = this.#lights.filter(({ load }) => load === 'one');
   }
 
-  /** @param hasTime whether the run can afford that many more seconds here */
-  async run(hasTime: (seconds: number) => boolean): Promise<void> {
-    for (const light of this.#writers) if (!isRanked(this.#plan, light)) await this.#light(light);
-    const rankings = rankingsOf(this.#plan);
-    const steady = steadySteps(this.#plan, this.#lights.length - this.#writers.length);
-    const steadySeconds = steady.count * steady.expectedSeconds;
-    for (const group of groupBy(rankings, loadName)) {
-      const rounds = await this.#rankingRounds(group, (seconds) => hasTime(seconds + steadySeconds));
-      for (const ranking of group)
-        this.#findings.rankings[rankings.indexOf(ranking)] = rank(
-          ranking,
-          ranking.settings.map((cell) => rounds.get(cellName(cell))!),
-        );
-    }
-    await this.#steadyLoads();
+  /** Measures a round of the rankings in the table of acks and flush. @param round counted from 1 */
+  async rankDurabilities(round: number): Promise<void> {
+    for (const ranking of rankingsOf(this.#plan).filter(isOfMainTable)) await this.#rankingRound(ranking, round);
+  }
+
+  /** Measures a round of all rankings. @param round counted from 1 */
+  async rankAll(round: number): Promise<void> {
+    await this.rankDurabilities(round);
+    for (const ranking of rankingsOf(this.#plan)) await this.#rankingRound(ranking, round);
+  }
+
+  /** Times the single writers that no ranking times. @param hasTime whether the run can afford that many more seconds here */
+  async timeWriters(hasTime: (seconds: number) => boolean): Promise<void> {
+    for (const light of this.#writers) if (this.#found(light) === undefined) await this.#light(light);
     const { extraRounds, oneChange } = this.#plan;
     if (!extraRounds && !oneChange) return;
-    const { cells, lightLoads } = this.#findings;
-    const repeated = this.#lights.filter(
-      ({ settings }, i) =>
-        lightLoads[i]!.roundsP50Ms?.length === 1 && (oneChange || settings.environment !== undefined),
+    const repeated = this.#writers.filter(
+      (light) =>
+        this.#found(light)!.roundsP50Ms?.length === 1 && (oneChange || light.settings.environment !== undefined),
     );
     const needsMore = ({ settings, decision }: SettingComparison): boolean =>
       findSetting(repeated, settings) !== undefined && isWide(decision!, PAIRS_MIN);
     for (let done = 1; done < (oneChange ? 2 : LATENCY_ROUNDS_MAX); done += 1) {
-      // A short run's summary does not show these rounds, so they give way to its faults.
+      const { cells, lightLoads } = this.#findings;
+      // A short run's summary does not show these rounds, so they give way to those that it shows.
       if (oneChange && !hasTime(repeated.length * this.#plan.seconds)) break;
       if (done >= PAIRS_MIN && !(hasTime(0) && comparisonsOf(this.#plan, cells, lightLoads).some(needsMore))) break;
       for (const light of repeated.reverse()) await this.#light(light);
     }
   }
 
-  /** A setting that is in several of the rankings is measured once, so that all tables agree on it. @returns the rounds by setting's name */
-  async #rankingRounds(
-    rankings: readonly RankingPlan[],
-    hasTime: (seconds: number) => boolean,
-  ): Promise<Map<string, RankingRound[]>> {
-    const { subject, window } = rankings[0]!;
-    const load = loadName(rankings[0]!);
-    const order = groupBy(
-      rankings.flatMap(({ settings }) => settings),
-      cellName,
-    ).map(([cell]) => cell!);
-    const rounds = new Map(order.map((cell): [string, RankingRound[]] => [cellName(cell), []]));
-    const beganMs = performance.now();
-    for (let round = 1; round <= RANKING_ROUNDS; round += 1) {
-      // A slow machine leaves out the second half of the rounds, which would take as long as the first.
-      if (round === RANKING_ROUNDS / 2 + 1 && !hasTime((performance.now() - beganMs) / 1000)) break;
-      const name = `${load}, round ${round} of ${RANKING_ROUNDS}`;
-      this.#progress.begin(name);
-      for (const cell of order.reverse()) {
-        const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, {
-          window,
-          ...(isPipelined(rankings, cell) && { seconds: PIPELINED_ROUND_FACTOR * this.#plan.seconds }),
-        });
-        const light = findSetting(this.#writers, cell);
-        if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
-        const { recordsPerSecond, limitedBy, processes } = measured;
-        const isSaturated = limitedBy === 'network' || processes === undefined || isCpuSaturated(processes);
-        rounds.get(cellName(cell))!.push({ recordsPerSecond, ...(isSaturated && limitedBy && { limitedBy }) });
-      }
-      this.#progress.end(load, name, `${order.length} settings`);
-    }
-    return rounds;
-  }
-
-  async #steadyLoads(): Promise<void> {
+  async timeSteadyLoads(): Promise<void> {
     const plan = this.#plan;
     const steady = this.#lights.filter(({ load }) => load === 'steady');
-    if (steady.length === 0) return;
+    if (steady.every((light) => this.#found(light) !== undefined)) return;
     const settings = steady.map((light) => light.settings);
-    const peaks = referencesOf(plan).map((one) => findSetting(this.#findings.cells, one)!.rounds[0]!.recordsPerSecond);
-    const ratePerSecond = steadyRate(plan, settings[0]!.recordBytes, Math.min(...peaks));
+    const peaks = referencesOf(plan).flatMap((one) => findSetting(this.peaks(), one)?.recordsPerSecond ?? []);
+    const ratePerSecond = steadyRate(settings[0]!.recordBytes, Math.min(...peaks));
     const loads = { plan, settings, ratePerSecond, kind: STEADY };
-    const results = await measureSteady(loads, this.#measure, this.#findings, this.#progress);
-    for (const [i, light] of steady.entries()) this.#findings.lightLoads[this.#lights.indexOf(light)] = results[i]!;
+    for (const result of await measureSteady(loads, this.#measure, this.#findings, this.#progress)) this.#keep(result);
+  }
+
+  /** The peak rates from which lighter loads are derived. A ranked run takes those of its first round, which never change. */
+  peaks(): { readonly settings: CellSettings; readonly recordsPerSecond: number }[] {
+    const pipelined = this.#findings.rankings.find(({ subject }) => subject === 'pipelined');
+    if (pipelined) return pipelined.rows.map(({ settings, rates }) => ({ settings, recordsPerSecond: rates[0]! }));
+    return this.#findings.cells.map(({ settings, rounds }) => ({
+      settings,
+      recordsPerSecond: median(rounds.map((round) => round.recordsPerSecond)),
+    }));
+  }
+
+  async #rankingRound(ranking: RankingPlan, round: number): Promise<void> {
+    const { subject, window, settings } = ranking;
+    const due = settings.filter((cell) => this.#roundsOf(ranking, cell).length < round);
+    const name = `${STEP_NAMES[subject]}, round ${round}`;
+    if (due.length > 0) this.#progress.begin(name);
+    for (const cell of round % 2 === 1 ? due.toReversed() : due) {
+      const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, window, subject);
+      const light = findSetting(this.#writers, cell);
+      if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
+      const { recordsPerSecond, compressionRatio, recordsPerBatch } = measured;
+      const limitedBy = producerLimit({ environments: runningEnvironments(this.#plan), window }, cell, measured);
+      this.#findings.rankingRounds[loadKey(ranking, cell)] = [
+        ...this.#roundsOf(ranking, cell),
+        {
+          recordsPerSecond,
+          compressionRatio,
+          ...(recordsPerBatch && { recordsPerBatch }),
+          ...(limitedBy && { limitedBy }),
+        },
+      ];
+    }
+    if (due.length > 0) this.#progress.end(STEP_NAMES[subject], name, `${due.length} settings`);
+    this.#findings.rankings = rankingsOf(this.#plan).flatMap((one) => {
+      const rounds = one.settings.map((cell) => this.#roundsOf(one, cell));
+      const complete = Math.min(...rounds.map(({ length }) => length));
+      return complete === 0
+        ? []
+        : rank(
+            one,
+            rounds.map((own) => own.slice(0, complete)),
+          );
+    });
+  }
+
+  #roundsOf(ranking: RankingPlan, cell: CellSettings): readonly RankingRound[] {
+    return this.#findings.rankingRounds[loadKey(ranking, cell)] ?? [];
+  }
+
+  #found(light: LightLoad): LightLoadResult | undefined {
+    return this.#findings.lightLoads.find((one) => lightKey(one) === lightKey(light));
+  }
+
+  /** Adds or replaces a light load's result. The results stay in the plan's order. */
+  #keep(result: LightLoadResult): void {
+    this.#findings.lightLoads = this.#lights.flatMap((light) =>
+      lightKey(light) === lightKey(result) ? result : (this.#found(light) ?? []),
+    );
   }
 
   async #light(light: LightLoad): Promise<void> {
@@ -162,8 +203,8 @@ export class SingleProducer {
       ? `timing one write with ${durabilityName(settings)}, ${environmentLabel(settings.environment)}`
       : `${cellName(settings)}, one record at a time`;
     this.#progress.begin(name);
-    const measured = await this.#load(name, settings, { window: 1 });
-    if (this.#findings.lightLoads[this.#lights.indexOf(light)] === undefined)
+    const measured = await this.#load(name, settings, 1);
+    if (this.#found(light) === undefined)
       this.#progress.end(
         'light',
         name,
@@ -175,29 +216,28 @@ export class SingleProducer {
   }
 
   #addLatency(light: LightLoad, { latency, p50Ms, perRecord }: MeasuredCell): void {
-    const i = this.#lights.indexOf(light);
-    const earlier = this.#findings.lightLoads[i];
-    if (earlier !== undefined) latency.add(this.#histograms[i]!);
-    this.#histograms[i] = latency;
-    const roundsP50Ms = [...(earlier?.roundsP50Ms ?? []), p50Ms];
-    this.#findings.lightLoads[i] = {
+    const { writerLatencies } = this.#findings;
+    const earlier = writerLatencies[lightKey(light)];
+    if (earlier !== undefined) latency.add(hdr.decodeFromCompressedBase64(earlier, 32));
+    writerLatencies[lightKey(light)] = hdr.encodeIntoCompressedBase64(latency);
+    const roundsP50Ms = [...(this.#found(light)?.roundsP50Ms ?? []), p50Ms];
+    this.#keep({
       ...light,
       ...latencyMs(latency),
       roundsP50Ms,
       p50Ms: Math.exp(mean(roundsP50Ms.map(Math.log))),
       ...(perRecord && { perRecord }),
-    };
+    });
   }
 
   async #load(
     name: string,
     cell: CellSettings,
-    shape: Pick<BenchPlan, 'window'> & { readonly seconds?: number },
+    window: number,
+    subject?: RankingPlan['subject'],
   ): Promise<MeasuredCell> {
-    const { oneChange, seconds } = this.#plan;
     const environments = runningEnvironments(this.#plan);
-    // These loads are steady, so a short run gains more from further rounds than from longer ones.
-    const plan = { ...this.#plan, environments, seconds: oneChange ? seconds / 2 : seconds, ...shape };
+    const plan = { ...this.#plan, environments, seconds: secondsOf(this.#plan, subject), window };
     const measured = await this.#measure(plan, { ...cell, producers: 1 });
     noteFaults(name, measured, this.#findings);
     return measured;

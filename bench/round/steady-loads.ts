@@ -2,7 +2,7 @@
 import { count, milliseconds } from '../../harness/report/format.js';
 import type { Progress, StepKind } from '../../harness/report/progress.js';
 import { latencyHistogram } from '../load/load.js';
-import { steadyRounds } from '../plan/light-loads.js';
+import { steadyRounds, steadySeconds } from '../plan/light-loads.js';
 import { type BenchPlan, type CellSettings, cellName } from '../plan/plan.js';
 import type { Findings } from '../result/findings.js';
 import type { LightLoadResult } from '../result/result.js';
@@ -24,7 +24,7 @@ export interface SteadyLoads {
 }
 
 export function steadySteps(plan: BenchPlan, settings: number): StepKind {
-  const expectedSeconds = settings * (plan.seconds + plan.warmUpSeconds + SETUP_SECONDS);
+  const expectedSeconds = settings * (steadySeconds(plan) + plan.warmUpSeconds + SETUP_SECONDS);
   return { count: settings === 0 ? 0 : steadyRounds(plan), expectedSeconds };
 }
 
@@ -36,7 +36,7 @@ export async function measureSteady(
   progress: Progress,
 ): Promise<LightLoadResult[]> {
   const window = plan.producers * plan.window;
-  const paced = { ...plan, ratePerSecond, window, consumer: true };
+  const paced = { ...plan, seconds: steadySeconds(plan, ratePerSecond), ratePerSecond, window, consumer: true };
   const all = settings.map((cell) => ({ cell, rounds: [] as MeasuredCell[] }));
   const rounds = steadyRounds(plan);
   if (plan.oneChange && plan.warmUpSeconds > 0) {
@@ -81,6 +81,7 @@ function summarize(settings: CellSettings, ratePerSecond: number, rounds: readon
     consumer: latencyMs(consumed),
     rounds: rounds.map(({ latency, consumerLatency }) => ({
       ...latencyMs(latency),
+      records: latency.totalCount,
       consumer: latencyMs(consumerLatency!),
     })),
     ...(perRecord && { perRecord }),

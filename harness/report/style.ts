@@ -29,7 +29,6 @@ a { color: var(--sync); }
 .safety { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 21rem), 1fr)); gap: .6rem 1.2rem; margin: .8rem 0 0; }
 .safety h3 { margin: .3rem 0 0; } .safety svg.chart { max-width: 26rem; margin: 0; display: block; }
 .safety figcaption { white-space: pre-line; align-self: end; } .curves { margin: 0; }
-@media (min-width: 68rem) { .safety figcaption { grid-column: span 2; } }
 .advice { margin: 0; } .advice svg.chart { max-width: 28rem; margin: 0; display: block; } .advice .legend { margin: 0; }
 .figures th { white-space: pre-line; vertical-align: bottom; line-height: 1.25; } .figures td { padding-block: .15rem; }
 :is(.figures, .columns, .safety) .note { font-size: .8rem; max-width: none; margin: .3rem 0 0; }

@@ -1,12 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
+import { readResult } from '../../bench/result/read-result.js';
 import type { BenchResult } from '../../bench/result/result.js';
 import { varve as inThisProcess } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';
+import { figuresMissing } from './screen-figures.js';
 import { processesWith } from './support.js';
 
 let folder: string;
@@ -89,13 +91,19 @@ describe('varve bench, on a real cluster', () => {
     expect({ code, signal }).toEqual({ code: 130, signal: null });
     expect(readdirSync(join(folder, 'data'))).toEqual([]);
     expect(processesWith(folder)).toEqual([]);
+    expect(stderr).toMatch(/^warning: --dir: created /);
 
     const [, unfinished] = /^if this is interrupted: varve bench --resume (.*)$/m.exec(stderr)!;
+    const kept = join(folder, dirname(unfinished!));
+    expect(readResult(join(kept, 'report.html'))).toMatchObject({
+      unfinished: true,
+      cells: [{ rounds: [{ round: 0 }] }],
+    });
     const { result, stderr: resumed } = await bench(`--resume ${unfinished} --hgrm latencies`);
     expect(resumed).not.toContain('round 1/2');
     expect(result.problems.filter((problem) => problem.includes('when the run began'))).toEqual([]);
     expect(result.cells.map(({ rounds }) => rounds.map(({ round }) => round))).toEqual([[0, 1]]);
-    expect(readdirSync(folder).sort()).toEqual(['data', 'latencies', 'out.json']);
+    expect(readdirSync(folder).sort()).toEqual(['data', 'latencies', 'out.json', basename(kept)]);
   }, 120_000);
 });
 
@@ -113,6 +121,26 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(none!.verified!.lost).toBeGreaterThan(0);
     expect(result.powerCutSimulated).toBe(true);
     expect(stdout.replace(/\s+/g, ' ')).toContain('simulated power cuts');
+  }, 600_000);
+
+  test('--acks prints its table early, keeps it when interrupted, and resumes with the same figures in every output', async () => {
+    const flags = '--acks 1,all --seconds 0.1 --warmup 0.02 --faults cut-off --json first.json';
+    let signalled = false;
+    const first = await varve(flags.split(' '), (said, pid) => {
+      if (signalled || !said.includes('round 2')) return;
+      signalled = true;
+      process.kill(pid, 'SIGINT');
+    });
+    expect(first.code).toBe(130);
+    expect(first.stdout).toMatch(/What acks and flush cost and lose.*One round so far.*was interrupted/s);
+    const kept = readResult(join(folder, 'first.json'));
+
+    const [, unfinished] = /--resume (.*)$/m.exec(first.stderr)!;
+    const { stdout, result } = await bench(`--resume ${unfinished} --csv out.csv`);
+    expect(result.survival).toEqual(kept.survival);
+    expect(result.unfinished).toBeUndefined();
+    const csv = readFileSync(join(folder, 'out.csv'), 'utf8');
+    for (const screen of [first.stdout, stdout]) expect(figuresMissing(screen, csv, result)).toEqual([]);
   }, 600_000);
 
   test('an emulated disk and link bound latency from below and throughput from above', async () => {
@@ -142,6 +170,16 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   });
 });
 
+test('the help fits one screen, and its second level has the flags and presets', async () => {
+  const lines = (await inThisProcess('bench', '--help')).stdout.trimEnd().split('\n');
+  expect(lines.length).toBeLessThan(24);
+  expect(lines.filter(({ length }) => length > 80)).toEqual([]);
+  expect(await inThisProcess('bench', '--help-all')).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/--fsync-latency.*Presets:/s),
+  });
+});
+
 describe('a bad flag', () => {
   test.each([
     [['--acks', '2'], /--acks: invalid acks "2"/],
@@ -164,6 +202,9 @@ describe('a bad flag', () => {
     [['peers', '--faults', 'all', '--kafka', '127.0.0.1:1'], /--faults .* cannot be used with .*--kafka/],
     [['peers', '--svg', 'chart.svg'], /--svg needs --faults/],
     [['peers', '--window', '0'], /--window: invalid value "0": expected an integer, 1/],
+    [['--record-size', '100'], /--record-size is a flag of Kafka's tools: use --size/],
+    [['--bootstrap-server=host:9092'], /use --kafka host:port/],
+    [['--throughput', '-1'], /use --rate/],
     [['--frobnicate'], /unknown option '--frobnicate'/],
   ])('%j is refused with an error message and exit code 2, and leaves no files behind', async (args, message) => {
     const { code, stderr } = await inThisProcess('bench', ...args, '--dir', join(folder, 'data'));

@@ -20,10 +20,11 @@ const broken: BenchResult = { ...result, failed: true, failures: [FAULT, KILL_FA
 describe('CSV', () => {
   const lines = resultCsv(result).split('\r\n');
 
-  test('has one line per round of each cell, with as many columns as the header', () => {
+  test('begins with one line per round of each cell, and has as many columns in each line as in the header', () => {
     const rounds = result.cells.reduce((sum, { rounds }) => sum + rounds.length, 0);
     expect(lines.at(-1)).toBe('');
-    expect(lines).toHaveLength(1 + rounds + 1);
+    const load = lines[0]!.split(',').indexOf('load');
+    expect(lines.slice(1).findIndex((line) => line.split(',')[load] !== 'peak')).toBe(rounds);
     expect(new Set(lines.slice(0, -1).map((line) => line.split(',').length)).size).toBe(1);
   });
 

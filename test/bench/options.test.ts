@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { planFrom } from '../../bench/plan/options.js';
-import { cellName, cellsOf, floorOf, roundSteps } from '../../bench/plan/plan.js';
+import { cellName, cellsOf, durabilityName, floorOf, roundSteps } from '../../bench/plan/plan.js';
+import { rankingsOf } from '../../bench/plan/rankings.js';
+import { strikesOf } from '../../bench/plan/strikes.js';
 import { parseScenario } from '../../bench/plan/scenario-file.js';
 
 describe('flags become a plan', () => {
@@ -16,6 +18,45 @@ describe('flags become a plan', () => {
     expect(cellsOf(plan)).toHaveLength(12);
     expect([plan.rounds, plan.extraRounds]).toEqual([1, undefined]);
     expect(plan.survival).toBe('cells');
+  });
+
+  test('naming its own values leaves the start preset as it is, and naming fewer only removes measurements', () => {
+    const workOf = (flags: object): string[] => {
+      const plan = planFrom({ preset: 'start', ...flags });
+      const ranked = rankingsOf(plan).flatMap(({ settings }) => settings);
+      return [...cellsOf(plan), ...ranked, ...strikesOf(plan).flatMap(({ cells }) => cells)].map(cellName).sort();
+    };
+    expect(workOf({ acks: '0,1,all', flush: 'sync,async,none', batch: '1,16k,256k' })).toEqual(workOf({}));
+    for (const flags of [{ acks: '1,all' }, { flush: 'none' }, { batch: '16k' }, { compression: 'none,zstd' }])
+      expect(workOf(flags).length).toBeLessThan(workOf({}).length);
+  });
+
+  test('--acks or --flush alone plans the main table for each combination, within a minute', () => {
+    const plan = planFrom({ acks: '0,1,all', size: '100' });
+    expect(cellsOf(plan).map(durabilityName)).toEqual([0, 1, 'all'].map((acks) => `acks=${acks}, flush=sync`));
+    expect(strikesOf(plan).map(({ fault }) => fault)).toEqual(['cut-off', 'power-all']);
+    expect([plan.workload, plan.budgetSeconds! < 60]).toEqual([undefined, true]);
+    expect(cellsOf(planFrom({ acks: '1,all', flush: 'sync,async' }))).toHaveLength(4);
+    for (const flags of [{ rounds: '3' }, { size: '100,1k' }, { preset: 'default' }])
+      expect(planFrom({ acks: '0,1,all', ...flags }).preset).toBe('default');
+  });
+
+  test('a short run begins with the faults that show what acks and flush risk', () => {
+    const strikes = strikesOf(planFrom({ preset: 'start' })).map(({ fault, cells }) => `${fault} ${cells[0]!.flush}`);
+    expect(strikes.slice(0, 3)).toEqual(['cut-off sync', 'power-all sync', 'power-all none']);
+    expect(strikes).toHaveLength(7);
+  });
+
+  test("a Kafka cluster takes five replicas, and gets as much in flight as Java's producer buffers", () => {
+    const { variants, producers, window } = planFrom({ replicas: '5' }, 'kafka');
+    expect([variants, producers * window * 1024]).toEqual([[{ replicas: 5 }], 32 * 2 ** 20]);
+  });
+
+  test('a link may be given as 10G, and a delay in microseconds', () => {
+    expect(planFrom({ bandwidth: '10G', roundTrip: '50us' }).environments![0]!.emulated).toEqual({
+      linkMbps: 10_000,
+      roundTripMs: 0.05,
+    });
   });
 
   test('the start preset plans to end within five minutes after its build, with two faults to spare', () => {

@@ -1,6 +1,7 @@
 /** A result of the preset start, whose single producer ran on a model of a cluster. */
 import { latencyHistogram, recordLatency } from '../../bench/load/load.js';
 import { slowFollowerOf } from '../../bench/plan/light-loads.js';
+import { planFrom } from '../../bench/plan/options.js';
 import { adviceFor } from '../../bench/report/advice.js';
 import { Findings } from '../../bench/result/findings.js';
 import { SingleProducer } from '../../bench/round/single-producer.js';
@@ -23,10 +24,12 @@ function modelled({ window, environments }, cell, slowMs) {
   const { linkMbps = Infinity } = environments.find(({ name }) => name === environment).emulated ?? {};
   const commitMs = flush === 'sync' ? 4 : 2;
   const p50Ms = acks === 0 ? 0.1 : commitMs - (acks === 1 ? 1 : 0) + (minInSyncReplicas ? slowMs : 0);
-  const waiting = (1000 * Math.min(window, batch === 'record' ? 5 : (5 * batch) / 1024)) / p50Ms;
+  const recordsPerBatch = batch === 'record' ? 1 : batch / 1024;
+  const waiting = (1000 * Math.min(window, acks === 'all' ? 5 * recordsPerBatch : window)) / p50Ms;
   const link = 60 * linkMbps * { none: 1, lz4: 4, zstd: 7 }[compression];
   return {
     recordsPerSecond: Math.min(waiting, link),
+    recordsPerBatch,
     limitedBy: link < waiting ? 'network' : 'node',
     processes: [{ cpuPercent: acks === 0 ? 95 : 20 }],
     latency: histogramOf(p50Ms),
@@ -37,19 +40,30 @@ function modelled({ window, environments }, cell, slowMs) {
 }
 
 /** @param factor scales the rate of each measurement @param change replaces other figures of each */
-export async function rankedResult(factor = (_cell, _plan) => 1, change = (_cell, _plan) => ({}), hasTime = true) {
+export async function rankedResult(
+  factor = (_cell, _plan) => 1,
+  change = (_cell, _plan) => ({}),
+  hasTime = true,
+  flags = {},
+) {
   const canned = cannedResult('start');
   const findings = Object.assign(new Findings(), { cells: canned.cells });
-  const start = { ...canned.plan, rounds: 1 };
+  const start = { ...planFrom({ preset: 'start', ...flags }), strikes: 2 };
   const progress = { begin() {}, end() {} };
   const measureWith = (slowMs) => async (plan, cell) => {
     const measured = modelled(plan, cell, slowMs);
     return { ...measured, recordsPerSecond: factor(cell, plan) * measured.recordsPerSecond, ...change(cell, plan) };
   };
-  await new SingleProducer(start, findings, progress, measureWith(0)).run(() => hasTime);
-  const { delayMs, settings } = slowFollowerOf(start);
-  const steady = { plan: start, settings, ratePerSecond: 1000, kind: 'slow' };
-  const slowFollower = { delayMs, loads: await measureSteady(steady, measureWith(delayMs), findings, progress) };
+  const single = new SingleProducer(start, findings, progress, measureWith(0));
+  for (let round = 1; round <= (hasTime ? 4 : 2); round += 1) await single.rankAll(round);
+  await single.timeWriters(() => hasTime);
+  await single.timeSteadyLoads();
+  const slow = slowFollowerOf(start);
+  const steady = { plan: start, settings: slow?.settings, ratePerSecond: 5000, kind: 'slow' };
+  const slowFollower = slow && {
+    delayMs: slow.delayMs,
+    loads: await measureSteady(steady, measureWith(slow.delayMs), findings, progress),
+  };
   const { rankings, lightLoads } = findings;
   const result = { ...canned, plan: start, warnings: [], rankings, lightLoads, slowFollower };
   return { ...result, ...adviceFor(result) };

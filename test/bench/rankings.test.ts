@@ -29,17 +29,17 @@ const isSafe = (cell) => cellName(cell) === cellName({ ...rankingsOf(plan)[0].se
 test('each setting is ranked under the load that it limits, beside its tail and its loss', async () => {
   const [durability, batching] = overviewTables(await rankedResult());
   expect(durability.rows.map((row) => plain(row.join('|')))).toEqual([
-    'all|sync|4.0 ms|60.0k|8.0 ms|8.0 ms|0|0',
-    'all|async|2.0 ms|60.0k|4.0 ms|4.0 ms|0|200 (20 ms)†',
-    'all|none|2.0 ms|60.0k|4.0 ms|4.0 ms|0|5000 (500 ms*)†',
-    '1|sync|3.0 ms|60.0k|6.0 ms|8.0 ms|4800 (480 ms*)|0, but can lose',
-    '1|none|1.0 ms|60.0k|2.0 ms|4.0 ms|4800 (480 ms*)|0, but can lose†',
-    '0|sync|cannot wait|60.0k|–|8.0 ms|5100 (510 ms*)|5100 (510 ms)',
+    'all|sync|4.0 ms|60.0k|link|20.0k|5 batches|8.0 ms|8.0 ms|0|0',
+    'all|async|2.0 ms|60.0k|link|40.0k|5 batches|4.0 ms|4.0 ms|0|200 (20 ms)†',
+    'all|none|2.0 ms|60.0k|link|40.0k|5 batches|4.0 ms|4.0 ms|0|5000 (500 ms*)†',
+    '1|sync|3.0 ms|60.0k|link|60.0k|link|6.0 ms|8.0 ms|4800 (480 ms*)|0, but can lose',
+    '1|none|1.0 ms|60.0k|link|60.0k|link|2.0 ms|4.0 ms|4800 (480 ms*)|0, but can lose†',
+    '0|sync|cannot wait|60.0k|link|60.0k|link|–|8.0 ms|5100 (510 ms*)|5100 (510 ms)',
   ]);
   expect(durability.note).toContain('† Offline until an operator accepted the loss.');
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
-    '1 record|none|1 Gbit/s|1.25k||',
-    '16 KiB|none|1 Gbit/s|20.0k|16×|',
+    '1 record|none|1 Gbit/s|1.25k||5 batches',
+    '16 KiB|none|1 Gbit/s|20.0k|16×|5 batches',
     '256 KiB|none|1 Gbit/s|60.0k|48×|link',
     '256 KiB|none|50 Mbit/s|3.00k||link',
     '256 KiB|lz4|50 Mbit/s|12.0k|4×|link',
@@ -78,7 +78,7 @@ test('all settings of a table get rounds of the same length, and the steady ones
   expect(new Set(atPeak.map(({ seconds }) => seconds)).size).toBe(1);
   const steady = loads.filter(({ ratePerSecond }) => ratePerSecond !== undefined);
   expect(new Set(steady.map(({ ratePerSecond, consumer }) => `${ratePerSecond} ${consumer}`))).toEqual(
-    new Set(['1000 true']),
+    new Set(['5000 true']),
   );
 });
 
@@ -103,6 +103,17 @@ test("only the wait for all in-sync replicas is called Kafka's acks=all, and a s
   expect(labels.filter((_, i) => labels[i + 1] === "as Kafka's acks=all")).toEqual(['all three, none']);
 });
 
+test.each([{ acks: '1' }, { acks: '0' }, { acks: 'all' }, { flush: 'async' }, { batch: '16k', compression: 'zstd' }])(
+  'a run that is filtered by %j reports only those settings',
+  async (flags) => {
+    const result = await rankedResult(undefined, undefined, false, flags);
+    const shown = result.rankings.flatMap(({ rows }) => rows.map(({ settings }) => settings));
+    for (const name of Object.keys(flags))
+      expect(new Set(shown.map((one) => one[name]))).toEqual(new Set(result.plan[name]));
+    expect(resultText(result)).not.toMatch(/undefined|NaN/);
+  },
+);
+
 test('a slow follower is planned only where the slow node can be nothing but a follower', () => {
   expect(slowFollowerOf(plan).settings).toHaveLength(4);
   for (const flags of [{ partitions: '3' }, { replicas: '2' }, { environment: 'local' }, { rate: '100' }])
@@ -118,10 +129,10 @@ test('a pause of 100 ms takes less than a tenth off a round of acks=all', async 
   expect(Math.min(...rates)).toBeGreaterThan(0.9 * 60_000);
 });
 
-test('the terminal has about one screen, and settings to paste only for the client that was asked for', async () => {
+test('the terminal has a short report, and settings to paste only for the client that was asked for', async () => {
   const result = await rankedResult();
   const text = resultText(result);
-  expect(text.trim().split('\n').length).toBeLessThanOrEqual(55);
+  expect(text.trim().split('\n').length).toBeLessThanOrEqual(85);
   expect(text).not.toContain('compression.type');
   expect(resultText(result, 'java')).toContain('compression.type=zstd');
   expect(resultText(result, 'java')).not.toContain('KafkaJS');
@@ -131,10 +142,12 @@ test('the last screen says what safety costs each kind of producer, and what ack
   const lines = resultText(await rankedResult())
     .trim()
     .split('\n');
-  for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(100);
+  for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
   // The paths of two files and the prompt fill up the 24 lines.
   const screen = lines.slice(-21).join(' ').replace(/\s+/g, ' ');
-  expect(screen).toContain('safety cost 3.0 ms per write for a producer that waits, and no throughput for one');
+  expect(screen).toContain('safety cost 3.0 ms per write for a producer that waits');
+  expect(screen).toContain('67 % of the throughput with 16 KiB batches (the weaker filled the link)');
+  expect(screen).toContain('no throughput with 256 KiB batches (both filled the link)');
   expect(screen).toContain('acks=all alone cost 1.0 ms per write, and no measurable time until a consumer had it');
   expect(screen).toContain('acks=1 lost 480 ms of writes');
   expect(screen).toContain('offline until an operator accepted that');
@@ -177,7 +190,7 @@ test.each([
 ])('a loss %s has the span of its writes', async (_, change, spanMs) => {
   const { survival, ...result } = await rankedResult();
   const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
-  expect(overviewTables(changed)[0].rows[4][6]).toBe(`4\u202f800 (${spanMs} ms*)`);
+  expect(overviewTables(changed)[0].rows[4][9]).toBe(`4\u202f800 (${spanMs} ms*)`);
 });
 
 test('a loss that showed only at the low rate names that rate', async () => {
@@ -187,21 +200,21 @@ test('a loss that showed only at the low rate names that rate', async () => {
     { rate: 'low', recordsPerSecond: 290, lost: 6 },
   ];
   const slow = survival.map((one) => ({ ...one, verified: { ...one.verified, lost: 6 }, windowMs: 0, strikes }));
-  expect(overviewTables({ ...result, survival: slow })[0].rows[1][7]).toBe('6 at 300/s (20 ms)†');
+  expect(overviewTables({ ...result, survival: slow })[0].rows[1][10]).toBe('6 at 300/s (20 ms)†');
   expect(strikeOutcome({ rate: 'high' }, [slow[0]])).toMatch(/lost 6 records at 300\/s$/);
 });
 
-test('a loss under a load that fell short of its rate names the rate that it reached, within 100 columns', async () => {
+test('a loss under a load that fell short of its rate names the rate that it reached, within 80 columns', async () => {
   const { survival, ...result } = await rankedResult();
   const short = survival.map((one) => ({
     ...one,
     strikes: one.strikes.map((strike) => ({ ...strike, recordsPerSecond: strike.recordsPerSecond / 2.5 })),
   }));
   const [{ rows }] = overviewTables({ ...result, survival: short });
-  expect([rows[0][6], rows[3][6]].map(plain)).toEqual(['0 at 4.00k/s', '4800 at 4.00k/s (480 ms*)']);
+  expect([rows[0][9], rows[3][9]].map(plain)).toEqual(['0 at 4.00k/s', '4800 at 4.00k/s (480 ms*)']);
   expect(firstAnswer({ ...result, survival: short })).toContain('The safe setting lost nothing at 4.00k/s.');
   for (const line of resultText({ ...result, survival: short }).split('\n'))
-    expect(line.length).toBeLessThanOrEqual(100);
+    expect(line.length).toBeLessThanOrEqual(80);
 });
 
 test('the losses are stated at the rate that the run chose, and come from that rate', async () => {
@@ -213,13 +226,15 @@ test('the losses are stated at the rate that the run chose, and come from that r
   });
   // The faults that compare batching lost 480 records under this setting, at 1,000 a second.
   const [{ rows, note }] = overviewTables({ ...result, survival: chosen });
-  expect(plain(rows[3][6])).toBe('240 (480 ms*)');
+  expect(plain(rows[3][9])).toBe('240 (480 ms*)');
   expect(note).toContain('at 500/s each');
 });
 
 test('a rate is shown as the range of its rounds, and its bar has a line for that range', async () => {
   let round = 0;
-  const result = await rankedResult(({ flush }) => (flush === 'async' && round++ % 2 === 0 ? 0.85 : 1));
+  const result = await rankedResult(({ flush, batch }, { window }) =>
+    flush === 'async' && batch > 16_384 && window === plan.window && round++ % 2 === 0 ? 0.85 : 1,
+  );
   expect(overviewTables(result)[0].rows[1][3]).toBe('51.0k–60.0k');
   const lines = (one) => parseHTML(resultPage(one)).document.querySelectorAll('.safety line').length;
   expect(lines(result) - lines(await rankedResult())).toBe(3);
@@ -263,5 +278,5 @@ test("codecs are ranked on the user's own link or cluster, if there is one", () 
   const own = { ...plan, environments: [{ name: 'custom', emulated: { linkMbps: 10_000 } }] };
   expect(rankingsOf(own)[2].emulated).toEqual({ linkMbps: 10_000 });
   const remote = rankingsOf(planFrom({}, 'kafka')).flatMap(({ settings }) => settings);
-  expect(remote.map(({ environment }) => environment)).toEqual(Array(12).fill('kafka'));
+  expect(remote.map(({ environment }) => environment)).toEqual(Array(15).fill('kafka'));
 });

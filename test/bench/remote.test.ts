@@ -43,7 +43,7 @@ test.each([
     expect(rounds[0]!.verified.verified).toBeGreaterThan(0);
     expect(rounds[0]!.compressionRatio > 1).toBe(settings.compression === 'zstd');
   }
-  expect([survival.length, lightLoads!.length]).toEqual([0, 2]);
+  expect([cells.length, survival.length, lightLoads!.length]).toEqual([3, 0, 3]);
   expect(stdout).toContain('Which acks and flush?  acks=all');
   expect(workloadAdvice!.present.measured.bytesPerRecord).toBeGreaterThan(200);
   expect(await topics()).toEqual(before);

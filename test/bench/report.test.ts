@@ -209,8 +209,14 @@ describe.each(['start', 'default'] as const)('the report of the %s preset is con
     const text = words(['java', 'librdkafka', 'kafkajs', 'varve'].map((client) => render(result, client)).join());
     const { document } = parseHTML(resultPage(result));
     const advice = [...document.querySelectorAll('.answers p, .answers b, pre')].map((one) => one.textContent);
-    for (const line of [...rowsIn(result, 'What').map((row) => row.join(' ')), ...advice])
-      expect(text).toContain(words(line));
+    for (const line of advice) expect(text).toContain(words(line));
+    // A terminal continues a wide table in a second block, where each row begins with its name again.
+    for (const row of rowsIn(result, 'What')) {
+      const name = row.slice(0, row.length === 6 && row[0]!.includes(' ms, ') ? 1 : 2);
+      const blocksAt = (column: number) => [row.slice(0, column), [...name, ...row.slice(column)]];
+      const isShown = row.some((_, i) => blocksAt(i + 1).every((cells) => text.includes(words(cells.join(' ')))));
+      expect(isShown, row.join('|')).toBe(true);
+    }
   });
 });
 

@@ -119,7 +119,9 @@ test('batching is struck under acks=1 and the weakest flush mode, as far as the 
     'power-all acks=all none 1k zstd 100, linger 5 ms',
     'cut-off acks=1 sync 1k zstd 100, linger 5 ms',
   ]);
-  expect(struck({ acks: 'all', flush: 'sync,async' })).toEqual(['power-all acks=all async 1k zstd 100, linger 5 ms']);
+  expect(struck({ preset: 'default', acks: 'all', flush: 'sync,async' })).toEqual([
+    'power-all acks=all async 1k zstd 100, linger 5 ms',
+  ]);
   for (const flags of [{ preset: 'quick' }, { kill: false }, { faults: 'kill-all' }]) expect(struck(flags)).toEqual([]);
 });
 

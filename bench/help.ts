@@ -1,0 +1,58 @@
+/** The two levels of `varve bench --help`, and the answers to flags of Kafka's own tools. */
+import { type Command, Help, Option } from 'commander';
+
+const QUESTIONS = `Usage: varve bench [options] [command]
+
+Measures the speed and the data loss of each setting, and writes a report.
+
+What does acks cost, and what does it lose? (1 minute; also with --flush)
+  $ varve bench --acks 0,1,all
+Which acks, flush, batch size and codec should I use? (5 minutes)
+  $ varve bench --preset start
+... for my workload, or on my own disk?
+  $ varve bench --preset start --rate 5000 --p99 50 --payload events.ndjson
+  $ varve bench --preset start --environment local --dir /var/lib/varve
+How fast is my cluster, and how should I set up its topics?
+  $ varve bench --kafka host:9092
+  $ varve bench tune --kafka host:9092
+What is the highest rate within my p99?
+  $ varve bench knee --p99 10
+Is my change slower?
+  $ varve bench ab ../main-checkout
+How do other brokers compare?
+  $ varve bench peers
+
+All flags, presets and commands: varve bench --help-all
+`;
+
+/** What to use instead of each flag of kafka-producer-perf-test. */
+const KAFKA_FLAGS: Readonly<Record<string, string>> = {
+  'bootstrap-server': '--kafka host:port',
+  'record-size': '--size',
+  throughput: '--rate, or leave it out for the highest rate',
+  'num-records': '--seconds, and --max-bytes to cap what a cluster gets',
+  'warmup-records': '--warmup, which takes seconds',
+  'payload-file': '--payload',
+  topic: '--topic-prefix, since the benchmark creates and deletes its own topics',
+  'replication-factor': '--replicas',
+  'producer-props': '--acks, --batch, --linger and --compression',
+  'command-property': '--acks, --batch, --linger and --compression',
+  'producer.config': '--command-config',
+};
+
+/** Makes `--help` one screen of questions. @param details the text that follows the flags in `--help-all` */
+export function withHelp(command: Command, details: string): Command {
+  let showsAll = false;
+  command.option('--help-all', 'show all flags, presets and commands').on('option:help-all', () => {
+    showsAll = true;
+    command.help();
+  });
+  for (const [name, instead] of Object.entries(KAFKA_FLAGS)) {
+    command.addOption(new Option(`--${name} [value]`).hideHelp());
+    command.on(`option:${name}`, () => command.error(`--${name} is a flag of Kafka's tools: use ${instead}`));
+  }
+  return command.configureHelp({
+    formatHelp: (shown, help) =>
+      showsAll ? `${Help.prototype.formatHelp.call(help, shown, help)}${details}\n` : QUESTIONS,
+  });
+}

@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest';
+import { resultCsv } from '../../bench/report/csv.js';
+import { resultText, Screen } from '../../bench/report/table.js';
+import { measurementsOf } from '../../bench/result/measurement-list.js';
+import { randomFrom } from '../../harness/statistics.js';
+import { cannedResult } from './canned-result.js';
+import { rankedResult } from './ranked-result.js';
+import { figuresMissing } from './screen-figures.js';
+
+const random = randomFrom(3);
+const start = await rankedResult(() => 0.9 + 0.2 * random());
+
+function linesOf(csv: string): Record<string, string>[] {
+  const [head, ...rows] = csv
+    .trim()
+    .split('\r\n')
+    .map((line) => line.split(','));
+  return rows.map((row) => Object.fromEntries(head!.map((name, i) => [name, row[i]!])));
+}
+
+test.each([
+  ['start', start],
+  ['default', cannedResult()],
+  ['sustained', cannedResult('sustained')],
+])('every figure in the tables of the preset %s is in the CSV and in the JSON', (_, result) => {
+  const json = JSON.parse(JSON.stringify({ measurements: measurementsOf(result) }));
+  expect(figuresMissing(resultText(result), resultCsv(result), json)).toEqual([]);
+});
+
+test('a figure that the CSV lacks is noticed', () => {
+  const csv = resultCsv({ ...start, rankings: [] });
+  expect(figuresMissing(resultText(start), csv, { measurements: measurementsOf(start) })).not.toEqual([]);
+});
+
+test('the CSV has the loss of each fault, and the limit of each rate', () => {
+  const lines = linesOf(resultCsv(start));
+  expect(lines).toContainEqual(
+    expect.objectContaining({ acks: '1', flush: 'sync', load: 'cut-off', lost: '4800', lostSpanMs: '480' }),
+  );
+  const small = lines.filter(({ load, batch, flush }) => load === 'pipelined' && batch === '16k' && flush === 'sync');
+  expect(new Set(small.map(({ acks, limitedBy }) => `${acks} ${limitedBy}`))).toEqual(
+    new Set(['all batches', '1 network', '0 network']),
+  );
+});
+
+test('a table is printed again only if it has changed, but the report always ends with the main one', () => {
+  const screen = new Screen();
+  const titles = (text: string) => text.match(/^(What acks and flush|Throughput by batch)/gm) ?? [];
+  expect(titles(screen.tables({ ...start, survival: [] }, 'main'))).toEqual(['What acks and flush']);
+  expect(titles(screen.tables(start, 'overview'))).toEqual(['What acks and flush', 'Throughput by batch']);
+  expect(screen.tables(start, 'overview')).toBe('');
+  expect(titles(screen.report(start))).toEqual(['What acks and flush']);
+});
