@@ -1,6 +1,6 @@
 /**
- * `varve bench ab` compares two builds in interleaved rounds. Both see the same machine noise, so it detects differences of a few
- * percent, which separate runs cannot.
+ * `varve bench ab` compares two builds in interleaved rounds, each with its own nodes and its own Producer. Both see the same machine
+ * noise, so it detects differences of a few percent, which separate runs cannot.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,16 +12,15 @@ import { VarveError } from '../../src/errors/errors.js';
 import { parsePath } from '../../src/input/values.js';
 import { BenchCluster } from '../cluster/cluster.js';
 import { inWorkspace, jsonText, writeResult } from '../machine/workspace.js';
-import { type CellSettings, cellName } from '../plan/plan.js';
+import { type BenchPlan, type CellSettings, cellName } from '../plan/plan.js';
 import { FIRST_LOAD_SECONDS, progressOf, runRounds, type Step } from '../round/rounds.js';
 import { type CellFlags, singleCell, withCellOptions } from '../round/single-cell.js';
 import { toleranceOf } from './command.js';
+import { cannotTell, EXIT_CANNOT_TELL, EXIT_SLOWER } from './gate.js';
 
 interface AbFlags extends CellFlags {
   readonly tolerance: string;
 }
-
-const EXIT_SLOWER = 1;
 
 export function abCommand(): Command {
   const command = new Command('ab')
@@ -40,7 +39,8 @@ export function abCommand(): Command {
   $ npx varve bench ab ../before
   $ npx varve bench ab ../before --dir /dev/shm    without the disk's noise
 
-Exit code: 0 not slower beyond the tolerance; 1 slower; 2 invalid flag.`,
+Exit code: 0 not slower beyond the tolerance; 1 slower; 2 invalid flag;
+3 cannot tell, since the rounds are too few or too noisy.`,
     )
     .action(ab);
   return withCellOptions(command);
@@ -56,12 +56,14 @@ async function ab(base: string | undefined, flags: AbFlags): Promise<void> {
     const start = (side: keyof typeof programs) =>
       BenchCluster.start({ folder: join(folder, side), cleanup, program: programs[side] });
     const clusters = { base: await start('base'), next: await start('next') };
+    const measureSide = (side: keyof typeof programs, changes?: Partial<BenchPlan>) =>
+      measure(clusters[side], changes, join(programs[side], '..', '..', 'main.js'));
     // Warm up both clusters: a warm one would beat a cold one.
-    for (const cluster of Object.values(clusters)) await measure(cluster, { seconds: FIRST_LOAD_SECONDS });
+    for (const side of ['base', 'next'] as const) await measureSide(side, { seconds: FIRST_LOAD_SECONDS });
     const step = (side: keyof typeof programs, name: string): Step => ({
       name,
       async measure() {
-        const { recordsPerSecond } = await measure(clusters[side]);
+        const { recordsPerSecond } = await measureSide(side);
         rates[side].push(recordsPerSecond);
         return `${count(recordsPerSecond)} records/s`;
       },
@@ -71,11 +73,14 @@ async function ab(base: string | undefined, flags: AbFlags): Promise<void> {
     for (const cluster of Object.values(clusters)) await cluster.stop();
   });
   const result = comparePairs(rates.next.map((rate, round) => rate / rates.base[round]!));
-  process.stdout.write(`${conclusion(result, cell, base)}\n`);
+  const isSlower = result.verdict === 'lower' && result.ratio < 1 - tolerance;
+  const isUndecided = !isSlower && cannotTell(result, tolerance);
+  process.stdout.write(`${conclusion(result, isUndecided, cell, base)}\n`);
   await writeResult('JSON', json, () =>
-    jsonText({ schema: 'varve-bench-ab', schemaVersion: 1, plan, ...rates, ...result }),
+    jsonText({ schema: 'varve-bench-ab', schemaVersion: 1, plan, ...rates, ...result, undecided: isUndecided }),
   );
-  if (result.verdict === 'lower' && result.ratio < 1 - tolerance) process.exitCode = EXIT_SLOWER;
+  if (isSlower) process.exitCode = EXIT_SLOWER;
+  else if (isUndecided) process.exitCode = EXIT_CANNOT_TELL;
 }
 
 /** The `varve` program of a built checkout. @throws VarveError INVALID_CONFIG */
@@ -85,9 +90,16 @@ export function programOf(folder: string): string {
   throw new VarveError('INVALID_CONFIG', `${program} does not exist: give the folder of a built checkout`);
 }
 
-function conclusion({ ratio: value, interval, verdict }: PairComparison, cell: CellSettings, base?: string): string {
+function conclusion(
+  { ratio: value, interval, verdict }: PairComparison,
+  isUndecided: boolean,
+  cell: CellSettings,
+  base?: string,
+): string {
   const other = base ?? 'itself';
-  const measured = `${ratio(value)} × the records/s of ${other} at ${cellName(cell)} (95 %: ${ratio(interval.low)} to ${ratio(interval.high)})`;
+  const between = Number.isFinite(interval.high) ? `${ratio(interval.low)} to ${ratio(interval.high)}` : 'unknown';
+  const measured = `${ratio(value)} × the records/s of ${other} at ${cellName(cell)} (95 %: ${between})`;
+  if (isUndecided) return `Cannot tell: ${measured}. Raise --rounds, or use an idle machine.`;
   if (verdict === 'not distinguishable') return `The difference is not statistically significant: ${measured}.`;
   return `This build is ${verdict === 'lower' ? 'slower' : 'faster'}: ${measured}.`;
 }

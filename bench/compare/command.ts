@@ -2,15 +2,13 @@
 import { Command } from 'commander';
 import { VarveError } from '../../src/errors/errors.js';
 import { printableLines, quoted } from '../../src/input/terminal-text.js';
-import { cellName } from '../plan/plan.js';
 import { ratio } from '../../harness/report/format.js';
 import { plainTable } from '../../harness/report/table.js';
-import { type Comparison, compareResults, type Verdict } from './compare-results.js';
+import { type Comparison, comparedName, compareResults, type Verdict } from './compare-results.js';
+import { EXIT_CANNOT_TELL, EXIT_SLOWER } from './gate.js';
 import { readResult } from '../result/read-result.js';
 import { checkSameWork, otherDifferences } from './same-work.js';
 import { named, parseNumber } from '../../src/input/values.js';
-
-const EXIT_REGRESSION = 1;
 
 export function compareCommand(): Command {
   return new Command('compare')
@@ -27,7 +25,8 @@ Throughput is compared relative to each run's own baseline, so the runs may be h
   $ varve bench --json base.json && git switch my-change && varve bench --json new.json
   $ varve bench compare base.json new.json
 
-Exit code: 0 nothing is slower beyond the tolerance; 1 something is; 2 the files cannot be compared.`,
+Exit code: 0 nothing is slower beyond the tolerance; 1 something is; 2 the files
+cannot be compared; 3 cannot tell, since the rounds are too few or too noisy.`,
     )
     .action((base: string, next: string, flags: { readonly tolerance: string; readonly json?: boolean }) => {
       const before = readResult(base);
@@ -39,7 +38,8 @@ Exit code: 0 nothing is slower beyond the tolerance; 1 something is; 2 the files
         ? JSON.stringify({ ...comparison, differences }, null, 1)
         : comparisonText(comparison, differences);
       process.stdout.write(`${text}\n`);
-      if (comparison.regressions.length > 0) process.exitCode = EXIT_REGRESSION;
+      if (comparison.regressions.length > 0) process.exitCode = EXIT_SLOWER;
+      else if (comparison.undecided.length > 0) process.exitCode = EXIT_CANNOT_TELL;
     });
 }
 
@@ -54,13 +54,21 @@ export function toleranceOf(text: string): number {
 }
 
 export function comparisonText(
-  { cells, all, unmatched, regressions }: Comparison,
+  { cells, all, unmatched, regressions, undecided }: Comparison,
   differences: readonly string[],
 ): string {
-  const rows = cells.map(({ settings, ratio: value, interval, chance, verdict }) => {
+  const rows = cells.map((cell) => {
+    const { ratio: value, interval, chance, verdict, isLinkFull } = cell;
+    const name = comparedName(cell);
     const between = Number.isFinite(interval.high) ? `${ratio(interval.low)}–${ratio(interval.high)}` : 'unknown';
     const pValue = chance < 0.001 ? '< 0.001' : chance.toFixed(3);
-    return [cellName(settings), verdictText(verdict), ratio(value), between, pValue];
+    return [
+      isLinkFull ? `${name} *` : name,
+      undecided.includes(name) ? 'cannot tell' : verdictText(verdict),
+      ratio(value),
+      between,
+      pValue,
+    ];
   });
   rows.push(['all together', verdictText(all.verdict), ratio(all.ratio), '', '']);
   const told = cells.filter(({ verdict }) => verdict !== 'not distinguishable').length;
@@ -69,13 +77,16 @@ export function comparisonText(
     '',
     `${told} of ${cells.length} settings differ significantly.`,
   ];
+  if (cells.some(({ isLinkFull }) => isLinkFull))
+    lines.push('* Both runs filled the emulated link, which hides a slowdown within their headroom.');
   if (unmatched.length > 0) lines.push(`Only one of the runs has: ${unmatched.join(', ')}.`);
   if (differences.length > 0) lines.push(`The environments differ. ${differences.join('; ')}.`);
-  lines.push(
-    regressions.length === 0
-      ? 'No regression.'
-      : `REGRESSION: ${regressions.join(', ').replace('all cells', 'all settings')}.`,
-  );
+  if (regressions.length > 0) lines.push(`REGRESSION: ${regressions.join(', ').replace('all cells', 'all settings')}.`);
+  else if (undecided.length === 0) lines.push('No regression.');
+  else
+    lines.push(
+      `Cannot tell: ${undecided.length} of ${cells.length} settings have too few rounds for their noise. Repeat both runs with more --rounds, or use "varve bench ab".`,
+    );
   return printableLines(lines.join('\n'));
 }
 

@@ -11,17 +11,24 @@
  *
  * A change common to all cells is tested separately. It counts if the rounds of the two runs do not overlap and the difference is
  * statistically significant.
+ *
+ * A measurement whose rounds are too few or too noisy is undecided, and a comparison with one does not pass.
  */
 import { type CellSettings, cellName } from '../plan/plan.js';
-import type { BenchResult, CellResult } from '../result/result.js';
+import { type LoadName, type SettingMeasurement, speedsOf } from '../result/measurement-list.js';
+import type { BenchResult } from '../result/result.js';
 import { quotable } from '../result/round-marks.js';
 import { compareSamples, type Estimate, median, pooledNoise } from '../../harness/statistics.js';
+import { cannotTell } from './gate.js';
 
 export type Verdict = 'slower' | 'faster' | 'not distinguishable';
 
 /** The ratio is new ÷ base, each relative to its baseline. Its p-value is corrected for the number of cells. */
 export interface ComparedCell extends Estimate {
   readonly settings: CellSettings;
+  readonly load: LoadName;
+  /** Whether an emulated link capped both runs, so that a slowdown shows only once it exceeds their headroom. */
+  readonly isLinkFull: boolean;
   readonly verdict: Verdict;
 }
 
@@ -31,17 +38,36 @@ export interface Comparison {
   readonly all: { readonly ratio: number; readonly verdict: Verdict };
   /** Cells that only one of the runs has. */
   readonly unmatched: readonly string[];
-  /** Slowdowns beyond the tolerance. The gate passes if this is empty. */
+  /** Slowdowns beyond the tolerance. */
   readonly regressions: readonly string[];
+  /** The cells whose rounds cannot rule out a regression. The gate passes if this and `regressions` are empty. */
+  readonly undecided: readonly string[];
 }
 
 const SIGNIFICANT = 0.05;
 /** Significance level of the all-cells test. With the per-cell tests, the false-positive rate is about 5%. */
 const SIGNIFICANT_TOGETHER = 0.025;
+/** Noise does not take three quarters off a rate, so a ratio below this is slower even with a single round. */
+const OBVIOUS_RATIO = 0.25;
+
+const LOAD_SUFFIXES: Readonly<Partial<Record<LoadName, string>>> = {
+  'one-write': ', one write at a time',
+  pipelined: ', one producer',
+};
+
+export function comparedName({ settings, load }: Pick<ComparedCell, 'settings' | 'load'>): string {
+  return cellName(settings) + (LOAD_SUFFIXES[load] ?? '');
+}
+
+/** The measurements that have a rate. One write with acks=0 waits for nothing, so its rate is that of the machine. */
+export function comparable(result: BenchResult): SettingMeasurement[] {
+  return speedsOf(result).filter(
+    (one) => reached(one).size > 0 && (one.load !== 'one-write' || one.settings.acks !== 0),
+  );
+}
 
 /** One cell's log throughput per round, relative to the baseline. */
-interface Pair {
-  readonly settings: CellSettings;
+interface Pair extends Pick<ComparedCell, 'settings' | 'load' | 'isLinkFull'> {
   readonly base: readonly number[];
   readonly next: readonly number[];
   /** The log throughputs of both runs by round number; some rounds may be missing. */
@@ -51,15 +77,21 @@ interface Pair {
 /** @param tolerance 0.1 accepts a slowdown of up to 10% */
 export function compareResults(base: BenchResult, next: BenchResult, tolerance: number): Comparison {
   // Releases without light loads measured unbatched records without idempotence, so those results are not comparable.
-  const isComparable = ({ settings: { acks, batch } }: CellResult): boolean =>
+  const isComparable = ({ settings: { acks, batch } }: SettingMeasurement): boolean =>
     acks !== 'all' || batch !== 'record' || !base.lightLoads === !next.lightLoads;
-  const { pairs, unmatched } = paired(base.cells.filter(isComparable), next.cells);
-  const noise = pooledNoise(pairs.flatMap((pair) => [pair.base, pair.next]));
-  const estimates = pairs.map((pair) => compareSamples(pair.next, pair.base, noise));
+  const { pairs, unmatched } = paired(comparable(base).filter(isComparable), comparable(next));
+  // Each load has its own noise, and a full link has almost none.
+  const noiseOf = ({ load, isLinkFull }: Pair) =>
+    pooledNoise(
+      pairs.filter((one) => one.load === load && one.isLinkFull === isLinkFull).flatMap((one) => [one.base, one.next]),
+    );
+  const estimates = pairs.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));
   const cells = holm(estimates.map(({ chance }) => chance)).map((chance, i): ComparedCell => {
-    const side = estimates[i]!.ratio < 1 ? 'slower' : 'faster';
-    const verdict = chance < SIGNIFICANT ? side : 'not distinguishable';
-    return { settings: pairs[i]!.settings, ...estimates[i]!, chance, verdict };
+    const { settings, load, isLinkFull } = pairs[i]!;
+    const { ratio, interval } = estimates[i]!;
+    const isObvious = interval.low === 0 && ratio < OBVIOUS_RATIO;
+    const verdict = chance < SIGNIFICANT || isObvious ? (ratio < 1 ? 'slower' : 'faster') : 'not distinguishable';
+    return { settings, load, isLinkFull, ratio, interval, chance, verdict };
   });
   const all = together(pairs);
   const isRegression = ({ ratio, verdict }: { readonly ratio: number; readonly verdict: Verdict }) =>
@@ -70,37 +102,39 @@ export function compareResults(base: BenchResult, next: BenchResult, tolerance: 
     unmatched,
     regressions: [
       ...(isRegression(all) ? ['all cells together'] : []),
-      ...cells.filter(isRegression).map(({ settings }) => cellName(settings)),
+      ...cells.filter(isRegression).map(comparedName),
     ],
+    undecided: cells.filter((cell) => !isRegression(cell) && cannotTell(cell, tolerance)).map(comparedName),
   };
 }
 
 function paired(
-  base: readonly CellResult[],
-  next: readonly CellResult[],
+  base: readonly SettingMeasurement[],
+  next: readonly SettingMeasurement[],
 ): { readonly pairs: readonly Pair[]; readonly unmatched: readonly string[] } {
-  const known = new Map(next.map((cell) => [cellName(cell.settings), cell]));
+  const known = new Map(next.map((one) => [comparedName(one), one]));
   const pairs: Pair[] = [];
   const unmatched: string[] = [];
-  for (const cell of base) {
-    const name = cellName(cell.settings);
+  for (const one of base) {
+    const name = comparedName(one);
     const other = known.get(name);
     known.delete(name);
     if (other === undefined) unmatched.push(name);
     else {
-      const byRound = [reached(cell), reached(other)] as const;
+      const byRound = [reached(one), reached(other)] as const;
       const [base, next] = byRound.map((rounds) => [...rounds.values()]) as [number[], number[]];
-      pairs.push({ settings: cell.settings, base, next, byRound });
+      const isLinkFull = one.limitedBy === 'network' && other.limitedBy === 'network';
+      pairs.push({ settings: one.settings, load: one.load, isLinkFull, base, next, byRound });
     }
   }
   return { pairs, unmatched: [...unmatched, ...known.keys()] };
 }
 
-function reached(cell: CellResult): ReadonlyMap<number, number> {
-  const rounds = quotable(cell.rounds.filter(({ extra }) => extra === undefined));
-  // Only local results are normalized: the baseline does not apply to an emulated or remote cluster.
-  const isLocal = cell.settings.environment === undefined;
-  return new Map(rounds.map((one) => [one.round, Math.log(isLocal ? one.ratioToFloor! : one.recordsPerSecond)]));
+function reached({ rounds, load, environment }: SettingMeasurement): ReadonlyMap<number, number> {
+  // Only the local peak is normalized: the baseline does not apply to other loads, or to an emulated or remote cluster.
+  const metric = load === 'peak' && environment === 'local' ? 'ratioToFloor' : 'recordsPerSecond';
+  const measured = rounds.filter(({ extra, metrics }) => extra === undefined && metrics[metric] !== undefined);
+  return new Map(quotable(measured).map(({ round, metrics }) => [round, Math.log(metrics[metric]!)]));
 }
 
 /** Applies Holm's step-down correction to p-values, and returns them in the input order. */

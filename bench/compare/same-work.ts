@@ -1,8 +1,9 @@
 /** Checks that two runs had the same workload, and lists their other differences. */
 import { limitsText } from '../../harness/emulation/limits.js';
 import { VarveError } from '../../src/errors/errors.js';
-import { type BenchPlan, cellName } from '../plan/plan.js';
+import type { BenchPlan } from '../plan/plan.js';
 import type { BenchResult, Environment } from '../result/result.js';
+import { comparable, comparedName } from './compare-results.js';
 
 const WORK = [
   'producers',
@@ -46,8 +47,8 @@ export function checkSameWork(base: BenchResult, next: BenchResult): void {
   if (base.plan.ratePerSecond !== undefined) {
     throw refused('both runs have a fixed --rate: compare their latencies, or repeat them without it');
   }
-  const known = new Set(base.cells.map(({ settings }) => cellName(settings)));
-  if (!next.cells.some(({ settings }) => known.has(cellName(settings)))) {
+  const known = new Set(comparable(base).map(comparedName));
+  if (!comparable(next).some((one) => known.has(comparedName(one)))) {
     throw refused(
       `the runs have no setting in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`,
     );

@@ -6,12 +6,15 @@ import { beforeAll, describe, expect, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
 import { comparisonText } from '../../bench/compare/command.js';
 import { type Comparison, compareResults } from '../../bench/compare/compare-results.js';
+import { cannotTell } from '../../bench/compare/gate.js';
 import { readResult } from '../../bench/result/read-result.js';
 import { checkSameWork, otherDifferences } from '../../bench/compare/same-work.js';
 import { type CellSettings, cellName } from '../../bench/plan/plan.js';
 import type { BenchResult } from '../../bench/result/result.js';
-import { randomFrom } from '../../harness/statistics.js';
+import { comparePairs, randomFrom } from '../../harness/statistics.js';
+import { varve } from '../cli/varve.js';
 import { cannedResult } from './canned-result.js';
+import { rankedResult } from './ranked-result.js';
 import { sharedDirectory } from '../temporary-directory.js';
 
 const TOLERANCE = 0.1;
@@ -47,6 +50,10 @@ describe('a build compared with itself', () => {
 
   test('reports a regression in at most 2 of 100 comparisons, though the speed of the machine varies widely', () => {
     expect(comparisons.filter(({ regressions }) => regressions.length > 0).length).toBeLessThanOrEqual(2);
+  });
+
+  test('is never undecided', () => {
+    expect(comparisons.flatMap(({ undecided }) => undecided)).toEqual([]);
   });
 
   test('shows a significant difference in any cell in at most about 1 of 20 comparisons', () => {
@@ -99,14 +106,50 @@ test('reports an improvement, and does not count it as a regression', () => {
   expect(regressions).toEqual([]);
 });
 
-test('one round per build gives no significant result', () => {
+describe('with one round per build', () => {
   const once = (run: BenchResult): BenchResult => ({
     ...run,
     cells: run.cells.map((cell) => ({ ...cell, rounds: cell.rounds.slice(0, 1) })),
   });
-  const { cells, all, regressions } = compareResults(once(runOf(1)), once(runOf(2, () => 0.2)), TOLERANCE);
-  expect(new Set([all.verdict, ...cells.map(({ verdict }) => verdict)])).toEqual(new Set(['not distinguishable']));
-  expect(regressions).toEqual([]);
+  const compared = (speed: number) => compareResults(once(runOf(1)), once(runOf(2, () => speed)), TOLERANCE);
+
+  test.each([1, 0.5])('a ratio of %d is neither a regression nor a pass', (speed) => {
+    const comparison = compared(speed);
+    const { cells, all, regressions, undecided } = comparison;
+    expect(new Set([all.verdict, ...cells.map(({ verdict }) => verdict)])).toEqual(new Set(['not distinguishable']));
+    expect([regressions.length, undecided.length]).toEqual([0, cells.length]);
+    expect(comparisonText(comparison, [])).toMatch(/Cannot tell: 34 of 34 settings.*$/);
+  });
+
+  test('a tenth of the rate is a regression', () => {
+    expect(compared(0.1).regressions).toHaveLength(34);
+  });
+
+  test('bench compare has an exit code of its own', async () => {
+    const file = written(JSON.stringify(once(runOf(1))));
+    expect((await varve('bench', 'compare', file, file)).code).toBe(3);
+  });
+});
+
+test('two results of the preset start are compared by the rates that they print', async () => {
+  const runAt = (seed: number, speed: number) => {
+    const random = randomFrom(seed);
+    return rankedResult(() => speed * (0.95 + 0.1 * random()));
+  };
+  const base = await runAt(1, 1);
+  expect(compareResults(base, await runAt(2, 1), TOLERANCE).regressions).toEqual([]);
+  expect(compareResults(base, await runAt(3, 2 / 3), TOLERANCE).regressions).toContain(
+    'cloud (emulated) acks=all sync 16k none 1k, one producer',
+  );
+});
+
+test.each([
+  [[1, 1], true],
+  [[0.4, 1.6, 0.9, 1.3], true],
+  [[0.6, 0.9, 0.55, 0.8], true],
+  [[0.97, 1.04, 0.9, 1.1], false],
+])('paired ratios of %j are too weak to pass: %s', (ratios, isWeak) => {
+  expect(cannotTell(comparePairs(ratios), TOLERANCE)).toBe(isWeak);
 });
 
 test('the text lists each cell, the cells that only one run has, and the regressions', () => {
