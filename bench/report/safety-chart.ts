@@ -50,7 +50,7 @@ export function safetyChart(result: Measurements, costs: SafetyCosts): string {
   const rate = steadyRateOf(result);
   const at = `at ${whole(rate ?? 0)} records/s`;
   const parts = [
-    part('Records/s of one producer, and their limit', 'var(--sync)', rows, throughputColumns(costs)),
+    part('Records/s of a producer, and its limit', 'var(--sync)', rows, throughputColumns(costs)),
     lossPart(result, rows),
     part('A producer that waits', 'var(--sync)', rows, scaled({ 'time for\none write': of('write', CANNOT_WAIT) })),
     rate === undefined
@@ -63,11 +63,7 @@ export function safetyChart(result: Measurements, costs: SafetyCosts): string {
         ),
     slowFollowerPart(result),
   ];
-  const notes = [safetyNote(result, costs), ...(result.slowFollower ? [slowFollowerNote(result)] : [])];
-  const caption = [
-    'A row names acks and flush. A bar is the median of the rounds, and its line their range.',
-    ...notes,
-  ].join('\n');
+  const caption = `A row names acks and flush. A bar is the median of the rounds, and its line their range.\n${safetyNote(result, costs)}`;
   return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>`;
 }
 
@@ -105,7 +101,7 @@ function slowFollowerPart(result: Measurements): string {
     'p99, all followers\nhealthy': measured.map(({ healthy }) => healthy.ackP99!),
     [`p99, one follower\n${result.slowFollower!.delayMs} ms slower`]: measured.map(({ slow }) => slow.ackP99!),
   });
-  return part('What acks=all waits for', 'var(--sync)', rows, columns);
+  return part('What acks=all waits for', 'var(--sync)', rows, columns, slowFollowerNote(result));
 }
 
 function plainBar(value: number, text: string): Bar {
@@ -118,7 +114,7 @@ function scaled(columns: Readonly<Record<string, readonly Bar[]>>): Column[] {
   return Object.entries(columns).map(([title, bars]) => ({ title, bars, full }));
 }
 
-function part(title: string, fill: string, rows: readonly Row[], columns: readonly Column[]): string {
+function part(title: string, fill: string, rows: readonly Row[], columns: readonly Column[], note = ''): string {
   const columnWidth = (WIDTH - LABEL_WIDTH) / columns.length;
   // A row has two lines: a label or a figure, and below it a detail or a bar.
   const upper = (row: number): number => HEAD_HEIGHT + ROW_HEIGHT * row + 11;
@@ -158,7 +154,7 @@ function part(title: string, fill: string, rows: readonly Row[], columns: readon
     y: { type: 'identity', axis: null },
     marks: [Plot.ruleY(rules, { stroke: 'var(--line)' }), ...labels, ...bars],
   });
-  return `<div><h3>${escapeHtml(title)}</h3>${svg}</div>`;
+  return `<div><h3>${escapeHtml(title)}</h3>${svg}${note && `<p class="note">${escapeHtml(note)}</p>`}</div>`;
 }
 
 /** Kafka leaves the fsync to the kernel, and its acks=all waits for all in-sync replicas, never for just a majority. */

@@ -65,8 +65,8 @@ export function kafkaSentence(result: Measurements): string {
 
 export function slowFollowerNote({ slowFollower }: Measurements): string {
   return (
-    `The slow follower's round trip is ${slowFollower!.delayMs} ms longer, and it stays in sync. "All three" is a topic with minInSyncReplicas=3. ` +
-    "Varve's consumers get a record once a majority has it. Kafka's wait for all in-sync replicas, whatever the producer's acks."
+    `A follower ${slowFollower!.delayMs} ms slower stays in sync. "All three" is minInSyncReplicas=3. ` +
+    "Varve's consumers wait for a majority, and Kafka's for all in-sync replicas, whatever the acks."
   );
 }
 
