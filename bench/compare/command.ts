@@ -61,7 +61,7 @@ export function comparisonText(
     const { ratio: value, interval, chance, verdict, isLinkFull } = cell;
     const name = comparedName(cell);
     const between = Number.isFinite(interval.high) ? `${ratio(interval.low)}–${ratio(interval.high)}` : 'unknown';
-    const pValue = chance < 0.001 ? '< 0.001' : chance.toFixed(3);
+    const pValue = between === 'unknown' ? between : chance < 0.001 ? '< 0.001' : chance.toFixed(3);
     return [
       isLinkFull ? `${name} *` : name,
       undecided.includes(name) ? 'cannot tell' : verdictText(verdict),
@@ -75,7 +75,7 @@ export function comparisonText(
   const lines = [
     plainTable([['setting', 'verdict', 'new ÷ base', '95 % interval', 'p-value'], ...rows], 2),
     '',
-    `${told} of ${cells.length} settings differ significantly.`,
+    `${told} of ${cells.length} settings differ by more than noise.`,
   ];
   if (cells.some(({ isLinkFull }) => isLinkFull))
     lines.push('* Both runs filled the emulated link, which hides a slowdown within their headroom.');
