@@ -19,6 +19,13 @@ export interface ModelStream {
   streamId?: number;
 }
 
+/** Answers of one reply settle in any order. So the first that names a stream's id sets it, and all others must agree. */
+function isIdOf(stream: ModelStream | undefined, streamId: number): boolean {
+  if (stream === undefined) return streamId === 0;
+  stream.streamId ??= streamId;
+  return streamId > 0 && streamId === stream.streamId;
+}
+
 /** The calls of one handle take effect in order, so arrays predict each answer when the call is made. */
 export class StreamsProgram {
   readonly model = new Map<string, ModelStream>();
@@ -69,7 +76,7 @@ export class StreamsProgram {
       .read(name, options)
       .then((records) => records.map(({ number, value }) => [number, value.slice(0, 20), value.length]));
     this.#expect(`read ${name} ${JSON.stringify(options)}`, seen, (reverse ? kept.reverse() : kept).slice(0, limit));
-    const end = this.#streams.end(name).then(({ last, streamId }) => [last, streamId === (stream?.streamId ?? 0)]);
+    const end = this.#streams.end(name).then(({ last, streamId }) => [last, isIdOf(stream, streamId)]);
     this.#expect(`end ${name}`, end, [all.length, true]);
   }
 
@@ -100,11 +107,7 @@ export class StreamsProgram {
     const changed = holds ? appends.map(({ stream, values }) => this.#add(stream, values)) : [];
     const seen = this.#streams.append(appends, { conditions, operations }).then((ends) => {
       if (ends === false) return ends;
-      return ends.map(({ last, streamId }, i) => {
-        const stream = changed[i]?.stream;
-        if (stream !== undefined) stream.streamId ??= streamId;
-        return [last, streamId === (stream?.streamId ?? 0)];
-      });
+      return ends.map(({ last, streamId }, i) => [last, isIdOf(changed[i]?.stream, streamId)]);
     });
     this.#expect(
       `append ${appends.map(({ stream }) => stream)}`,
