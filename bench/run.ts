@@ -574,7 +574,9 @@ class Run {
     progress.say(`warming up for ${seconds.toFixed(1)} s`);
     for (const floor of floors.values()) await measureFloor(floor, plan, this.#source(cells[0]!.recordBytes));
     // Warm up every setting: the first use of a new code path would deoptimize the others.
-    for (let i = 0, until = this.#elapsed + seconds; this.#elapsed < until; i += 1) {
+    // Kafka's producer also learns each codec's ratio here, so none of its settings may be left out.
+    const least = remoteOf(this.#plan) === 'kafka' ? cells.length : 0;
+    for (let i = 0, until = this.#elapsed + seconds; i < least || this.#elapsed < until; i += 1) {
       const cell = cells[i % cells.length]!;
       const { fault } = await this.#load(plan, cell);
       if (fault !== undefined) this.#findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);

@@ -26,6 +26,7 @@ interface Batch {
   readonly dueAtMs: number;
   /** The size before compression at which the batch is full. */
   readonly fullBytes: number;
+  isFull: boolean;
 }
 
 interface Broker {
@@ -66,9 +67,10 @@ export class KafkaProducer implements TargetProducer {
     const index = routing ? (routing.partition ?? this.#stickyPartition(value)) : this.#sent++ % this.#queues.length;
     let batch = this.#queues[index]!.at(-1);
     if (batch === undefined || batch.builder.sizeBytes + value.length + RECORD_OVERHEAD_BYTES > batch.fullBytes) {
+      if (batch !== undefined) batch.isFull = true;
       const builder = new BatchBuilder({ buffers: this.#buffers });
       const dueAtMs = size === 'record' ? 0 : performance.now() + lingerMs;
-      batch = { index, builder, callbacks: [], dueAtMs, fullBytes: this.#fullBytes };
+      batch = { index, builder, callbacks: [], dueAtMs, fullBytes: this.#fullBytes(value), isFull: false };
       this.#queues[index]!.push(batch);
       this.#soon ??= setImmediate(this.#drain);
     }
@@ -76,17 +78,18 @@ export class KafkaProducer implements TargetProducer {
     batch.callbacks.push(done);
   }
 
-  get #fullBytes(): number {
+  /** Java counts the record that it adds without compression, so a batch keeps room for one such record. */
+  #fullBytes({ length }: Pick<Buffer, 'length'>): number {
     const { batch, compression } = this.#cell;
     if (batch === 'record') return 0;
     if (compression === 'none') return batch;
-    return Math.max(batch, this.#estimate.plainBytesIn(Math.min(batch, ESTIMATED_BYTES_MAX)));
+    return Math.max(batch, this.#estimate.plainBytesIn(Math.min(batch, ESTIMATED_BYTES_MAX) - length) + length);
   }
 
   /** Records without a key stay with one partition until they have filled a batch (KIP-794). */
   #stickyPartition({ length }: Buffer): number {
     this.#stickyBytes += length + RECORD_OVERHEAD_BYTES;
-    if (this.#stickyBytes > this.#fullBytes) {
+    if (this.#stickyBytes > this.#fullBytes({ length })) {
       this.#stickyBytes = length + RECORD_OVERHEAD_BYTES;
       this.#sent += 1;
     }
@@ -137,10 +140,11 @@ export class KafkaProducer implements TargetProducer {
     batches: readonly Batch[],
   ): Promise<(partition: number) => [Error | null, baseOffset: number]> {
     const { acks, compression } = this.#cell;
-    const parts = batches.map(async ({ index, builder }) => {
+    const parts = batches.map(async ({ index, builder, isFull }) => {
       const plainBytes = builder.sizeBytes;
       const records = await builder.finishCompressed(compression);
-      this.#estimate.observe(plainBytes, records.length);
+      // The last batches of a load are small and compress badly, and would shrink those of the next measurement.
+      if (isFull) this.#estimate.observe(plainBytes, records.length);
       return { index, records };
     });
     const encoded = Promise.all([Promise.all(parts), broker.encoded]).then(([data]) => data);
