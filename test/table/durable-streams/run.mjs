@@ -1,7 +1,7 @@
 // Runs examples/durable-streams on three processes. The protocol's own suite, which is installed into a temporary folder, must pass on a node
 // that does not lead. Then the leader is killed again and again under writers and followers, who must lose and repeat nothing.
 //
-//   [KILLS=5] node test/table/durable-streams/run.mjs [suite] [kills]
+//   [TESTS=pattern] [KILLS=5] node test/table/durable-streams/run.mjs [suite] [kills]
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -81,6 +81,7 @@ async function suite() {
   const program = `import { runConformanceTests } from '${SUITE}';\nrunConformanceTests(${options});\n`;
   writeFileSync(join(folder, 'suite.test.mjs'), program);
   const vitest = [join(folder, 'node_modules/vitest/vitest.mjs'), 'run', '--testTimeout=60000'];
+  if (process.env.TESTS !== undefined) vitest.push('-t', process.env.TESTS);
   const [code] = await once(cleanup.spawn(process.execPath, vitest, { cwd: folder, stdio: 'inherit' }), 'exit');
   assert.equal(code, 0, 'the suite has failed');
 }

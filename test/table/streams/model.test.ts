@@ -2,9 +2,10 @@
  * Generated programs for a table's streams, on three simulated nodes whose leader is killed in every round. The segments are small, so
  * snapshots and reclaiming run all the time. STREAMS_SEEDS sets the number of programs.
  */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { Table } from '../../../src/table/main.js';
+import { TableState } from '../../../src/table-state/table-state.js';
 import { NO_QUEUES, SimulatedCluster } from '../../cluster/simulated-cluster.js';
 import { seedsOf, sized } from '../../size.js';
 import { keysOf, MIB } from '../tables.js';
@@ -51,6 +52,8 @@ function checkRun(program: StreamsProgram, { name, records, end }) {
 }
 
 test.each(SEEDS)('program %i agrees with arrays, through kills, snapshots and reclaiming', (seed) => {
+  const apply = vi.spyOn(TableState.prototype, 'apply');
+  onTestFinished(() => apply.mockRestore());
   const run = async (cluster: SimulatedCluster) => {
     const random = new Prng(seed);
     const [table, other] = [1, 2].map(
@@ -86,6 +89,8 @@ test.each(SEEDS)('program %i agrees with arrays, through kills, snapshots and re
     expect(new Set(ids).size, 'each stream of a name has its own id').toBe(ids.length);
     const starts = cluster.nodes.map(({ node }) => node.replica('kv', 0).log.start);
     expect(Math.max(...starts), 'the log was trimmed').toBeGreaterThan(0);
+    const copies = apply.mock.calls.filter(([[kind]]) => kind === 'copy');
+    expect(copies.length, 'records were copied').toBeGreaterThan(0);
     await Promise.all([table.close(), other.close()]);
   };
   return SimulatedCluster.run(seed, run, { ...NO_QUEUES, topics: [], heartbeatMs: 200, electionMs: 1000 });
