@@ -18,6 +18,8 @@ const MIB = 2 ** 20;
 const VALUE_BYTES = 200;
 const REQUEST_RECORDS = 250;
 const CALLS = { reads: 20_000, readers: 16, appends: 20_000, writers: 64, races: 200 };
+/** A phase of reads or appends begins no call after this long, and reports the cost of those that it has made. */
+const PHASE_MS = 10_000;
 /** NATS compacts its blocks every two minutes. */
 const RECLAIM = { pollMs: 5000, maxMs: 140_000 };
 const START_MS = 300_000;
@@ -30,15 +32,7 @@ export interface RoundOptions {
   readonly delete?: true;
 }
 
-export interface Figures {
-  readonly loadCpuS: number;
-  readonly readCpuUs: number;
-  readonly appendCpuUs: number;
-  readonly memoryMib: number;
-  readonly restartCpuS: number;
-  readonly diskMib: number;
-  readonly diskAfterDeletingMib: number | undefined;
-}
+export type Report = (label: string, figure: string) => void;
 
 /** The first digit names a tenth of the streams, which a wildcard can delete. */
 const nameOf = (stream: number): string => `${stream % 10}.${String(stream).padStart(7, '0')}`;
@@ -49,7 +43,7 @@ function recordOf(stream: number, number: number): Buffer {
   return NOISE.subarray(at, at + VALUE_BYTES);
 }
 
-export async function measure(system: System, options: RoundOptions, cleanup: Cleanup): Promise<Figures> {
+export async function measure(system: System, options: RoundOptions, cleanup: Cleanup, report: Report): Promise<void> {
   const folder = cleanup.folder();
   const data = join(folder, 'data');
   mkdirSync(data);
@@ -68,19 +62,22 @@ export async function measure(system: System, options: RoundOptions, cleanup: Cl
   // Redis rewrites its file in a child process.
   const sumOf = (read: (pid: number) => number): number => server.pids.reduce((sum, pid) => sum + read(pid), 0);
   const cpuS = (): number => sumOf((pid) => processStat(pid)?.cpuTicks ?? 0) / TICKS_PER_SECOND;
-  const cpuSecondsOf = async (work: () => Promise<void>): Promise<number> => {
+  const cpuUsPerCall = async (work: () => Promise<number>): Promise<string> => {
     const before = cpuS();
-    await work();
-    return cpuS() - before;
+    const calls = await work();
+    return ((1e6 * (cpuS() - before)) / calls).toFixed(0);
   };
 
   const load = new Load(options.streams, await connect(true));
-  const loadCpuS = await cpuSecondsOf(() => load.fill());
+  const startCpuS = cpuS();
+  await load.fill();
+  report('load, CPU s', (cpuS() - startCpuS).toFixed(1));
   await delay(1000 * options.idleS);
-  const memoryMib = sumOf(memoryBytes) / MIB;
   const diskMib = diskBytes(data) / MIB;
-  const readCpuUs = (1e6 * (await cpuSecondsOf(() => load.readAtRandom()))) / CALLS.reads;
-  const appendCpuUs = (1e6 * (await cpuSecondsOf(() => load.append(0, CALLS.appends, 1)))) / CALLS.appends;
+  report('anonymous memory after the load, MiB', (sumOf(memoryBytes) / MIB).toFixed(0));
+  report('disk after the load, MiB', diskMib.toFixed(0));
+  report(`read ${RECORDS_PER_STREAM} records, CPU µs`, await cpuUsPerCall(() => load.readAtRandom()));
+  report('conditional append, CPU µs', await cpuUsPerCall(() => load.append(0, CALLS.appends, 1)));
   await load.append(CALLS.appends, CALLS.races, 2);
 
   await load.client.close();
@@ -88,16 +85,26 @@ export async function measure(system: System, options: RoundOptions, cleanup: Cl
   server.start();
   load.client = await connect(false);
   await load.check(0);
-  const restartCpuS = cpuS();
+  report('restart after a kill, CPU s', cpuS().toFixed(2));
 
-  let diskAfterDeletingMib: number | undefined;
   if (options.delete) {
     await load.deleteNineTenths();
-    diskAfterDeletingMib = await settledDiskMib(data, diskMib / 4);
+    report('disk after deleting nine tenths, MiB', (await settledDiskMib(data, diskMib / 4)).toFixed(0));
     await inParallel(indexes(100), CALLS.readers, (stream) => load.check(stream));
   }
   await load.client.close();
-  return { loadCpuS, readCpuUs, appendCpuUs, memoryMib, restartCpuS, diskMib, diskAfterDeletingMib };
+}
+
+/** @returns how many of the calls were made within `PHASE_MS` */
+async function phase(count: number, width: number, call: (i: number) => Promise<void>): Promise<number> {
+  const deadline = performance.now() + PHASE_MS;
+  let made = 0;
+  await inParallel(indexes(count), width, async (i) => {
+    if (performance.now() > deadline) return;
+    made++;
+    await call(i);
+  });
+  return made;
 }
 
 /** Waits until the disk use is below a mark and has stopped changing, or gives up. */
@@ -138,14 +145,14 @@ class Load {
     }
   }
 
-  readAtRandom(): Promise<void> {
+  readAtRandom(): Promise<number> {
     const random = new Prng(1);
-    return inParallel(indexes(CALLS.reads), CALLS.readers, () => this.check(random.below(this.#streams)));
+    return phase(CALLS.reads, CALLS.readers, () => this.check(random.below(this.#streams)));
   }
 
   /** Appends once to each of some streams. Exactly one of the rivals for a stream must win. */
-  append(from: number, count: number, rivals: number): Promise<void> {
-    return inParallel(indexes(count), CALLS.writers, async (i) => {
+  append(from: number, count: number, rivals: number): Promise<number> {
+    return phase(count, CALLS.writers, async (i) => {
       const stream = this.#scattered(from + i);
       const value = recordOf(stream, this.#lengths[stream]! + 1);
       const attempts = indexes(rivals).map(() => this.client.appendIf(nameOf(stream), this.#tokens[stream]!, value));
