@@ -8,7 +8,7 @@ import { visitStep, warmStep } from './committed-records.js';
 import type { CommittedLog } from './machine-log.js';
 import { decodePart, MachineRecord, type SnapshotPart } from './machine-record.js';
 
-/** How many offsets before the high watermark are searched first. Each further attempt widens the span by a constant factor. */
+/** How many offsets before the high watermark are searched first. Each further attempt widens the span. */
 const FIRST_SPAN = 64;
 const WIDENING = 8;
 
@@ -19,6 +19,8 @@ export class SnapshotSearch {
   /** The offsets [#from, #next) have been searched. */
   #from = -1;
   #next = -1;
+  /** The parts of the newest snapshot whose end was seen. A span of fewer offsets cannot hold it. */
+  #parts = 0;
 
   constructor(log: CommittedLog, environment: Environment) {
     this.#log = log;
@@ -34,7 +36,7 @@ export class SnapshotSearch {
       if (this.#next < log.highWatermark) await this.#look();
       else if (found !== undefined && found.asOf >= log.start) return found;
       else if (this.#from <= log.start) return undefined;
-      else this.#begin(WIDENING * (this.#next - this.#from));
+      else this.#begin(this.#widerSpan);
     }
   }
 
@@ -59,6 +61,11 @@ export class SnapshotSearch {
     }
   }
 
+  get #widerSpan(): number {
+    const span = this.#next - this.#from;
+    return span < this.#parts ? span + this.#parts : WIDENING * span;
+  }
+
   #begin(span: number): void {
     this.#from = Math.max(this.#log.start, this.#log.highWatermark - span);
     this.#next = this.#from;
@@ -69,7 +76,10 @@ export class SnapshotSearch {
     await warmStep(this.#log, this.#next);
     if (this.#next < this.#log.start || this.#next > this.#log.highWatermark) return;
     this.#next = visitStep(this.#log, this.#next, (offset, _timestamp, value) => {
-      if (value[0] === MachineRecord.Snapshot) this.#finder.see(offset, decodePart(value));
+      if (value[0] !== MachineRecord.Snapshot) return;
+      const part = decodePart(value);
+      if (part.isLast) this.#parts = part.index + 1;
+      this.#finder.see(offset, part);
     });
     await turn(this.#environment);
   }
