@@ -47,7 +47,7 @@ export function steadySeconds({ oneChange, seconds }: BenchPlan, ratePerSecond =
 
 /** A short run states the range of its steady loads' rounds. */
 export function steadyRounds({ oneChange }: BenchPlan): number {
-  return oneChange ? 3 : 1;
+  return oneChange ? 2 : 1;
 }
 
 export interface SlowFollowerPlan {
