@@ -1,6 +1,5 @@
-# Builds the addon (through scripts/addon-build.mjs) and the native unit tests (through scripts/native-tests.mjs). native/binding.gyp is the
-# one list of sources and defines; it is kept as strict JSON so that this file can read it. In the root, it would make package managers
-# compile the addon at every install.
+# Builds the addon (through scripts/addon-build.mjs) and the native unit tests (through scripts/native-tests.mjs). binding.gyp is the one
+# list of sources and defines; it is kept as strict JSON so that this file can read it.
 cmake_minimum_required(VERSION 3.19)
 project(varve CXX)
 
@@ -10,8 +9,8 @@ set(VARVE_SANITIZE "" CACHE STRING "Sanitizers, as for -fsanitize=: address,unde
 
 option(VARVE_NO_TRACE "Leave out the recorder and fault hook (native/src/system/trace.h): to measure what it costs" OFF)
 
-file(READ "${CMAKE_CURRENT_SOURCE_DIR}/native/binding.gyp" VARVE_GYP)
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${CMAKE_CURRENT_SOURCE_DIR}/native/binding.gyp")
+file(READ "${CMAKE_CURRENT_SOURCE_DIR}/binding.gyp" VARVE_GYP)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${CMAKE_CURRENT_SOURCE_DIR}/binding.gyp")
 
 # Reads a list of strings of the first target of binding.gyp.
 function(varve_gyp_list key out)
@@ -26,7 +25,6 @@ function(varve_gyp_list key out)
 endfunction()
 
 varve_gyp_list(sources VARVE_SOURCES)
-list(TRANSFORM VARVE_SOURCES PREPEND native/)
 varve_gyp_list(defines VARVE_DEFINES)
 if(VARVE_NO_TRACE)
   list(APPEND VARVE_DEFINES VARVE_NO_TRACE)

@@ -282,7 +282,7 @@ async function bundleAbstractLevel() {
   return output;
 }
 
-/** Copies the Node-API headers, which install.mjs needs to build the addon if no prebuild loads. */
+/** Copies the Node-API headers and binding.gyp, which install.mjs needs to build the addon if no prebuild loads. */
 function copyHeaders() {
   const headers = ['node_modules/node-addon-api', 'node_modules/node-api-headers/include'].flatMap((folder) =>
     readdirSync(folder)
@@ -290,6 +290,7 @@ function copyHeaders() {
       .map((name) => `${folder}/${name}`),
   );
   for (const header of headers) cpSync(header, `dist/include/${posix.basename(header)}`);
+  cpSync('binding.gyp', 'dist/binding.gyp');
   return headers;
 }
 

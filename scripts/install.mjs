@@ -41,12 +41,19 @@ function buildWithNodeGyp() {
     );
     return false;
   }
-  if (!run(process.execPath, [script, 'rebuild', '--directory=native', `--nodedir=${headers}`])) return false;
-  // A running program may have the old file mapped, so it is replaced and not overwritten.
-  rmSync(built, { force: true });
-  cpSync(join(root, 'native/build/Release/varve.node'), built);
-  rmSync(join(root, 'native/build'), { recursive: true });
-  return true;
+  return run(process.execPath, [script, 'rebuild', `--nodedir=${headers}`]);
+}
+
+/** Both builds read binding.gyp in the root. A package has it in dist/, since package managers would take it for an install script. */
+function build() {
+  const gyp = join(root, 'binding.gyp');
+  const isPackage = !existsSync(join(root, 'tsconfig.json'));
+  if (isPackage) cpSync(join(root, 'dist/binding.gyp'), gyp);
+  try {
+    return isOnPath('cmake') ? buildForHost() : buildWithNodeGyp();
+  } finally {
+    if (isPackage) rmSync(gyp);
+  }
 }
 
 /** Whether Varve is being installed as another project's dependency. prepare.mjs explains `_PACOTE_NO_PREPARE_`. */
@@ -75,8 +82,7 @@ function main() {
     console.error('varve: the native addon was not built, because dev dependencies are not installed');
     return force ? 1 : 0;
   }
-  const ok = isOnPath('cmake') ? buildForHost() : buildWithNodeGyp();
-  if (!ok || !loads(built)) {
+  if (!build() || !loads(built)) {
     console.error(
       'varve: the native addon could not be built. It needs a C++20 compiler (gcc 11 or clang 14, or newer), make, and ' +
         'cmake 3.19 or newer (or Python 3, for node-gyp). Debian: apt-get install g++ make cmake. Then run: ' +

@@ -40,6 +40,16 @@ test.each([
   expect(readFileSync(join(root, file), 'utf8')).toContain(use);
 });
 
+test("binding.gyp is at the top level, lists CMake's sources, and is no install script", () => {
+  const read = (file) => readFileSync(join(root, file), 'utf8');
+  expect(JSON.parse(read('binding.gyp')).targets[0].sources).toContain('native/src/journal/journal.cc');
+  expect(read('CMakeLists.txt')).toMatch(/file\(READ "\S+_DIR}\/binding\.gyp"/);
+  expect(JSON.parse(read('package.json'))).toMatchObject({
+    gypfile: false,
+    files: expect.not.arrayContaining(['binding.gyp']),
+  });
+});
+
 test('the library prints nothing', () => {
   for (const file of sourceFiles('src')) {
     if (file.startsWith('src/cli/')) continue;
