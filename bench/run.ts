@@ -203,7 +203,9 @@ class Run {
     this.#save(progress);
     const first = firstStrikes(planned).length;
     const showFirst = (): void => {
-      if (this.#findings.strikesDone === first) this.#publish(progress, 'main');
+      const { strikesDone } = this.#findings;
+      // A table with many settings has used most of its minute by the end of the first fault.
+      if (strikesDone === first || (strikesDone === 1 && first > 2)) this.#publish(progress, 'main');
     };
     showFirst();
     await this.#survive(planned, single, progress, showFirst);
