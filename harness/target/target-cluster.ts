@@ -176,11 +176,14 @@ export class TargetCluster {
     return this.#options.cleanup.uninterrupted(stallAndCutPower(machines, onCut));
   }
 
-  /** Sends the stop signal, and accepts any exit code. @throws VarveError TIMEOUT */
-  async stop(id: number): Promise<void> {
+  /**
+   * Sends the stop signal, and accepts any exit code. No target promises a quick stop, so a node that outlasts the patience is killed.
+   * @returns a warning if the node was killed
+   */
+  async stop(id: number): Promise<string | undefined> {
     const { patienceMs } = this.#options;
-    if (await this.allowingExit(id, () => this.node(id).stop(patienceMs, this.#stopSignal))) return;
-    throw new VarveError('TIMEOUT', `node ${id} did not stop within ${patienceMs / 1000} s of ${this.#stopSignal}`);
+    if (await this.allowingExit(id, () => this.node(id).stop(patienceMs, this.#stopSignal))) return undefined;
+    return `node ${id} did not stop within ${patienceMs / 1000} s of ${this.#stopSignal}, and was killed`;
   }
 
   /** Runs `action`, during which an exit of the node does not fail the run. */

@@ -79,6 +79,7 @@ export interface Recording {
   readonly isStore?: boolean;
   /** What the schedule of a failover has done. */
   readonly played?: Played;
+  readonly warnings?: readonly string[];
 }
 
 export interface Subject {

@@ -56,6 +56,7 @@ export async function traceFailover(
 ): Promise<Omit<Recording, 'script'>> {
   const { cluster, disks } = nodes;
   const tracers = new Map<number, Tracer>();
+  const warnings = new Set<string>();
   let whyIncomplete: string | undefined;
   let error: RunError | undefined;
   let readyMs = Infinity;
@@ -96,7 +97,7 @@ export async function traceFailover(
       kill,
       pause,
       async stop(ids) {
-        await Promise.all(ids.map((id) => cluster.stop(id)));
+        for (const warning of await Promise.all(ids.map((id) => cluster.stop(id)))) if (warning) warnings.add(warning);
         await nodes.kill(ids);
         await collect(ids);
       },
@@ -116,5 +117,5 @@ export async function traceFailover(
   }
   const endMs = Date.now();
   await kill([...tracers.keys()]);
-  return { disks, ledger, readyMs, endMs, error, whyIncomplete, hits: 0, played: player };
+  return { disks, ledger, readyMs, endMs, error, whyIncomplete, hits: 0, played: player, warnings: [...warnings] };
 }

@@ -224,17 +224,11 @@ export class Trial {
         network: target.network!,
         node: (id) => target.node(id),
         disk: (id) => target.disk(id),
-        stop: async (id) => {
-          const timer = setTimeout(() => load.setAway(id, true), DRAIN_MS);
-          await target.stop(id).finally(() => clearTimeout(timer));
-          load.setAway(id, false);
-        },
+        stop: (id) => this.#stop(id),
         answers: (id) => load.answers([id]),
       },
       history: this.#history,
-      count: (what, times = 1) => {
-        this.#happened[what] = (this.#happened[what] ?? 0) + times;
-      },
+      count: (what, times = 1) => this.#count(what, times),
       notApplied: (reason) => this.#doubt(reason),
       notTried: (what) => void this.#notTried.add(what),
       schedule: schedule ?? (isFailover(fault) ? generateSchedule(fault, target.nodeIds.length, seed).rounds : []),
@@ -246,6 +240,26 @@ export class Trial {
         return this.#isCutShort;
       },
     };
+  }
+
+  /** A node that is slow to stop is killed. The history gets that kill, since the setting may permit it to lose records. */
+  async #stop(id: number): Promise<void> {
+    const cluster = this.#cluster;
+    const deadlineMs = performance.now() + cluster.patienceMs;
+    const timer = setTimeout(() => this.#load.setAway(id, true), DRAIN_MS);
+    const warning = await cluster.stop(id).finally(() => clearTimeout(timer));
+    this.#load.setAway(id, false);
+    if (warning === undefined) return;
+    const away = cluster.nodeIds.filter((other) => !cluster.node(other).isRunning);
+    this.#history.add({ op: 'fault', fault: 'kill', nodes: away, begin: Math.min(deadlineMs, performance.now()) });
+    this.#striker.warnings.add(warning);
+    this.#count('kills', 1);
+    // The fault counts each of its stops as a clean restart.
+    this.#count('clean restarts', -1);
+  }
+
+  #count(what: string, times: number): void {
+    this.#happened[what] = (this.#happened[what] ?? 0) + times;
   }
 
   /** Marks the current fault as inconclusive. */

@@ -64,6 +64,16 @@ test.concurrent.each(['settings: { drains: {} }', "settings: { 'ignores-sigterm'
   },
 );
 
+test.concurrent('a server that is slow to stop is killed with a warning, and may lose what a kill may', async () => {
+  const file = variant(`settings: { 'ignores-sigterm': { killMs: 3600000 } },
+    command: (at) => ['sh', '-c', 'rm -f $4; exec "$0" "$@"', ...toy.command(at)]`);
+  const options = { ...SHORT, only: ['rolling-restart', 'pause'], patienceMs: 8000 } as const;
+  const { happened, lost, warnings } = await tortureTarget(file, options);
+  expect(warnings).toEqual(['node 1 did not stop within 8 s of SIGTERM, and was killed']);
+  expect(happened).toEqual({ 'clean restarts': 0, kills: 1, pauses: 1 });
+  expect(lost).toBeGreaterThan(0);
+});
+
 test.concurrent('faults reach an orphaned worker in a session of its own', async () => {
   const file = variant(
     `command: (at) => ['sh', '-c', 'setsid --fork env -i "$@"; exec sleep 1000', 'sh', ...toy.command(at)]`,
