@@ -32,6 +32,7 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
     records: 0,
   });
   const { played, error, whyIncomplete, disks, ledger, readyMs, endMs } = recording;
+  report.warnings.push(...(recording.warnings ?? []));
   const whyUseless = readyMs === Infinity ? error!.message : whyIncomplete;
   if (whyUseless !== undefined) return void report.notTried.push(`power cuts in a failover: ${whyUseless}`);
   run.count('traced failover rounds', played!.rounds.length);
